@@ -149,6 +149,9 @@ class Gate(Enum):
     INCOME_ONCE_ACROSS_REGISTERS = 7, "No units cross between registers while a record date has ended in only one."
     RESERVATIONS_SERVE_BOOKS = 7, "A venue's trading order uses the units that are reserved or committed for the venue."
     REVOKED_AUTHORITY_ENDS = 7, "A venue's instruction is affirmed only by authorities that stand at its last leg."
+    OWN_UNITS_NEED_NO_FUNDING = 7, "Treasury shares and the paying account's own bonds hold up no payment to holders."
+    INTEREST_BEFORE_PRINCIPAL = 7, "A short issuer's money funds a bond's overdue coupons before its principal."
+    PAYMENTS_SETTLE_JOINTLY = 7, "Payments of contracts that are due together and covered together cause no default."
 
     IDEMPOTENCY_KEYS = 7, "A transaction may carry an idempotency key, whose repeats are refused for at least a day."
 

@@ -125,7 +125,8 @@ def require_allowed(books: Books, place: BlockContext, payment: Payment) -> None
     require_unheld(books, place, asset, sender, payment.remaining)
     if receiver != sender:
         signer = signer_of(books, sender)
-        require_unexpelled(books, [signer, receiver])
+        # A pool's account pays only income and principal, and an expelled member still receives its debts.
+        require_unexpelled(books, [signer] if pooled_asset(sender) else [signer, receiver])
         require_no_program(books, receiver)
         permissions.require(books, place, signer, Transfer.code, asset=asset, amount=payment.amount)
         if holder_of(books, receiver) != holder_of(books, sender):

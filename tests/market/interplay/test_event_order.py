@@ -270,7 +270,7 @@ def test_a_parked_record_date_keeps_its_holders_and_its_turn(monkeypatch, remedy
     def faulty(books, place, identifier, row):
         if identifier == dividend.id:
             raise KeyError("an injected fault")
-        take_effect(books, place, identifier, row)
+        return take_effect(books, place, identifier, row)
 
     monkeypatch.setattr(record_dates, "_take_effect", faulty)
     run_to(world, at(TODAY + 3))

@@ -51,7 +51,7 @@ def test_the_ladder_follows_holdings_and_trades_through_a_merger_and_a_split(set
     announce(world, MERGER)
     announce(world, terms_of(Kind.SPLIT, outturn(NEW_SHARE, 3), asset=NEW_SHARE), days=1)
     funded(world, NEW_SHARE, TODAY + 2, amount=1, funding=3_000_000)
-    assert (income(world, "alice"), income(world, "issuer")) == (3_000, 3 * 998_000)
+    assert (income(world, "alice"), income(world, "issuer")) == (3_000, 0), "treasury shares earn nothing"
     days = assert_paid_as_foreseen(world, 9, "alice", "bob", "issuer")
     assert [sum(days[name].values()) for name in ("alice", "bob")] == [2_700, 300]
 

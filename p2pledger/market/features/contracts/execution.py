@@ -17,6 +17,7 @@ deadlines for a party that is short:
     then                                it defaults, or as a lender has lent that much less (``close_out.py``)
 
 Each side has its own clock for these deadlines, which runs only while that side is at fault (``lateness.py``).
+Payments that depend on each other are settled jointly (``gridlock.py``).
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.features.contracts.close_out import set_off, wind_up
 from p2pledger.market.features.contracts.forfeiture import close_out, default, exposure_of
+from p2pledger.market.features.contracts.gridlock import settle_jointly
 from p2pledger.market.features.contracts.income import note_late_income, with_deliveries
 from p2pledger.market.features.contracts.lateness import (
     advance_clocks,
@@ -49,12 +51,14 @@ from p2pledger.market.features.contracts.rows import (
     ContractOf,
     ContractRow,
     ContractStatus,
+    LateReceipt,
     MarginRow,
     Owed,
     Pledged,
     Rest,
     end,
     hand_over,
+    late_receipt_keys,
     pledges_of,
     require_contract,
     wake,
@@ -222,8 +226,13 @@ def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Cont
 
     If they stay late and a backlog delayed the task, try again with that delay added to the late sides' clocks.
     """
+    cost = 0
+    if row.status is ContractStatus.LATE and place.has(Gate.PAYMENTS_SETTLE_JOINTLY):
+        has_paid, cost = settle_jointly(books, place, row)
+        if has_paid:
+            return cost
     mark, queued_ms = books.savepoint(), delay_ms(books, place, row.next_ms) - outage_ms(books, place, row.next_ms)
-    cost = _collect(books, place, row, contract)
+    cost += _collect(books, place, row, contract)
     after = books.row(ContractRow, ContractRow.key(row.terms.id))
     if not queued_ms or after is None or after.status is not ContractStatus.LATE:
         return cost
@@ -264,6 +273,10 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
         for each in row.clocks
         if each.account in late and patience[each.account].is_over and not each.is_stopped
     ]
+    is_joint, retry_ms = place.has(Gate.PAYMENTS_SETTLE_JOINTLY), place.time_ms + RETRY_MS
+    if over and is_joint and not require_contract(books, row.terms.id).owed:
+        # This is the first attempt, so payments that are due to the side at the same time may not have run yet.
+        over, retry_ms = [], max(row.next_ms + RETRY_MS, place.time_ms + 1)
     row = replace(row, clocks=tuple([replace(each, is_stopped=each.account not in late) for each in row.clocks]))
     if is_assigned:
         row = replace(row, owed=unconverted)
@@ -274,7 +287,9 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
         _end_early(books, place, mark, row, charged, contract, over[0] if len(over) == 1 else b"")
     else:
         books.roll_back_to(mark)
-        wake(books, row.terms.id, replace(row, status=ContractStatus.LATE), place.time_ms + RETRY_MS)
+        wake(books, row.terms.id, replace(row, status=ContractStatus.LATE), retry_ms)
+        for key in late_receipt_keys(row) if is_joint and late else ():
+            books.put(LateReceipt, key, LateReceipt())
     return cost
 
 

@@ -23,6 +23,7 @@ from p2pledger.market.features.contracts.retention import RETENTIONS
 from p2pledger.market.features.contracts.rows import (
     ContractOf,
     ContractRow,
+    LateReceipt,
     MarginRow,
     Pledged,
 )
@@ -38,7 +39,7 @@ from p2pledger.primitives.schema.fields import (
 
 CONTRACTS: Final = Feature(
     name="contracts",
-    rows=(ContractRow, ContractOf, Pledged, PublishedValue, MarginRow, PublishedPairs),
+    rows=(ContractRow, ContractOf, LateReceipt, Pledged, PublishedValue, MarginRow, PublishedPairs),
     rules={**rules.RULES, **margin.RULES},
     scheduled_tasks={DueKind.CONTRACT: execute_contract, DueKind.MARGIN: margin.call_margin},
     views=(

@@ -152,10 +152,11 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
         _wake(books, replace(margin, call=(), default_day=0), next_day_ms)
         return
     default_day = margin.default_day
-    if [each.payer for each in margin.call] != [debtor]:
+    if is_new := [each.payer for each in margin.call] != [debtor]:
         default_day = day_of(end_of(today * DAY, contract.terms.gracePeriod))
     called = replace(margin, call=(Owed.of(place, terms.money, debtor, missing),), default_day=default_day)
-    if today < default_day or outage_ms(books, place, margin.next_ms):
+    awaits_receipts = is_new and place.has(Gate.PAYMENTS_SETTLE_JOINTLY)  # Those of this moment may not have run yet.
+    if today < default_day or awaits_receipts or outage_ms(books, place, margin.next_ms):
         _wake(books, called, place.time_ms + RETRY_MS)
     elif not keeps_debts:
         close_out(books, place, row, terms, contract, debtor)

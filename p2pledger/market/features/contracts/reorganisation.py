@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms
 from p2pledger.market.conditions.valuation import owed_for, with_outturns
 from p2pledger.market.feature import Follower, Stage
-from p2pledger.market.features.contracts.rows import ContractRow, MarginRow, Pledged
+from p2pledger.market.features.contracts.rows import ContractRow, MarginRow, Pledged, forget_late_receipts
 from p2pledger.market.features.contracts.terms import named_assets
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.primitives.chain.versions import Gate
@@ -60,6 +60,7 @@ def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: 
         outturn = owed_for(books, place, change, abs(units), row.terms.by if units > 0 else row.terms.other)
         owed.update({asset: each if units > 0 else -each for asset, each in outturn.items()})
         row = row.owing(place, owed)
+    forget_late_receipts(books, row.terms.id)
     books.put(ContractRow, key, row)
 
 

@@ -226,6 +226,17 @@ class ContractOf(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class LateReceipt(PartRow):
+    """The index of late payments, keyed by payee, asset and contract (``gridlock.py``).
+
+    A failed attempt writes it, and any other change of the contract's row deletes it.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 182
+
+
+@dataclass(frozen=True, slots=True)
 class Pledged(PartRow):
     """Marks an asset that an account has pledged for a contract. The amount is in the table ENCUMBRANCES."""
 
@@ -289,7 +300,20 @@ def is_pledged_outturn(books: Books, identifier: bytes, account: bytes, asset: b
     return pledged.is_outturn or (margin is not None and any(each.asset == asset for each in margin.received))
 
 
+def late_receipt_keys(row: ContractRow) -> list[bytes]:
+    return [LateReceipt.key(row.other(each.payer), each.asset, row.terms.id) for each in row.owed]
+
+
+def forget_late_receipts(books: Books, identifier: bytes) -> None:
+    """Delete a contract's entries in the index of late payments. Call this before its row changes."""
+    if (row := books.row(ContractRow, ContractRow.key(identifier))) is not None:
+        for key in late_receipt_keys(row):
+            if books.row(LateReceipt, key) is not None:
+                books.put(LateReceipt, key, None)
+
+
 def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
+    forget_late_receipts(books, identifier)
     books.put(ContractRow, ContractRow.key(identifier), row)
 
 

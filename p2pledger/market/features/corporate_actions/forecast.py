@@ -20,6 +20,7 @@ from p2pledger.market.features.contracts.terms import FAULTS, calendar_of, resum
 from p2pledger.market.features.corporate_actions import forecast_outturns
 from p2pledger.market.features.corporate_actions.bonds import FIXINGS, BondRow, action_for, next_event
 from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
+from p2pledger.market.features.corporate_actions.own_units import is_own_account
 from p2pledger.market.features.corporate_actions.views import units_due, unpaid_actions
 from p2pledger.market.features.settlement.indexes import MARKET_CLAIMS
 from p2pledger.market.features.settlement.reports import matched_legs
@@ -112,20 +113,23 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
     for row in unpaid:
         yield flow(row, income[row.terms.id], "income")
         if row.terms.by in accounts:
-            yield flow(row, row.paid_in - row.paid - _still_to_pay(forecasts[row.terms.id], row), "issuer")
+            yield flow(
+                row, row.paid_in - row.paid - _still_to_pay(read, forecasts[row.terms.id], row, accounts), "issuer"
+            )
 
 
 def _income(read: Reading, forecast: UnitsForecast, row: ActionRow, accounts: Iterable[bytes]) -> int:
     return sum(payable(row.terms, units_due(read, forecast, row, account)) for account in accounts)
 
 
-def _still_to_pay(forecast: UnitsForecast, row: ActionRow) -> int:
+def _still_to_pay(read: Reading, forecast: UnitsForecast, row: ActionRow, accounts: Iterable[bytes]) -> int:
     """Return the total that an action has yet to pay, without the amounts that have become obligations.
 
     Before the record date it is an estimate.
     """
     if row.terms.kind is ActionKind.REDEMPTION or row.status < ActionStatus.RECORDED:
-        return payable(row.terms, forecast.supply())
+        own = (each for each in accounts if is_own_account(read.books, read.place, row.terms, each))
+        return payable(row.terms, forecast.supply() - sum(map(forecast.held, own)))
     return row.total_due - int.from_bytes(row.served, "big") if row.total else row.due - row.paid
 
 

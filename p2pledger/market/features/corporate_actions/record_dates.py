@@ -52,6 +52,7 @@ from p2pledger.market.features.corporate_actions.event_order import (
     timer_key,
     update_closure,
 )
+from p2pledger.market.features.corporate_actions.own_units import exclude_own_units
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     put_reorganisation,
     require_reorganisation,
@@ -144,7 +145,7 @@ def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, p
     cost = len(open_actions_of(books, asset))
     if place.has(Gate.EVENTS_IN_DATE_ORDER):
         if not is_held(books, identifier, row):
-            _take_effect(books, place, identifier, row)
+            cost += _take_effect(books, place, identifier, row)
             if row.terms.kind is ActionKind.RIGHTS:  # It may have waited for an event of the rights (``is_held``).
                 release(books, place, asset)
             release_if_free(books, place, asset)  # A vote's record in a further register has no timer of its own.
@@ -158,8 +159,8 @@ def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, p
     return cost
 
 
-def _take_effect(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> None:
-    asset = row.terms.asset
+def _take_effect(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
+    asset, cost = row.terms.asset, 0
     if row.terms.kind is ActionKind.REORGANISATION:
         put_action(books, identifier, replace(row, status=ActionStatus.RECORDED))
         put_closure(books, asset, Closure(identifier, row.record_ms))
@@ -172,12 +173,14 @@ def _take_effect(books: Books, place: BlockContext, identifier: bytes, row: Acti
             schedule(books, place.time_ms, DueKind.DELIST_BOOKS, asset.ljust(32, b"\0"))
         schedule(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier)
     else:
+        row, cost = exclude_own_units(books, place, identifier, row)
         row = record_former_holders(books, identifier, replace(row, status=ActionStatus.RECORDING))
         put_action(books, identifier, row)
         set_asset_flag(books, asset, AssetFlag.RECORDED, True)
         set_claim_days(books, asset)
         if place.has(Gate.PAGED_RECORD_DATES):  # If this date was parked, the task may have run in vain.
             schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
+    return cost
 
 
 def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:

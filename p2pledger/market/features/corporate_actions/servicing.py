@@ -22,6 +22,7 @@ stores its progress in the state, so block boundaries and restarts make no diffe
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
@@ -73,6 +74,8 @@ from p2pledger.market.features.corporate_actions.event_order import (
     release,
     securities_in,
 )
+from p2pledger.market.features.corporate_actions.own_units import cancel_own_bonds
+from p2pledger.market.features.corporate_actions.ranking import senior_payments
 from p2pledger.market.features.corporate_actions.redemption import next_round_ms, redeem_next
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import (
@@ -564,27 +567,41 @@ def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: Action
         put_action(books, identifier, replace(row, pay_ms=pay_ms))
         schedule(books, pay_ms, DueKind.PAY_HOLDERS, identifier)
         return False
+    if row.missing and row.terms.kind is ActionKind.REDEMPTION and place.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
+        row = cancel_own_bonds(books, place, identifier, row)
+        put_action(books, identifier, row)
     if row.missing and place.has(Gate.UNFUNDED_INCOME_IS_OWED):
         if place.time_ms >= row.pay_ms + GRACE_MS:
-            _draw_available(books, place, identifier, row)
+            # The debts of this payment would otherwise take the money that was left for those of a higher rank.
+            for senior, missing in senior_payments(books, place, row):
+                _draw_available(books, place, senior.terms.id, senior, missing)
+                if not senior.is_drawn:  # It is not retried hourly.
+                    schedule(books, place.time_ms, DueKind.PAY_HOLDERS, senior.terms.id)
+            _draw_available(books, place, identifier, row, row.missing)
             return True
         if not row.is_drawn:
             schedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, identifier)
     if row.missing and row.is_drawn:
-        try:
-            row = _pay_in(books, place, identifier, row, row.missing, 0)
-        except Refused:
+        needed_first = sum(missing for _, missing in senior_payments(books, place, row))
+        if not needed_first or needed_first + row.missing <= _available(books, place, row):
+            with suppress(Refused):
+                row = _pay_in(books, place, identifier, row, row.missing, 0)
+        if row.missing:
             schedule(books, place.time_ms + RETRY_MS, DueKind.PAY_HOLDERS, identifier)
     return not row.missing
 
 
-def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> None:
-    """Pay in the issuer's free money, except that which its older debts reserve, so that all holders share it."""
+def _available(books: Books, place: BlockContext, row: ActionRow) -> int:
+    """Return the issuer's free money, except that which its older debts reserve."""
     issuer, money = row.terms.by, row.terms.money
-    free = max(0, disposable(books, place, money, issuer) - reserved_for_debts(books, place, issuer, money))
-    mark = books.savepoint()
+    return max(0, disposable(books, place, money, issuer) - reserved_for_debts(books, place, issuer, money))
+
+
+def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, missing: int) -> None:
+    """Pay in the issuer's available money, so that all holders share it."""
+    free, mark = _available(books, place, row), books.savepoint()
     try:
-        _pay_in(books, place, identifier, row, min(row.missing, free), 0)
+        _pay_in(books, place, identifier, row, min(missing, free), 0)
     except Refused:  # There is none, or a guard stops it.
         books.roll_back_to(mark)
 

@@ -17,6 +17,7 @@ from p2pledger.market.conditions.corporate_actions import (
 )
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
+from p2pledger.market.features.corporate_actions.own_units import is_own_account
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_views import kind_of, next_text, waiting_text
 from p2pledger.market.features.corporate_actions.servicing import GRACE_MS
@@ -199,6 +200,8 @@ def units_due(read: Reading, forecast: UnitsForecast, row: ActionRow, account: b
     written = read.books.row(Entitled, Entitled.key(row.terms.id, account))
     if written is not None:
         return 0 if account <= row.paid_to else written.units
+    if is_own_account(read.books, read.place, row.terms, account):
+        return 0
     return 0 if account <= row.recorded_to else forecast.held(account)
 
 

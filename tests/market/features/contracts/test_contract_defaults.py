@@ -51,6 +51,12 @@ def debts(world: World) -> dict[tuple[str, bytes], int]:
     return {(names[row.debtor], row.asset): row.amount for _, row in world.books.rows(Obligation)}
 
 
+def try_twice(world: World, day: int) -> None:
+    """Run to the second attempt at a day's payments, since nobody defaults at the first."""
+    live(world, day)
+    world.pass_days(0.05)
+
+
 def quarantine(world: World, is_on: bool) -> None:
     world.do(Quarantine(account("pboc"), CASH, is_on, bytes(32)), "pboc")
 
@@ -69,7 +75,7 @@ def test_what_collateral_does_not_cover_stays_owed(price: str | None, taken: int
     pledge(world, identifier, "bob", BOND, 30)
     if price:
         publish(world, TODAY, price, name=asset_text(BOND))
-    live(world, TODAY + 2)
+    try_twice(world, TODAY + 2)
     assert row_of(world, identifier).status is ContractStatus.DEFAULTED
     assert (world.free("bob", BOND), debts(world)) == (1_000 - taken, left)
     assert world.free("bob", CASH) == (0 if left else 500)
@@ -150,7 +156,7 @@ def test_a_loan_that_was_never_paid_out_leaves_no_debt() -> None:
     world = founded()
     identifier = begun(world, agreed(**loan(premiumDiscountAtIED="-5", gracePeriod="P0D")))
     emptied(world, "alice")
-    live(world, TODAY + 1)
+    try_twice(world, TODAY + 1)
     assert (row_of(world, identifier).status, debts(world)) == (ContractStatus.DEFAULTED, {})
 
 
@@ -180,7 +186,7 @@ def test_both_principals_of_a_currency_swap_stay_owed_when_it_is_dissolved() -> 
     live(world, TODAY + 1)
     emptied(world, "bob")
     world.do(Transfer(account("alice"), account("dave"), OTHER_CASH, 4_000), "alice")
-    live(world, TODAY + 2)
+    try_twice(world, TODAY + 2)
     assert row_of(world, identifier).status is ContractStatus.DISSOLVED
     assert debts(world) == {("bob", CASH): 10_000, ("alice", OTHER_CASH): 4_000}
 
@@ -201,7 +207,7 @@ def test_a_payment_beyond_64_bits_is_owed_in_full() -> None:
     live(world, TODAY + 1)
     emptied(world, "bob")
     publish(world, TODAY + 30, str(9 * 10**17 + 50))
-    live(world, TODAY + 30)
+    try_twice(world, TODAY + 30)
     assert debts(world) == {("bob", CASH): 9 * 10**19}
 
 
@@ -220,7 +226,7 @@ def test_collateral_passes_only_to_a_creditor_that_may_hold_it() -> None:
     pledge(world, identifier, "bob", BOND, 30)
     world.do(SetHolderRules(account("csdc"), BOND, ("qualified",)), "csdc")
     before = everything(world)
-    live(world, TODAY + 2)
+    try_twice(world, TODAY + 2)
     assert (row_of(world, identifier).status, changes(world, before)) == (ContractStatus.LATE, {})
     assert "or releases it (DE0005140008@CSDC: ineligible)" in tasks(world, "alice")[0]
     world.do(ReleaseCollateral(identifier, account("alice"), BOND, 30), "alice")

@@ -55,7 +55,7 @@ DELETED_WHEN_FINISHED = {
     "payments": "Waiting",
     "orders": "OrderOver Seizing Restated DeferredOrder LateSeizures NativeFreeze",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
-    "contracts": "Pledged MarginRow",
+    "contracts": "LateReceipt Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed"
     " FollowedIn PostponedFor",
     "repo": "DebtRow RepoUnder",

@@ -141,7 +141,7 @@ class Auditor:
                 return row.record_ms <= time_ms and not self._order.may_wait(books, row)
             return row.record_ms <= time_ms and not self._reorganisations.holds_back(row.terms.asset, row.record_ms)
 
-        self._income.take_registers(time_ms, books, has_ended, self._debts.open.values())
+        self._income.take_registers(time_ms, books, has_ended, self._debts.open.values(), rules_version)
         self._customers.take_registers(books, has_ended)
 
     def _end_record_dates(self, end: Callable[[Books, BlockContext], int], books: Books, place: BlockContext) -> int:
@@ -159,7 +159,7 @@ class Auditor:
                     ended.add(row.terms)
                     self._findings += self._order.ended(before, row)
             self._income.take_registers(
-                place.time_ms, before, lambda row: row.terms in ended, self._debts.open.values()
+                place.time_ms, before, lambda row: row.terms in ended, self._debts.open.values(), place.rules_version
             )
             self._customers.take_registers(before, lambda row: row.terms in ended)
         return cost

@@ -20,6 +20,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow
 from p2pledger.market.features.obligations.rows import DebtCause
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.names import AssetKind, asset_id
 from tests.market.walk.books.close_outs import check_close_out
@@ -83,6 +84,9 @@ class Contracts:
                         payment.amounts[asset] = payment.amounts.get(asset, 0) + (gain if units > 0 else -gain)
 
     def task(self, task: Task) -> Iterator[str]:
+        if task.kind is DueKind.CONTRACT and any(key[1:33] != task.reference for key, *_ in task.changed(ContractRow)):
+            yield from self._joint_payment(task)
+            return
         deal = self.deals.get(task.reference) if task.kind in (DueKind.CONTRACT, DueKind.MARGIN) else None
         if deal is None:
             return
@@ -112,6 +116,26 @@ class Contracts:
         if findings or row.ended_ms:
             del self.deals[task.reference]
         yield from (f"{finding}: {deal.terms.given}" for finding in findings)
+
+    def _joint_payment(self, task: Task) -> Iterator[str]:
+        """Each account ends as if the late payments had been made one by one, apart from fines."""
+        self.counts["contracts: joint payments"] += 1
+        gains, has_fines = Counter(), False
+        for key, was, row in task.changed(ContractRow):
+            if row.owed:
+                continue
+            has_fines |= bool(was.decoded_terms().delinquencyRate)
+            for each in was.owed:
+                gains[each.payer, each.asset] -= each.total
+                gains[was.other(each.payer), each.asset] += each.total
+            if (deal := self.deals.get(key[1:33])) and deal.schedule is not None:
+                yield from _payment(task, deal, was.owed_to_by(), is_last=False)
+        for each in task.movements:
+            if each.cause is Cause.OWNER:
+                gains[each.source, each.asset] += each.amount
+                gains[each.target, each.asset] -= each.amount
+        if any(gains.values()) and not has_fines:
+            yield "a joint payment has moved other amounts than its contracts owed"
 
 
 def _short_sides(books: Books, row: ContractRow) -> set[bytes]:

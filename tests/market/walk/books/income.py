@@ -14,7 +14,7 @@ from fractions import Fraction
 from math import floor
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import AssetFlag, Holding
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Holding
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow, TradeStatus
 from p2pledger.market.conditions.parties import holder_of, same_party
@@ -95,7 +95,12 @@ class Income:
     """The actions whose registers were taken. One that the books have stopped following must not start again."""
 
     def take_registers(
-        self, time_ms: int, books: Books, has_ended: Callable[[ActionRow], bool], debts: Iterable[Obligation]
+        self,
+        time_ms: int,
+        books: Books,
+        has_ended: Callable[[ActionRow], bool],
+        debts: Iterable[Obligation],
+        rules_version: int,
     ) -> None:
         """Note the holders for each record date that has ended."""
         for action in self.actions.values():
@@ -112,6 +117,9 @@ class Income:
                 if cycle.phase is Phase.PAYING_OUT:
                     for at, net in books.rows(Net, Net.prefix(key[1:21], row.terms.asset)):
                         action.holders[at[37:69]] += net.outstanding if net.net > 0 else -net.outstanding
+            if rules_version >= 7 and row.terms.kind.has_ex_date:
+                for who in [each for each in action.holders if _is_treasury(books, row.terms.by, each)]:
+                    del action.holders[who]
             for _, trade in books.rows(CrossTradeRow):
                 held = [(trade.legs[x.leg], x.amount) for x in trade.units if x.asset == row.terms.asset]
                 action.earmarked[trade.id] = [(leg.deliverer, leg.receiver, units) for leg, units in held]
@@ -289,6 +297,12 @@ def _trade(action: Distribution, trade: InstructionRow, leg: LegRow, time_ms: in
         action.unsettled_ms = action.unsettled_ms or time_ms
     elif not is_recorded and not is_buyers and trade.final.time_ms >= action.row.ex_ms and is_receiver_bound:
         action.claims.append((leg.taker, leg.giver, leg.amount))
+
+
+def _is_treasury(books: Books, issuer: bytes, account: bytes) -> bool:
+    """Return whether the company holds an account's shares for itself."""
+    for_others = AccountFlag.OMNIBUS | AccountFlag.PROGRAM | AccountFlag.POOL
+    return same_party(books, issuer, account) and not books.account(account).flags & for_others
 
 
 def _reconcile(identifier: bytes, action: Distribution, block: Block) -> str:

@@ -1,0 +1,56 @@
+"""An issuer pays nothing on its own units, so these need no funding (rules version 7).
+
+Treasury shares in any account of the company earn neither dividends nor rights. A bond is a debt to whichever account
+holds it, so only the paying account's bonds are left out. An issuer that has sold such units with their income owes it
+by a market claim, like any seller.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.corporate_actions import ActionRow, payment_for, write_down
+from p2pledger.market.conditions.custody import is_omnibus
+from p2pledger.market.conditions.held import disposable
+from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.parties import holder_of, live_accounts_of, same_party
+from p2pledger.market.conditions.segregation import is_segregated
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+
+_ACCOUNTS_PER_COST: Final = 8
+
+
+def is_own_account(books: Books, place: BlockContext, terms: AnnounceAction, account: bytes) -> bool:
+    """Return whether an account's units are the issuer's own, and so earn nothing in this action."""
+    if terms.kind is ActionKind.REORGANISATION or not place.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
+        return False
+    is_issuers = same_party(books, terms.by, account) if terms.kind.has_ex_date else account == terms.by
+    return is_issuers and not is_omnibus(books, account) and not is_segregated(books, place, account)
+
+
+def exclude_own_units(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> tuple[ActionRow, int]:
+    """Record the issuer's accounts without units. Return the action, for the caller to store, and the cost."""
+    terms, accounts = row.terms, [row.terms.by]
+    if terms.kind.has_ex_date and place.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
+        accounts += live_accounts_of(books, holder_of(books, terms.by))
+    for account in accounts:
+        if books.holding(terms.asset, account).total and is_own_account(books, place, terms, account):
+            row = write_down(books, identifier, row, account, 0)
+    return row, len(accounts) // _ACCOUNTS_PER_COST
+
+
+def cancel_own_bonds(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> ActionRow:
+    """Destroy the paying account's free bonds in a due redemption. Return the action, for the caller to store."""
+    asset, issuer = row.terms.asset, row.terms.by
+    if not is_own_account(books, place, row.terms, issuer) or not (units := disposable(books, place, asset, issuer)):
+        return row
+    purpose = Purpose(row, identifier)
+    move(books, place, Movement(asset, issuer, FREE_SPOT, None, FREE_SPOT, units, Cause.REDEMPTION, 0, purpose))
+    return replace(row, due=payment_for(row.terms, circulating(books, asset)))
