@@ -104,7 +104,7 @@ class Intake:
         self._out = home.out
         self._chain = home.chain
         self._parameters = home.genesis.parameters
-        self._limits = block_limits(home.final_version)
+        self._limits: BlockLimits = block_limits(home.final_version)
         self._network_id = home.genesis.network_id
         self._own_key = home.keypair.public_key
         self._makers = BatchMakers(home.genesis, home.epochs)

@@ -179,9 +179,9 @@ class Mempool:
     parameters: Parameters
     size_bytes: int = 0
     oldest_ms: int | None = None
-    _queues: dict[Sender, deque[_ClientGroup]] = field(default_factory=dict)
-    """In the order of the senders' next turns."""
-    bytes_by_sender: dict[Sender, int] = field(default_factory=dict)
+    _queue: dict[Sender, deque[_ClientGroup]] = field(default_factory=dict)
+    """Each sender's transactions, with the senders in the order of their next turns."""
+    _by_client: dict[Sender, int] = field(default_factory=dict)
     _count: int = 0
     capacity_bytes: int = 0
     """The size limit; 0 means ``CAPACITY_BYTES``."""
@@ -190,9 +190,13 @@ class Mempool:
     def __len__(self) -> int:
         return self._count
 
+    @property
+    def bytes_by_sender(self) -> Mapping[Sender, int]:
+        return self._by_client
+
     def has_room(self, client: Sender, size_bytes: int, others_bytes: int = 0) -> bool:
         """Return whether a sender may add so many bytes, while other senders are about to add ``others_bytes``."""
-        share = self.bytes_by_sender.get(client, 0) + size_bytes
+        share = self._by_client.get(client, 0) + size_bytes
         most = self.capacity_bytes or CAPACITY_BYTES
         return self.size_bytes + size_bytes + others_bytes <= most and share * CLIENT_SHARE <= most
 
@@ -212,15 +216,15 @@ class Mempool:
         if not transactions:
             return
         sender, size_bytes = sender or client, sum(map(len, transactions))
-        if sender not in self._queues:
-            self._queues[sender], self.bytes_by_sender[sender] = deque(), 0
+        if sender not in self._queue:
+            self._queue[sender], self._by_client[sender] = deque(), 0
         self._arrivals += 1
-        self._queues[sender].append(
+        self._queue[sender].append(
             _ClientGroup(self._arrivals, client, sender, transactions, signatures, works, size_bytes)
         )
         self._count += len(transactions)
         self.size_bytes += size_bytes
-        self.bytes_by_sender[sender] += size_bytes
+        self._by_client[sender] += size_bytes
         if self.oldest_ms is None:
             self.oldest_ms = now_ms
 
@@ -243,34 +247,34 @@ class Mempool:
                 transactions += group.transactions
             segments.append(ClientSegment(client, start, len(transactions), sender))
         self._count -= len(transactions)
-        self.oldest_ms = now_ms if self._queues else None
+        self.oldest_ms = now_ms if self._queue else None
         return transactions, tuple(segments)
 
     def _take_in_turns(self, max_work: int) -> list[_ClientGroup]:
         """Fill a batch by round robin. A turn takes an equal share of the batch, and at least one transaction."""
         room = [self.parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES, self.parameters.max_batch_signatures, max_work]
         if self.size_bytes <= room[0]:
-            groups = list(chain.from_iterable(self._queues.values()))
+            groups = list(chain.from_iterable(self._queue.values()))
             if _total(groups, "signatures") <= room[1] and _total(groups, "works") <= max_work:
-                self._queues, self.bytes_by_sender, self.size_bytes = {}, {}, 0
+                self._queue, self._by_client, self.size_bytes = {}, {}, 0
                 return groups
         whole = room
         taken: list[_ClientGroup] = []
-        while self._queues:
-            sender, queue = next(iter(self._queues.items()))
+        while self._queue:
+            sender, queue = next(iter(self._queue.items()))
             first = len(queue[0].transactions[0]), queue[0].signatures[0], sum(queue[0].works[:1])
-            turn = [max(limit // len(self._queues), least) for limit, least in zip(whole, first, strict=True)]
+            turn = [max(limit // len(self._queue), least) for limit, least in zip(whole, first, strict=True)]
             allowed = list(map(min, turn, room)) if taken else turn
             groups = _pop_within(queue, *allowed)
             size_bytes = sum(group.size_bytes for group in groups)
             room = [room[0] - size_bytes, room[1] - _total(groups, "signatures"), room[2] - _total(groups, "works")]
             taken += groups
             self.size_bytes -= size_bytes
-            self.bytes_by_sender[sender] -= size_bytes
+            self._by_client[sender] -= size_bytes
             if not queue:
-                del self._queues[sender], self.bytes_by_sender[sender]
+                del self._queue[sender], self._by_client[sender]
             elif allowed == turn:
-                self._queues[sender] = self._queues.pop(sender)
+                self._queue[sender] = self._queue.pop(sender)
             else:
                 break  # The batch is full, and the sender keeps its turn.
         return taken
