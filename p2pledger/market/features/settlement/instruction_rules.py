@@ -14,7 +14,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_ac
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
-from p2pledger.market.conditions.parties import has_role, same_party
+from p2pledger.market.conditions.parties import has_role, holder_of, same_party
 from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.conditions.retired import require_in_window, require_not_retired
 from p2pledger.market.features.settlement.agreement import (
@@ -315,7 +315,7 @@ def _may_reject(books: Books, place: BlockContext, row: InstructionRow, account:
         return False
     has_matched = row.matched is Matched.MATCHED and row.origin is Origin.PARTY and row.counterparty
     bound = (row.by, row.counterparty) if has_matched else (row.by,)
-    return not any(same_party(books, account, each) for each in bound)
+    return holder_of(books, account) not in [holder_of(books, each) for each in bound]
 
 
 def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
