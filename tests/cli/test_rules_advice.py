@@ -9,7 +9,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [4, 5, NEWEST_RULES])
+@pytest.mark.parametrize("version", [4, 5, 6, NEWEST_RULES])
 async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
     async with Cluster(1, directory=tmp_path / "net", rules=version, opening=False, processes=False):
         check = await trio.to_thread.run_sync(rules_check, tmp_path / "net")
@@ -17,7 +17,8 @@ async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
         parked = await trio.to_thread.run_sync(p2pledger, "parked", "broker-1", "-d", tmp_path / "net", "--json")
     assert (check["ok"], check["warning"], check["found"]) == (True, version < NEWEST_RULES, f"version {version}")
     assert check["missing"] == [gate.description for gate in Gate if gate.since > version]
-    assert check["risks"] == (list(RISKS.values()) if version < 6 else [])
+    assert check["risks"] == [risk for gate, risk in RISKS.items() if gate.since > version]
+    assert ("can escape a freeze" in check["advice"]) == (version < 7)
     assert all(risk in check["advice"] for risk in check["risks"])
     assert (retention["ok"], retention["warning"], retention["found"]) == (True, True, "off")
     assert parked.values["lines"] == []

@@ -29,8 +29,24 @@ RISKS: Final = {
     Gate.ONLY_LIVE_PROGRAMS_COUNT: "Regulators cannot freeze an amount of a party that has deployed 256 programs.",
     Gate.FINAL_PRICES: "An autocallable note can repay the wrong amount after a merger or a spin-off.",
     Gate.PROGRAM_NEEDS_ARE_CHECKED: "A program can take money although it needs a missing feature to pay it out.",
+    Gate.CUSTOMERS_ARE_OWNERS: "An omnibus customer's units can escape a freeze, or pay her broker's creditors.",
+    Gate.PRICES_HAVE_CURRENCIES: "A price in one currency can count in another, so collateral is valued wrongly.",
+    Gate.TRADES_CHECKED_ALIKE: "A party can trade past a bar or a limit by affirmation, offer, forward or repo.",
+    Gate.DEFAULT_BRINGS_NO_GAIN: "The losing side of a swap or a forward can shed its loss by defaulting.",
+    Gate.REVOKED_AUTHORITY_ENDS: "A venue can still add legs for an account that has revoked its authority.",
+    Gate.PROTECTION_IN_STOPS: "During a market-wide stop, members cannot hold or cancel trades, or lower limits.",
+    Gate.PAYMENTS_SETTLE_JOINTLY: "A borrower can default although a payment due at the same time covers its debt.",
+    Gate.EX_DATE_ON_EVERY_ROUTE: "A buyer in a book, an offer or a plain trade gets the dividend despite the ex-date.",
+    Gate.INCOME_ONCE_ACROSS_REGISTERS: "Units that cross between registers can earn a payment twice, or not at all.",
+    Gate.FIXINGS_KEEP_THEIR_TIME: "A delay can change the rate or the price at which a contract is fixed.",
+    Gate.INTEREST_BEFORE_PRINCIPAL: "A short issuer's money can repay principal while earlier coupons stay unpaid.",
+    Gate.OWN_UNITS_NEED_NO_FUNDING: "An issuer's own shares or bonds can delay a payment to all others by 30 days.",
+    Gate.IDEMPOTENCY_KEYS: "A payment that is retried with its key from another machine can be made twice.",
+    Gate.RESERVATIONS_SERVE_BOOKS: "Units that a venue has reserved cannot be sold in its own order book.",
+    Gate.INSTRUCTIONS_CAN_BE_REJECTED: "A stranger can fill a member's tasks with instructions that it cannot reject.",
+    Gate.UNMATCHED_WAIT_IS_LIMITED: "Unmatched instructions with distant dates stay in the state for years.",
 }
-"""For each version gate, the risk to a network whose rules version lacks it, the gravest first."""
+"""For each version gate, the risk to a network whose rules version lacks it: by version, the gravest first."""
 
 
 def rules_check(directory: Path | None) -> dict[str, Any] | None:
@@ -63,7 +79,7 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
             [
                 f"Under version {version} {halts}known wrong results remain:",
                 *(f"    - {risk}" for risk in risks),
-                f"    Version {NEWEST_RULES} removes these risks. It also corrects or adds:",
+                f"    Version {NEWEST_RULES} removes these risks." + " It also corrects or adds:" * bool(others),
                 *(f"    - {gate.description}" for gate in others),
                 "    Install this release on every node before the activated version begins."
                 if activated
