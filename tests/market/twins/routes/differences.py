@@ -12,7 +12,7 @@ from enum import Enum
 from p2pledger.market.conditions.custody import beneficiaries_of
 from p2pledger.market.features.obligations.rows import Obligation
 from tests.market.twins.market import ASSETS, CASH, ISSUER, PRICE_FEN
-from tests.market.twins.routes.hazards import HEIR, Coupon, CreditLine, Default, Dividend
+from tests.market.twins.routes.hazards import HEIR, Coupon, CreditLine, Default, Dividend, Sanction
 from tests.market.twins.routes.route import (
     ABROAD,
     BROKERS,
@@ -34,6 +34,7 @@ class Legitimate(Enum):
         "forward. The price of a later delivery allows for that."
     )
     CLOSE_OUT = "A default ends a forward, so the other side gets its gain in money instead of the delivery."
+    ENTRY = "Holder rules apply to units that enter a register, also if their owner brings them there to sell them."
     NO_SALE = "In a subscription the issuer sells, so the seller's position and her obstacles do not matter."
 
 
@@ -72,6 +73,9 @@ def is_allowed(route, hazards, used):
             return Legitimate.NO_CREDIT
         return None
 
+    if route.registers == 2 and Sanction("seller") in hazards:
+        used.add(Legitimate.ENTRY)
+        return False
     excuses = {excuse(each) for each in hazards if each.forbids}
     if None not in excuses:
         used |= excuses

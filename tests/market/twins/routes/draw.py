@@ -61,4 +61,4 @@ def draw(seed):
     drawn = _obstacles(random)
     if not any(issubclass(WAYS[each.way], Financing) for each in (first, second)):
         drawn = _events(random) + drawn
-    return Pair(first, second, tuple(drawn), random.randint(2, 9))
+    return Pair(first, second, tuple(drawn), random.randint(2, 4))

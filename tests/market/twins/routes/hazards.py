@@ -23,7 +23,7 @@ from p2pledger.primitives.text.dates import day_text
 from tests.market.market_world import account
 from tests.market.twins import events
 from tests.market.twins.deal import Input, Printed, described
-from tests.market.twins.market import CSDC, LOT, PRICE_FEN, PUBLISHER, REGULATORS, date, when
+from tests.market.twins.market import ASSETS, CSDC, LOT, PRICE_FEN, PUBLISHER, REGULATORS, date, when
 from tests.market.twins.routes.route import (
     AGREED_AT,
     BROKERS,
@@ -99,7 +99,7 @@ class Sanction(Prohibition):
     def operations(self, sale):
         yield TrustIssuer(CSDC, "sanctioned", PUBLISHER, True)
         yield IssueClaim(PUBLISHER, OWNERS[self.side], "sanctioned")
-        yield SetHolderRules(CSDC, SHARE, refused=("sanctioned",))
+        yield from (SetHolderRules(CSDC, ASSETS[each], refused=("sanctioned",)) for each in ("share", "successor"))
 
 
 @described
@@ -170,7 +170,7 @@ class Inheritance(Hazard):
 
     side: str
 
-    at = AFTER
+    at = when(8, 9)
 
     def operations(self, sale):
         yield self.order(Power.FORCED_TRANSFER, party=OWNERS[self.side], target=HEIR)
@@ -244,6 +244,17 @@ class Dividend(CorporateAction):
 @described
 class Reorganisation(CorporateAction):
     kind: str = "split"
+
+    def inputs(self):
+        yield from super().inputs()
+        yield Input(when(self.record_day + 1, 0, 30), self._publish)
+
+    def _publish(self, sale):
+        """The outturns of a share are together worth its former price."""
+        names = {"merger": ("successor",), "spin_off": ("share", "successor")}.get(self.kind, ())
+        price = str(PRICE_FEN / (1 + len(names)) / 100)
+        for name in names:
+            yield PublishValue(PUBLISHER, f"{asset_text(ASSETS[name])}/CNY@ICBC", date(sale.today), price)
 
     def event(self):
         outturn = "share" if self.kind in ("split", "stock_dividend") else "successor"

@@ -51,8 +51,8 @@ ENDS_AT = when(9)
 
 SHARE, ABROAD, DOLLARS = ASSETS["share"], ASSETS["share abroad"], asset_id("USD@ICBC")
 FEN_PER_CENT = 4
-HELD_LOTS, HELD_FEN = 100, 10**12
-"""The shares and the money with which each owner starts."""
+HELD_LOTS, HELD_FEN = 5, 10**12
+"""The shares and the money with which each owner starts. The income of all these shares buys less than a lot."""
 OWNERS = {"seller": account(NEWCOMERS[0]), "buyer": account(NEWCOMERS[1])}
 BROKERS = {"seller": account("broker"), "buyer": account("dealer")}
 """The omnibus accounts. Neither broker has units of its own."""
@@ -111,7 +111,7 @@ def _market(books):
                 yield Transfer(holder, BYSTANDER, asset, units)
     yield from (RegisterAccount(each, each, CSDC, Tier.BROKER, AccountKind.OMNIBUS) for each in BROKERS.values())
     yield Issue(DOLLARS, BYSTANDER, 10**15)
-    yield Issue(SHARE, BYSTANDER, 2 * HELD_LOTS * LOT)
+    yield from (Issue(ASSETS["unrelated"], each, 1) for each in OWNERS.values())  # An order needs something to hold.
     yield Cross(BYSTANDER, SHARE, b"CCDC", HELD_LOTS * LOT, _SALT)
 
 

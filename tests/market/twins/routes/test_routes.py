@@ -9,7 +9,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.twins.routes import hazards
 from tests.market.twins.routes.differences import Legitimate
 from tests.market.twins.routes.draw import ROUTES, draw
-from tests.market.twins.routes.hazards import Coupon, CreditLine, Default, Freeze
+from tests.market.twins.routes.hazards import Coupon, CreditLine, Default, Freeze, Sanction
 from tests.market.twins.routes.pair import Pair, candidates, play
 from tests.market.twins.routes.route import Route
 from tests.market.twins.shrink import shrink
@@ -40,17 +40,18 @@ def test_consecutive_seeds_cover_the_routes_of_a_sale_pairwise():
 
 
 NEEDS = {
-    Legitimate.NO_CREDIT: ("later instruction", CreditLine("buyer", forbids=True)),
-    Legitimate.SETTLEMENT_DATE: ("later instruction", Coupon(2)),
-    Legitimate.CLOSE_OUT: ("forward", Default("seller")),
-    Legitimate.NO_SALE: ("subscription", Freeze("seller")),
+    Legitimate.NO_CREDIT: (Route("later instruction"), CreditLine("buyer", forbids=True)),
+    Legitimate.SETTLEMENT_DATE: (Route("later instruction"), Coupon(2)),
+    Legitimate.CLOSE_OUT: (Route("forward"), Default("seller")),
+    Legitimate.ENTRY: (Route(registers=2), Sanction("seller")),
+    Legitimate.NO_SALE: (Route("subscription"), Freeze("seller")),
 }
 
 
 @pytest.mark.parametrize("difference", Legitimate)
 def test_each_legitimate_difference_occurs_and_is_counted(difference):
-    way, hazard = NEEDS[difference]
-    result = play(Pair(Route(), Route(way), (hazard,)), NEWEST_RULES)
+    route, hazard = NEEDS[difference]
+    result = play(Pair(Route(), route, (hazard,)), NEWEST_RULES)
     assert result.findings == []
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
 
