@@ -117,8 +117,8 @@ class TransactionIntent:
     """The maximum age of a cached fee for this transaction. Using the cache saves a round trip."""
     item: int | None = None
     """The index among the items of a bulk call."""
-    content: bytes = b""
-    """The ``content_digest``, if it may differ from ``digest``."""
+    ledger_digests: tuple[bytes, bytes] | None = None
+    """The request and the content by which the ledger knows the call, if not ``request`` and ``digest``."""
     is_repeat: bool = False
 
     def set_outcome(self, outcome: Outcome | None) -> None:
@@ -398,10 +398,8 @@ class ReliableSubmitter(Submissions):
             max_fee = fee * len(operations)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
             if once and is_enforced:
-                call, limit = (
-                    (once, intent.request, intent.content or intent.digest),
-                    self._genesis.parameters.max_transaction_bytes,
-                )
+                call = once, *(intent.ledger_digests or (intent.request, intent.digest))
+                limit = self._genesis.parameters.max_transaction_bytes
                 body = attach_key(
                     body, *call, is_strict=self._is_once_strict, signers=len(intent.keypairs), max_bytes=limit
                 )

@@ -241,10 +241,8 @@ class LedgerBase:
         A single call passes ``guesses``. It gets the queries that the call will probably need, to share one request.
         """
         operations = list(operations or ())
-        plain = () if prepared else self._normalise_operations(operations)
-        request = request_digest(operations) if once else b""
-        if once and (kept := self.client._outbox.find_by_key(once)) and kept.request == _digest_as_written(operations):
-            request = kept.request
+        plain: PlainCall = () if prepared else self._normalise_operations(operations)
+        request = _digest_as_written(operations) if once else b""
         if once and self.client.has_signed(once, request):
             return TransactionIntent((), bytes(32), (), once, b"", request)
         if prepared is None:
@@ -253,7 +251,7 @@ class LedgerBase:
                 prepared = await read_with_retry([self.client], prepare, timeout_s)
             except InvalidInput:
                 by = plain[0][1].get("source" if plain[0][0] == "transfer" else "by", "")
-                if first := await self._find_first(once, request, by, timeout_s):
+                if once and (first := await self._find_first(once, request_digest(operations), by, timeout_s)):
                     return TransactionIntent((), bytes(32), (), once, request, request, first)
                 raise
         for note in prepared.notes:
@@ -262,10 +260,11 @@ class LedgerBase:
         if not prepared.signers or (once and self.client.has_signed(once)):
             return TransactionIntent((), bytes(32), (), once, digest, request)
         made, payer = prepared.operations, prepared.signers[0]
-        content = content_digest(made, [fields for _, fields in _expand_trades(operations)], digest) if once else b""
-        return TransactionIntent(
-            made, payer, prepared.keypairs, once, digest, request, fee_age_s=prepared.fee_age_s, content=content
-        )
+        intent = TransactionIntent(made, payer, prepared.keypairs, once, digest, request, fee_age_s=prepared.fee_age_s)
+        if once:
+            written = [fields for _, fields in _expand_trades(operations)]
+            intent.ledger_digests = request_digest(operations), content_digest(made, written, digest)
+        return intent
 
     async def _find_first(self, once: str, request: bytes, by: object, timeout_s: float) -> Outcome | None:
         """Return the first outcome of a call that cannot be built any more. ``by`` names its signer, if known."""
@@ -503,7 +502,7 @@ class LedgerBase:
 
 
 def _digest_as_written(operations: Sequence[tuple[str, Mapping[str, FieldInput]]]) -> bytes:
-    """Return the digest by which an outbox of release 0.4.0 knows a call."""
+    """Return the digest by which an outbox knows a call. Durations stay unconverted, so a repeat has the same one."""
     written = [
         (name, {field: normalise_value(field, value) for field, value in fields.items() if value is not None})
         for name, fields in operations

@@ -11,7 +11,7 @@ The file is a sequence of entries, each its length in 4 bytes (big-endian) and t
     [3, height, valid_until]           the network was put back to this height: see ``roll_back``
     [4, id, first id, height, time_ms, objects joined by commas]                      it repeated an earlier success
 
-where *request* is a digest of the call as the caller wrote it. Earlier releases stored other digests.
+where *request* is a digest of the call as the caller wrote it. Earlier releases stored another digest, and read none.
 An entry that a crash has truncated was never sent.
 """
 

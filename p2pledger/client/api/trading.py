@@ -431,5 +431,5 @@ class TradingCalls(LedgerBase):
         if (names := self._resolver.all_names or self._resolver.founder_names(accounts)) is None:
             with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
                 names = await self._resolver.names_of(accounts)
-        values = *_outcome_values(outcome), to_trading_order(line, names or Names())
+        values: Any = (*_outcome_values(outcome), to_trading_order(line, names or Names()))
         return OrderOutcome(*values, is_repeat=outcome.is_repeat)
