@@ -44,8 +44,10 @@ def loan(tmp_path_factory):
         sides = "--by", "broker-5", "--with", "broker-6", "--publisher", "broker-1", "--greatest-age", 5
         agreed = made.run("contract", "agree", path, *sides)
         assert agreed.code == 0, agreed.talk
-        for day, value in ((-1, "0.5"), (0, "0.19")):
+        for day, value in ((-1, "0.5"), (0, "1.9")):
             ledger.market.publish_value(by="broker-1", name="SHIBOR", day=made.day(day), value=value).check()
+        ledger.market.correct_value(by="broker-1", name="SHIBOR", day=made.day(0), value="0.19", reason="typo").check()
+        assert "1.9 (typo)" in made.run("market", "values", "broker-1", "--name", "SHIBOR").data
         for days in (1, 1, 1, 7, 7):
             before_ms = ledger.transfer("broker-8", "broker-7", CASH, 1).time_ms
             cluster.advance(timedelta(days=days))
