@@ -23,11 +23,13 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus, open_act
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import Quotes, currency_of
-from p2pledger.market.conditions.reorganisations import Change, changes_since, outturn_since
+from p2pledger.market.conditions.reorganisations import Change, changes_since, outturn_since, timed_changes
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.observed import Observed
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
@@ -166,24 +168,32 @@ def owed_for(
 def _price_of_right(
     books: Books, place: BlockContext, exercise: Change, publishers: tuple[bytes, ...]
 ) -> Fraction | None:
-    """Return a right's last price in the subscription money, or else the gain from exercising it; None if unknown."""
+    """Return a right's last price in the subscription money, or else the gain from exercising it; None if unknown.
+
+    It is fixed at the end of the deadline. If neither price was published by then, the current ones count.
+    """
     terms, [share] = exercise.terms, exercise.parts
-    for asset, ratio, cost in ((terms.asset, Fraction(1), Fraction(0)), (share.asset, share.ratio, exercise.price)):
+
+    def price(fixed: Published, asset: bytes) -> Fraction:
         register = books.register(register_of(asset))
         assert register is not None, "the state is broken: an asset without a register"
-        told = Published(books=books, publishers=(register.depository, *publishers), greatest_age=_LAPSE_PRICE_DAYS)
+        prices = books, replace(fixed, publishers=(register.depository, *publishers)), terms.money, terms.record_day
+        version, currency = place.rules_version, currency_of(terms.money)
+        return Valuation(*prices, is_historic=True, rules_version=version, assumed_currency=currency).price(asset)
+
+    def value(fixed: Published) -> Fraction:
         with suppress(InvalidInput):
-            price = Valuation(
-                books,
-                told,
-                terms.money,
-                terms.record_day,
-                is_historic=True,
-                rules_version=place.rules_version,
-                assumed_currency=currency_of(terms.money),
-            ).price(asset)
-            return ratio * max(price - cost, Fraction(0))
-    return None
+            return price(fixed, terms.asset)
+        return share.ratio * max(price(fixed, share.asset) - exercise.price, Fraction(0))
+
+    due_ms = U64_MAX
+    if place.has(Gate.FIXINGS_KEEP_THEIR_TIME):
+        lapses = (at_ms for at_ms, each in timed_changes(books, terms.asset, 0) if each.terms == terms)
+        due_ms = next(lapses, 0) or require_action(books, exercise.id).record_ms
+    try:
+        return Published(books=books, greatest_age=_LAPSE_PRICE_DAYS).fix(value, due_ms, U64_MAX, lambda _: U64_MAX)
+    except InvalidInput:
+        return None
 
 
 def lapse_of(books: Books, place: BlockContext, asset: bytes) -> Change | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from decimal import Decimal
 
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release, Transfer
@@ -97,7 +98,11 @@ class Episode:
         else:
             value = PUBLISHER, f"{name}/{FOREIGN}", day
             self.send(time_ms, PublishValue(PUBLISHER, f"{cash}/{FOREIGN}", day, "2"))
-            self.send(time_ms, PublishValue(*value, "999"), CorrectValue(*value, f"{2 * float(price):g}", "typo"))
+            self.send(
+                time_ms,
+                PublishValue(*value, "999"),
+                CorrectValue(*value, f"{(2 * Decimal(price)).normalize():f}", "typo"),
+            )
 
     def run_short(self, who: bytes, start_ms: int, end_ms: int) -> None:
         room = self.room

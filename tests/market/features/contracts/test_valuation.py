@@ -4,8 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.features.netting.cover import Prices
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.contracts import CorrectValue, ExerciseContract, PublishValue
@@ -28,10 +30,13 @@ from tests.market.features.contracts.contracts import (
 )
 from tests.market.features.contracts.defaults import repo_market
 from tests.market.features.corporate_actions.bonds import tasks
+from tests.market.features.corporate_actions.reorganising import announce, with_outturns
 from tests.market.features.corporate_actions.servicing import announced, fund, told
+from tests.market.features.netting import house
 from tests.market.features.orders.stops import stopped
 from tests.market.features.repo import repos
 from tests.market.features.settlement import fails
+from tests.market.interplay import owed_rights
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar
 
@@ -168,6 +173,30 @@ def test_a_fixing_is_the_same_whenever_its_task_runs(sent, is_delayed):
         world.do(operation, "sse" if operation.by == SSE else "auditor", at_ms=at(TODAY + 1, *time))
     world.pass_days(3)
     assert world.free("alice", CASH) - 50_000 == 100
+
+
+@pytest.mark.parametrize("is_delayed", [False, True])
+def test_lapsed_rights_are_fixed_at_their_deadline(is_delayed):
+    owed_rights.debt(world := with_outturns(founded()))
+    owed_rights.closing_price(with_dollars(world), "0.5")
+    announce(world, owed_rights.LAPSE, 0)
+    before = owed_rights.cash(world)
+    if is_delayed:
+        stopped(world, at(TODAY + 2, 10))
+    world.pass_days(1)
+    world.do(CorrectValue(account("csdc"), asset_text(SHARE), TODAY, "2", "typo"), "csdc")
+    world.pass_days(3)
+    assert owed_rights.gains(world, before) == {"alice": -5_000, "bob": 5_000}
+
+
+def test_netting_converts_cover_and_keeps_the_price_of_a_declared_default():
+    world, name = house.capped(), f"{asset_text(SHARE)}/USD@ICBC"
+    [(_, market)], declared_ms = world.books.rows(MarketRow), at(TODAY + 1, 9)
+    values = [PublishValue(AUDITOR, name, TODAY + 1, "1"), PublishValue(AUDITOR, RATE, TODAY + 1, "7")]
+    world.do(values, "auditor", at_ms=declared_ms)
+    world.do(CorrectValue(AUDITOR, RATE, TODAY + 1, "8", "typo"), "auditor")
+    assert Prices(world.books, market, declared_ms).newest(SHARE) == 700
+    assert Prices(world.books, market, world.now_ms).cover_value(BOB) == 1_000 + 100 * 640
 
 
 def test_an_exercise_in_the_evening_cannot_have_the_price_of_noon():
