@@ -22,7 +22,7 @@ from p2pledger.primitives.market.board import PostIndication
 from p2pledger.primitives.market.cap_table import AddRecord, GrantOptions, RecordKind, SetShareClass
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.confidential import EnterPool
-from p2pledger.primitives.market.contracts import AgreeContract
+from p2pledger.primitives.market.contracts import AgreeContract, PublishValue
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Power
@@ -147,6 +147,7 @@ def market():
             [SetVenue(account("csdc"), BOND, SSE, True), terms, AdmitTrader(SSE, account(other), True)], "sse", "csdc"
         )
     world.do([replace(venue.ask("alice", 1, 100), book=terms.id) for _ in OTHERS], "alice")
+    world.do([PublishValue(ALICE, name, day, "1") for name in "AB" for day in (1, 2)], "alice")
     offerings = with_offerings(world, *OTHERS)
     company = add_company(world)
     programs = add_programs(world)
@@ -159,6 +160,7 @@ def market():
     write(world, lambda books: add_ballots(books, vote.id))
     values = {
         **dict.fromkeys(("party", "subject", "member", "who", "owner"), ALICE),
+        "published_values()": {"publisher": ALICE, "name": ""},
         "reader": account("regulator"), "account": POOL,
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,

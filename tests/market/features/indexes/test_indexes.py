@@ -75,6 +75,8 @@ def arguments_of(name, own):
         return (0,)
     if name.startswith("program_"):
         known["operation"] = encode(CallProgram(DAVE, ALICE).values())
+    if name == "published_values":
+        known["name"] = ""
     if name == "present_terms":
         known["amendment"] = encode(IssueClaim(DAVE, ALICE, "country").values())
     return tuple(

@@ -28,6 +28,7 @@ from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
@@ -248,6 +249,9 @@ def _price(books: Books, place: BlockContext, calendar: CalendarRow, penalty: Pe
 
     def price(fixed: Published) -> Fraction:
         prices = books, fixed, penalty.money, penalty.day
-        return Valuation(*prices, is_historic=True, rules_version=place.rules_version).price(penalty.asset)
+        version, currency = place.rules_version, currency_of(penalty.money)  # The rules declare that currency.
+        return Valuation(*prices, is_historic=True, rules_version=version, assumed_currency=currency).price(
+            penalty.asset
+        )
 
     return told.fix(price, calendar.cut_off_ms(penalty.day) + 1, place.time_ms, partial(after_cut_off_ms, calendar))

@@ -7,7 +7,7 @@ from operator import attrgetter
 
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.market.conditions.calendars import calendar_key, require_calendar
-from p2pledger.market.conditions.quotes import price_name
+from p2pledger.market.conditions.quotes import currency_of, price_name
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, debts_of
 from p2pledger.market.features.settlement.fails.outages import running_days_after
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
@@ -131,7 +131,7 @@ def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> It
                     missing.setdefault((publisher, penalty.asset, penalty.money, penalty.day), item.time_ms)
     for (publisher, asset, money, day), time_ms in missing.items():
         has_currency = read.place.has(Gate.PRICES_HAVE_CURRENCIES)
-        name = price_name(read.books, asset, money) if has_currency else asset_text(asset)
+        name = price_name(read.books, asset, money, currency_of(money)) if has_currency else asset_text(asset)
         what = f"penalties wait for the price of {name} on {day_text(day)}"
         yield TaskLine("publish_value", asset, publisher, time_ms, what)
 
