@@ -1129,6 +1129,13 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("text", 1, 140),
         )),
     ),
+    159: (  # set_face_value
+        (7, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+        )),
+    ),
     161: (  # set_book
         (5, 0, (
             ("bytes", 32, 32),

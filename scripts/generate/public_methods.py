@@ -4,7 +4,8 @@ PUBLIC_METHODS = {
     "client": {
         "Client": """aclose actions assets at ballots batch beneficiaries block board book book_bars book_orders
             book_trades books breaks campaign capacity channels check_trades connect contract contracts counters
-            cycle_legs cycle_nets directory draft evidence explain fail_rules final_height finish follow forecast forks
+            cycle_legs cycle_nets directory draft evidence explain face_values
+            fail_rules final_height finish follow forecast forks
             genesis hash_lock head holders holdings identifiers income index_port instruction instruction_list
             instruction_reasons instructions investor keep_outbox least_fee limits lookup losses lottery money_supply
             negotiations netting next_block node obligations offering offerings order_records orders outturns

@@ -85,25 +85,29 @@ def show_asset(asset: SecurityArgument, query: Query) -> None:
     from p2pledger.primitives.text.amounts import amount_text
     from p2pledger.primitives.text.dates import day_text
     from p2pledger.primitives.text.display import escape_invisible
+    from p2pledger.services.face_values import fetch_face_values
 
     wanted = asset_id(asset)
     before = (int.from_bytes(wanted, "big") - 1).to_bytes(len(wanted), "big")
 
-    async def ask(client: Queries, names: Names) -> tuple[AssetLine, InstrumentRow | None, dict[str, object]]:
+    async def ask(client: Queries, names: Names) -> tuple[AssetLine, InstrumentRow | None, str, dict[str, object]]:
         require_asset(names.decimals, wanted)
         page = await client.assets(after=before, limit=1)
         if not page.lines or page.lines[0].asset != wanted:
             raise InvalidInput(f"there is no asset {asset_text(wanted)} at height {page.height}", code="unknown_asset")
         row = dict((await client.rows(InstrumentRow.table, after=before, limit=1)).lines).get(wanted)
-        return page.lines[0], InstrumentRow.decode(row) if row else None, {"height": page.height, **time_of(client)}
+        face = (await fetch_face_values(client, wanted)).get(asset_text(wanted))
+        state = {"height": page.height, **time_of(client)}
+        return page.lines[0], InstrumentRow.decode(row) if row else None, f"{face:f}" if face else "", state
 
-    (line, row, state), names = query.read(ask, asset=wanted)
+    (line, row, face_value, state), names = query.read(ask, asset=wanted)
     facts = {
         "asset": asset_text(wanted),
         "name": line.name,
         "kind": AssetKind(line.kind).name.lower(),
         "issuer": who_text(names, line.issuer),
         "outstanding": amount_text(line.issued - line.redeemed, line.decimals),
+        "face_value": face_value,
     }
     described = {}
     if row is not None:

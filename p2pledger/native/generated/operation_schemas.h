@@ -1343,6 +1343,14 @@ static const struct field FIELDS_152_0[] = {
 };
 static const struct schema SCHEMAS_152[] = {{FIELDS_152_0, 7, 5, 0}, {NULL, 0, 0, 0}};
 
+/* set_face_value */
+static const struct field FIELDS_159_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_159[] = {{FIELDS_159_0, 7, 3, 0}, {NULL, 0, 0, 0}};
+
 /* set_book */
 static const struct field FIELDS_161_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -2576,6 +2584,7 @@ static const struct schema *const SCHEMAS[] = {
     [141] = SCHEMAS_141,
     [142] = SCHEMAS_142,
     [152] = SCHEMAS_152,
+    [159] = SCHEMAS_159,
     [161] = SCHEMAS_161,
     [162] = SCHEMAS_162,
     [163] = SCHEMAS_163,

@@ -154,6 +154,7 @@ class Gate(Enum):
     PAYMENTS_SETTLE_JOINTLY = 7, "Payments of contracts that are due together and covered together cause no default."
 
     IDEMPOTENCY_KEYS = 7, "A transaction may carry an idempotency key, whose repeats are refused for at least a day."
+    FACE_VALUES = 7, "A security can have a face value, which a split divides."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

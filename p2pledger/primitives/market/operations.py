@@ -16,6 +16,7 @@ from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.cross_ledger import CROSS_LEDGER_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS
+from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS
 from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS
@@ -74,6 +75,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *OBLIGATION_OPERATIONS,
     # Channels, from 140.
     *CHANNEL_OPERATIONS,
+    # Face values, from 159.
+    SetFaceValue,
     # Order books, from 161.
     *TRADING_OPERATIONS,
     # Reorganisations, from 167.

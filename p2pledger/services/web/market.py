@@ -8,11 +8,13 @@ from typing import Annotated, Final
 
 from p2pledger.engine.ledger.tables import Asset, Holding, Party, Table
 from p2pledger.market.conditions.instruments import InstrumentRow, circulating
+from p2pledger.market.features.instruments.face_values import FaceValueRow
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.views import Actions
 from p2pledger.primitives.schema.field_types import AssetName
 from p2pledger.primitives.schema.forms import OPTIONAL
+from p2pledger.primitives.text.prices import price_text
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import After, Limit, Resource, read
 
@@ -62,6 +64,7 @@ class Description:
 class InstrumentAnswer:
     instrument: InstrumentLine
     description: Description | None
+    face_value: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,11 +134,13 @@ def instruments(look: ReadContext, after: AfterAsset = b"", limit: Limit = 100) 
 def instrument(look: ReadContext, asset: AssetName) -> InstrumentAnswer:
     """One instrument, with its reference data."""
     line, told = _instrument(look, asset, look.asset(asset)), look.read.books.row(InstrumentRow, asset)
+    face = look.read.books.row(FaceValueRow, FaceValueRow.key(asset))
+    face_value = price_text(face.face_value) if face and face.face_value else ""
     if told is None:
-        return InstrumentAnswer(line, None)
+        return InstrumentAnswer(line, None, face_value)
     words = told.status.name.lower(), told.nature.name.lower(), told.cfi, told.mic, told.ticker, told.currency
     return InstrumentAnswer(
-        line, Description(*words, told.issue_day, told.maturity_day, told.governing_law, told.documents)
+        line, Description(*words, told.issue_day, told.maturity_day, told.governing_law, told.documents), face_value
     )
 
 

@@ -75,6 +75,7 @@ from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.cross_ledger import CROSS_LEDGER_OPERATIONS, Earmark
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS
+from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS, TASK_BYTES
 from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS, Propose
@@ -688,6 +689,10 @@ class Room:
         asset = self.pick((BOND, SHARE, BOND_ACROSS))
         venue = account("sse") if not self.one_in(6) else self.pick((account("alice"), STRANGER))
         return instruments.SetVenue(self.keeper(asset), asset, venue, not self.one_in(4))
+
+    def set_face_value(self) -> Operation:
+        asset = self.pick((BOND, BOND, SHARE, CASH))
+        return SetFaceValue(self.keeper(asset), asset, self.pick((0, 1, 100 * 10**8)))
 
     def set_holder_rules(self) -> Operation:
         asset = self.pick((SHARE, SHARE, BOND))

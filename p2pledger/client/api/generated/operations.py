@@ -1735,6 +1735,14 @@ class Operations(Generic[_T]):
     ) -> _T:
         """Creates or replaces a calendar. Locked instructions keep their dates and times."""
     def set_calendar(self, /, **fields: Any) -> _T: ...
+    def set_face_value(
+        self, /, *,
+        by: str | bytes,
+        asset: str | bytes,
+        face_value: _Number,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Sets the face value of one unit of a security. Signed by ``by``, its depository."""
     def set_fail_rules(
         self, /, *,
         by: str | bytes,

@@ -5,6 +5,7 @@ from p2pledger.client.api.views.ballots import BallotViews
 from p2pledger.client.api.views.board import BoardViews
 from p2pledger.client.api.views.channels import ChannelViews
 from p2pledger.client.api.views.credit import CreditViews
+from p2pledger.client.api.views.face_values import FaceValueViews
 from p2pledger.client.api.views.governance import GovernanceViews
 from p2pledger.client.api.views.joined import JoinedViews
 from p2pledger.client.api.views.keys import KeyViews
@@ -23,6 +24,7 @@ class FeatureViews(
     BoardViews,
     ChannelViews,
     CreditViews,
+    FaceValueViews,
     GovernanceViews,
     JoinedViews,
     KeyViews,

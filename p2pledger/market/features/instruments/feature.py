@@ -13,12 +13,13 @@ from p2pledger.market.feature import (
     NotApplicable,
     View,
 )
-from p2pledger.market.features.instruments import holder_rules, listing, mirrors, reports, views
+from p2pledger.market.features.instruments import face_values, holder_rules, listing, mirrors, reports, views
 from p2pledger.market.features.instruments.reorganisation import FOLLOWERS
 from p2pledger.market.features.instruments.retention import RETENTIONS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.schema.fields import (
     AssetName,
     Switch,
@@ -28,14 +29,24 @@ _NO_UNITS: Final = NotApplicable("it describes and restricts assets, and moves n
 
 INSTRUMENTS: Final = Feature(
     name="instruments",
-    rows=(InstrumentRow, Accreditation, Venue, HolderRules, HolderSum, Counting, mirrors.Statement),
-    rules={**listing.RULES, **holder_rules.RULES, **mirrors.RULES},
+    rows=(
+        InstrumentRow,
+        Accreditation,
+        Venue,
+        HolderRules,
+        HolderSum,
+        Counting,
+        mirrors.Statement,
+        face_values.FaceValueRow,
+    ),
+    rules={**listing.RULES, **holder_rules.RULES, **mirrors.RULES, SetFaceValue: face_values.SetFaceValueRule()},
     scheduled_tasks={DueKind.COUNT_HOLDERS: holder_rules.count_holders},
     views=(
         View("breaks", views.breaks, (AssetName("asset", optional=True), Switch("all")), Tells.PUBLIC),
         View(
             "breaks_page", views.breaks_page, (AssetName("asset", optional=True), Switch("all"), CURSOR), Tells.PUBLIC
         ),
+        View("face_values", face_values.face_values, (AssetName("asset", optional=True), CURSOR), Tells.PUBLIC),
     ),
     indexes=(),
     invariants=(),
@@ -45,5 +56,5 @@ INSTRUMENTS: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=RETENTIONS,
-    reorganisation=FOLLOWERS,
+    reorganisation=(*FOLLOWERS, face_values.FOLLOWER),
 )

@@ -14,7 +14,7 @@ STANDING = {
     "parties": "Party Owner PartyAccount Lookalike Beneficiary Permission Claim Trusted",
     "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow",
     "recovery": "GuardiansRow RecoveryRow RecoveredRow",
-    "instruments": "InstrumentRow Accreditation Venue HolderRules HolderSum",
+    "instruments": "InstrumentRow FaceValueRow Accreditation Venue HolderRules HolderSum",
     "restrictions": "RestrictionRow RestrictedShare",
     "calendars": "CalendarRow FormerCalendar",
     "settlement": "LimitRow CommitmentRow Position FailRulesRow CategoryRow Mandate Outages UnmatchedReview",

@@ -96,7 +96,7 @@ async function notes(name) {
 const instrumentState = (status) => mark(status === "active" ? "good" : "warn", said("instrument", status));
 
 async function one(name) {
-  const { instrument, description, at } = await get(`instruments/${part(name)}`);
+  const { instrument, description, face_value: faceValue, at } = await get(`instruments/${part(name)}`);
   const [{ company, blocks }, pooled, bearer, largest, holders, actions, orders] = await Promise.all([
     instrument.kind === "security" ? services(name) : {},
     pool(name).catch((error) => block("", failure(error), { wide: true })),
@@ -127,6 +127,7 @@ async function one(name) {
           [t("ticker"), text(about.ticker ?? "")],
           [t("venue"), about.mic],
           [t("currency"), about.currency],
+          [t("instrument.face_value"), faceValue],
           [t("issue_day"), about.issue_day],
           [t("maturity_day"), about.maturity_day],
           [t("law"), text(about.governing_law ?? "")],
