@@ -314,7 +314,9 @@ def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str
             names = await known_names(client, remote)
             spelling = None if who in names.accounts else translated(settings.accounts, who)
             account = account_named_by(names, settings.accounts.get(who, spelling or who)) if who else b""
-            answers = Answers(asked, box.inbox, settings, names, box.may_see, remote.ahead_ms())
+            answers = Answers(
+                asked, box.inbox, await settings.with_ledger_face_values(asked), names, box.may_see, remote.ahead_ms()
+            )
             return await make(client, answers, account)
 
     with _mailbox(acting.directory, acting.member) as box:

@@ -41,6 +41,8 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
+from p2pledger.services.face_values import face_value_of
+from p2pledger.services.iso20022.amounts import check_amounts
 from p2pledger.services.iso20022.identifiers import Identifiers, parties_by_lei
 from p2pledger.services.iso20022.inbox import Inbox, Message
 from p2pledger.services.iso20022.incoming import (
@@ -134,6 +136,7 @@ class Gateway:
         standing = await read_standing(client)
         names = await Ledger(client, ()).names()
         tables[Table.GOVERNANCE] = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
+        settings = await settings.with_ledger_face_values(client)
         return cls(client, inbox, settings, keys, names, TableReader(tables), standing.in_force)
 
     async def process(self, number: int) -> Processed:
@@ -156,6 +159,10 @@ class Gateway:
                 request = read_request(envelope.document)
                 try:
                     instruct = await self._instruct(request)
+                    if self.settings.check_amounts and request.amount and request.transaction_type == "TRAD":
+                        trade = self._identifiers.amounts(request, instruct.legs[0].asset)
+                        decimals = self.names.decimals[instruct.legs[-1].asset]
+                        check_amounts(envelope.document[0], trade, decimals, pays=request.pays)
                 except Rejected:
                     if not await self._has_sent(message, request, account):
                         raise
@@ -368,7 +375,7 @@ class Gateway:
             return True
         parts = await parts_of(self.client, found)
         for leg in (each for each in found.legs if is_security(each.asset)):
-            face = self.settings.face_values.get(leg.asset[:12].decode(), 0) if request.is_face_amount else 1
+            face = (face_value_of(self.settings.face_values, leg.asset) or 0) if request.is_face_amount else 1
             settled = sum(each.amount for part in parts for each in part.legs if each.asset == leg.asset)
             if request.quantity.scaleb(leg.decimals) in (leg.amount * face, (leg.amount + settled) * face):
                 return True

@@ -14,8 +14,10 @@ from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import asset_text, match_known_name
 from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import Names
+from p2pledger.services.face_values import SET_FACE_VALUE_HINT, face_value_of
 from p2pledger.services.iso20022.incoming import Cancellation, Rejected, Request
 from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings, translated
+from p2pledger.services.trade_amounts import Amount, TradeAmounts, UnknownFaceValue
 
 
 async def parties_by_lei(client: Queries) -> dict[str, list[bytes]]:
@@ -68,12 +70,13 @@ class Identifiers:
             )
             raise Rejected(what, hint=hint, code="DEPT")
         security = self._asset(isin, places[0] if places else "", "DSEC", "DEPT")
-        face = self.settings.face_values.get(isin) if request.is_face_amount else Decimal(1)
-        if face is None:
-            hint = f"Give the quantity as Unit, or add {isin} to [face_values] in {SETTINGS_FILE}"
-            raise Rejected("the ledger counts units, and the face value of one unit is unknown", hint=hint, code="DQUA")
+        try:
+            units = self.amounts(request, security).units()
+        except UnknownFaceValue as error:
+            hint = f"{SET_FACE_VALUE_HINT}. Or give Unit, or add {isin} to [face_values] in {SETTINGS_FILE}"
+            raise Rejected(str(error), hint=hint, code="DQUA") from None
         deliverer, receiver = (own, other) if request.delivers else (other, own)
-        delivery = Leg(deliverer, receiver, security, self._units(request.quantity, face, security, "DQUA"))
+        delivery = Leg(deliverer, receiver, security, self._units(request.quantity, units, security, "DQUA"))
         if request.amount is None:
             return (delivery,)
         money = self._asset(request.currency, "", "NCRR", "NCRR")
@@ -82,7 +85,12 @@ class Identifiers:
             for text, account in ((request.cash_account, own), (request.counterparty_cash_account, other))
         )
         payer, payee = (ours, theirs) if request.pays else (theirs, ours)
-        return delivery, Leg(payer, payee, money, self._units(request.amount, Decimal(1), money, "DMON"))
+        return delivery, Leg(payer, payee, money, self._units(request.amount, request.amount, money, "DMON"))
+
+    def amounts(self, request: Request, security: bytes) -> TradeAmounts:
+        """Return the quantity and the settlement amount of a message."""
+        face_value, net = face_value_of(self.settings.face_values, security), Amount(request.amount or Decimal(0))
+        return TradeAmounts(request.quantity, request.currency, request.is_face_amount, face_value, net=net)
 
     def isins(self, request: Request | Cancellation) -> set[str]:
         """Return the securities that a message names, by ISIN or by another identifier that the settings know."""
@@ -115,10 +123,12 @@ class Identifiers:
             raise Rejected(what, hint=hint, code=misplaced)
         return kept[register]
 
-    def _units(self, amount: Decimal, per_unit: Decimal, asset: bytes, code: str) -> int:
+    def _units(self, amount: Decimal, whole_units: Decimal, asset: bytes, code: str) -> int:
+        """Convert ``whole_units``, which a message states as ``amount``, to the asset's smallest units."""
         decimals = self.names.decimals[asset]
-        units = Fraction(amount) / Fraction(per_unit) * 10**decimals
+        units = Fraction(whole_units) * 10**decimals
         if units.denominator != 1 or not 0 < units <= U64_MAX:
+            per_unit = (amount / whole_units).normalize() if whole_units else Decimal(1)
             why = f"it must be a positive multiple of {per_unit.scaleb(-decimals):f}, within 64 bits"
             raise Rejected(f"{amount:f} is not a valid amount of {asset_text(asset)}", why=why, code=code)
         return int(units)

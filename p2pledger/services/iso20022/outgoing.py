@@ -20,6 +20,7 @@ from p2pledger.primitives.responses.views import (
     Positions,
 )
 from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.entering import denial_of, is_security, replacement_of
 from p2pledger.services.iso20022.inbox import Message
 from p2pledger.services.iso20022.incoming import Envelope, Rejected, Request, read_cancellation
@@ -303,7 +304,7 @@ def _register(asset: bytes) -> str:
 
 
 def _quantity(asset: bytes, units: int, decimals: int, face_values: Mapping[str, Decimal]) -> _Content:
-    amount, face = Decimal(units).scaleb(-decimals), face_values.get(_instrument(asset))
+    amount, face = Decimal(units).scaleb(-decimals), face_value_of(face_values, asset)
     return {"FaceAmt": amount * face} if face else {"Unit": amount}
 
 

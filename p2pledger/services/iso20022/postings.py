@@ -24,6 +24,7 @@ from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.views import InstructionStatement, LegLine
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.typed_times import read_day
+from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.answering import Answers
 from p2pledger.services.iso20022.entering import is_security
 from p2pledger.services.iso20022.grammar import AMOUNT
@@ -89,8 +90,8 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
             {
                 "FinInstrmId/ISIN": isin,
                 "SfkpgPlc/SfkpgPlcFrmt/Prtry": {"Tp": {"Id": "RGST", "Issr": "p2pledger"}, "Id": register},
-                "OpngBal": {"ShrtLngInd": "LONG", "OpngBal/Frst/Qty": _quantity(isin, opening[account, asset], to)},
-                "ClsgBal": {"ShrtLngInd": "LONG", "ClsgBal/Fnl/Qty": _quantity(isin, closing[account, asset], to)},
+                "OpngBal": {"ShrtLngInd": "LONG", "OpngBal/Frst/Qty": _quantity(asset, opening[account, asset], to)},
+                "ClsgBal": {"ShrtLngInd": "LONG", "ClsgBal/Fnl/Qty": _quantity(asset, closing[account, asset], to)},
                 "Tx": lines,
             }
         )
@@ -120,8 +121,8 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
     return written(POSTINGS, {"SctiesTxPstngRpt": content}, answers.settings)
 
 
-def _quantity(isin: str, units: Decimal, to: Recipient) -> _Content:
-    face = to.settings.face_values.get(isin)
+def _quantity(asset: str, units: Decimal, to: Recipient) -> _Content:
+    face = face_value_of(to.settings.face_values, asset_id(asset))
     return {"FaceAmt": units * face} if face else {"Unit": units}
 
 
@@ -222,7 +223,7 @@ class _Block:
             f"SttlmTxOrCorpActnEvtTp/{kind}": code if all(code.values()) else None,
             "SctiesMvmntTp": "DELI" if moved.change < 0 else "RECE",
             "Pmt": "APMT" if payments else "FREE",
-            "PstngQty/Qty": _quantity(moved.asset.partition("@")[0], moved.amount, to),
+            "PstngQty/Qty": _quantity(moved.asset, moved.amount, to),
             "PstngAmt": payments[0] if len(payments) == 1 else None,
             "TradDt/Dt/Dt": told and day_text(told.trade_day),
             "FctvSttlmDt/DtTm": time_text(moved.time_ms),

@@ -4,23 +4,33 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
+from p2pledger.client.api.queries import Queries
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
-from p2pledger.services.iso20022.inbox import FOLDER
+from p2pledger.services.face_values import (
+    SETTINGS_FILE,
+    fetch_face_values,
+    load_face_values,
+)
 from p2pledger.services.iso20022.versions import WRITTEN, family
 
 __all__ = ["SETTINGS_FILE", "Settings"]
 
-SETTINGS_FILE: Final = f"{FOLDER}/settings.toml"
 _TABLES: Final = ("accounts", "registers", "face_values", "securities")
-_TYPES: Final = {**dict.fromkeys(_TABLES, dict[str, str | int]), "calendar": str, "versions": list[str], "schemas": str}
+_TYPES: Final = {
+    **dict.fromkeys(_TABLES, dict[str, str | int]),
+    "calendar": str,
+    "versions": list[str],
+    "schemas": str,
+    "check_amounts": bool,
+}
 _BIC: Final = re.compile("[A-Z]{6}[A-Z2-9][A-NP-Z0-9]([A-Z0-9]{3})?")
 """Matches a BIC. It is stricter than the schemas' pattern, which many account numbers fit too."""
 
@@ -33,7 +43,8 @@ class Settings:
     register. ``face_values``: ISIN -> face amount of one unit. ``calendar`` None: that of the security's register.
 
     ``securities``: another identifier -> ISIN. ``versions``: outgoing versions to use instead of the defaults.
-    ``schemas``: a folder of ISO's schemas, against which messages are validated.
+    ``schemas``: a folder of ISO's schemas, against which messages are validated. ``check_amounts``: whether the
+    price and the components of a settlement amount must agree with it.
     """
 
     accounts: Mapping[str, str] = field(default_factory=dict)
@@ -43,6 +54,7 @@ class Settings:
     securities: Mapping[str, str] = field(default_factory=dict)
     versions: tuple[str, ...] = ()
     schemas: Path | None = None
+    check_amounts: bool = True
 
     @classmethod
     def load(cls, directory: Path) -> Settings:
@@ -63,13 +75,23 @@ class Settings:
         if schemas is not None and not any((path.parent / schemas).glob("*.xsd")):
             top.refuse("schemas must name a folder of .xsd files")
         tables = ({key: str(each) for key, each in given.get(name, {}).items()} for name in _TABLES)
-        accounts, registers, faces, securities = tables
-        for isin, face in faces.items():
-            if not re.fullmatch(r"[0-9]{1,12}(\.[0-9]{1,5})?", face) or not Decimal(face):
-                top.refuse(f"the face value of {isin} is {face!r}, not a positive number")
-        face_values = {isin: Decimal(face) for isin, face in faces.items()}
+        accounts, registers, _, securities = tables
+        face_values = load_face_values(directory)
         folder = None if schemas is None else path.parent / schemas
-        return cls(accounts, registers, face_values, calendar, securities, tuple(versions), folder)
+        return cls(
+            accounts,
+            registers,
+            face_values,
+            calendar,
+            securities,
+            tuple(versions),
+            folder,
+            given.get("check_amounts", True),
+        )
+
+    async def with_ledger_face_values(self, client: Queries) -> Settings:
+        """Return these settings with the ledger's face values, which take precedence."""
+        return replace(self, face_values={**self.face_values, **await fetch_face_values(client)})
 
     def version_of(self, message: str) -> str:
         """Return the version in which a message is written, given its default one."""

@@ -182,7 +182,9 @@ _INSTRUMENT: Final = tags("Symbol SecurityID SecurityIDSource")
 _BOOK: Final = _INSTRUMENT | tags("SecurityExchange")
 _ACCOUNT: Final = tags("Account NoPartyIDs PartyID PartyRole")
 _TARGETS: Final = tags("NoTargetPartyIDs TargetPartyID")
-_AMOUNTS: Final = tags("Currency SettlCurrency TradeDate SettlDate GrossTradeAmt NetMoney AccruedInterestAmt")
+_AMOUNTS: Final = tags(
+    "Currency SettlCurrency TradeDate SettlDate GrossTradeAmt NetMoney AccruedInterestAmt ContractMultiplier"
+)
 
 _SIDE: Final[dict[int, Choice]] = {Tag.Side: _only("1 2")}
 _SECURITY: Final[dict[int, Choice]] = {
@@ -231,9 +233,10 @@ _ORDER: Final[dict[int, Choice]] = {
     Tag.OrderAttributeType: _except("9", "an order that is not hidden"),
 }
 _POST_TRADE: Final[dict[int, Choice]] = {
-    **_DEAL,
+    **{tag: choice for tag, choice in _DEAL.items() if tag not in (Tag.ContractMultiplier, Tag.Commission)},
     Tag.SettlType: _only("0 6 1 2 3 4 5 9"),
     Tag.PriceType: _only("1 2"),
+    Tag.QtyType: _only("0 1"),
     Tag.TrdType: _only("0 1 22"),  # Regular, block, privately negotiated.
     Tag.MultiLegReportingType: _only("1"),
     Tag.SettlCurrFxRate: _number(1),
@@ -248,6 +251,7 @@ _TRADE: Final[dict[int, Choice]] = {
 }
 _ALLOCATION: Final[dict[int, Choice]] = {
     **_POST_TRADE,
+    Tag.Commission: _number(0),
     Tag.AllocTransType: _only("0"),
     Tag.AllocType: _only("1 2"),
     Tag.LastFragment: _only("Y"),
@@ -312,7 +316,7 @@ TABLES: Final[Mapping[str, FieldTable]] = {
         | _AMOUNTS
         | tags(
             """TradeReportID TradeReportRefID TrdMatchID LastQty LastPx NoSides SideLastQty SideCurrency
-            SideSettlCurrency SideGrossTradeAmt SettlCurrAmt"""
+            SideSettlCurrency SideGrossTradeAmt SettlCurrAmt Commission"""
         ),
         _TRADE,
         _OF_DEALS | _OF_EXECUTIONS | _OF_TRADES,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from decimal import Decimal
 from functools import partial
 from math import inf
 from typing import Final, TypeVar
@@ -28,6 +29,7 @@ from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
 from p2pledger.primitives.names import asset_text, is_valid_isin, suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.services.face_values import face_value_of, fetch_face_values
 from p2pledger.services.fix.gateway.config import ALL, SessionConfig, TenantConfig
 from p2pledger.services.fix.gateway.field_table import named, tags
 from p2pledger.services.fix.gateway.fields import ISIN, Cause, Refusal, isin_of, symbol_of, wire_text
@@ -77,6 +79,8 @@ class Market:
         self._called = {account: name for name, account in names.accounts.items()}
         self.party = self._configured(config.party)
         self.is_venue = False
+        self.default_face_values: dict[str, Decimal] = {}
+        """The face values of the directory's settings, by ISIN."""
         self.accounts = {
             name: self._configured(name) for each in config.sessions for name in each.accounts.values() if name != ALL
         }
@@ -189,6 +193,10 @@ class Market:
 
     def decimals(self, asset: bytes) -> int:
         return self._names.decimals[asset]
+
+    async def face_value(self, security: bytes) -> Decimal | None:
+        """Return the face value of one unit. It is not cached, because a split changes it."""
+        return face_value_of(self.default_face_values | await fetch_face_values(self.client, security), security)
 
     async def any_account(self, text: str) -> bytes:
         """Return the account of a party's name, or of 64 hexadecimal digits."""

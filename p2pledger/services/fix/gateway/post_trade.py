@@ -7,6 +7,7 @@ must agree.
 from __future__ import annotations
 
 import re
+from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
@@ -19,6 +20,7 @@ from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
+from p2pledger.services.face_values import SET_FACE_VALUE_HINT
 from p2pledger.services.fix.gateway.config import SessionConfig
 from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import (
@@ -37,10 +39,12 @@ from p2pledger.services.fix.gateway.fields import (
 from p2pledger.services.fix.gateway.market import Market, code_of
 from p2pledger.services.fix.message import Fields, Message
 from p2pledger.services.fix.tags import Tag
+from p2pledger.services.trade_amounts import Amount, Mismatch, TradeAmounts
 
 _BUSINESS_DAYS: Final = {"1": 0, "2": 1, "3": 2, "4": 3, "5": 4, "9": 5}
 """The business days from the trade date to the settlement date, by SettlType."""
 _CONTRA_FIRM: Final = 17
+_COMM_CURRENCY: Final = 479
 _MAX_REFERENCE_BYTES: Final = 35
 _MAX_ALLOCATIONS: Final = 128
 _SAME_AS: Final[dict[int, int]] = {
@@ -110,45 +114,102 @@ def _currency(message: Message) -> str:
     return str(found.pop()) if found else ""
 
 
-def _cash(message: Message, exact: Fraction, decimals: int) -> int:
+async def _notation(market: Market, message: Message, security: bytes, book: BookLine | None) -> TradeAmounts:
+    """Return the meaning of a message's quantities and prices, as amounts without any.
+
+    Beside a price in percent, a quantity is a face amount. A security without a face value counts 1 for each unit.
+    """
+    lot_size = Decimal(1)
+    if message.get(Tag.QtyType) == "1":
+        positive(message, Tag.ContractMultiplier, Cause.QUANTITY)
+        lot_size = message.decimal(Tag.ContractMultiplier)
+    elif Tag.ContractMultiplier in message and message.decimal(Tag.ContractMultiplier) != 1:
+        what = f"{named(Tag.ContractMultiplier)} is not supported without {named(Tag.QtyType)} = 1"
+        raise Refusal(Cause.UNSUPPORTED, what, Tag.ContractMultiplier)
+    notation, price_type = TradeAmounts(Decimal(0), lot_size=lot_size), message.get(Tag.PriceType)
+    if price_type == "2" or not (price_type or Tag.LastPx in message or Tag.AvgPx in message):
+        return notation
+    if price_type and (face_value := await market.face_value(security)) in (None, 1):
+        return notation._replace(price_per=100)
+    quoted = {each.quoted_per for each in ([book] if book else await market.books_of(security))}
+    if not price_type:
+        if len(quoted) > 1:
+            why = "because the security's books quote prices for different quantities"
+            raise Refusal(Cause.PRICE, f"{named(Tag.PriceType)} is needed, {why}")
+        return notation._replace(price_per=quoted.pop() if quoted else 1)
+    if not face_value:
+        raise Refusal(Cause.QUANTITY, f"the face value is unknown since a split. {SET_FACE_VALUE_HINT}")
+    if 100 in quoted:
+        what = f"{named(Tag.PriceType)} = 1 may mean percent of the face value, or 100 units as in the security's book"
+        raise Refusal(Cause.PRICE, what)
+    return notation._replace(is_face_amount=True, is_percent=True, face_value=face_value)
+
+
+def _quantity(fields: Fields, tag: Tag, notation: TradeAmounts, decimals: int) -> int:
+    """Return a quantity in the security's smallest units."""
+    if not notation.is_face_amount and notation.lot_size == 1:
+        return units(fields, tag, decimals, Cause.QUANTITY)
+    whole = notation._replace(quantity=fields.decimal(tag)).units()
+    if (count := Fraction(whole) * 10**decimals).denominator != 1 or count > U64_MAX:
+        raise Refusal(Cause.QUANTITY, f"{named(tag)} makes {whole:.12g} units, which the security cannot have")
+    return int(count)
+
+
+def _commissions(market: Market, report: Message, currency: str) -> tuple[Amount, ...]:
+    """Return the commissions that a trade's net money includes: a buyer's is added, and a seller's deducted."""
+    found = []
+    for side in (report, *report.group(Tag.NoSides)):
+        if Tag.Commission in side and (value := side.decimal(Tag.Commission)):
+            is_absolute = side.get(Tag.CommType) == "3" and all(
+                text == currency for tag, text in walk(report) if tag == _COMM_CURRENCY
+            )
+            if market.is_venue or side is report or not is_absolute or Tag.NetMoney not in side:
+                needs = f"{named(Tag.CommType)} = 3, the trade's currency and the side's {named(Tag.NetMoney)}"
+                what = (
+                    f"{named(Tag.Commission)} is supported only between the two sides of a broker's trade, with {needs}"
+                )
+                raise Refusal(Cause.UNSUPPORTED, what, Tag.Commission)
+            found.append(Amount(value) if SIDES[side[Tag.Side]] is Side.BUY else Amount(value).negated())
+    return tuple(found)
+
+
+def _cash(message: Message, quantity: Tag, price: Tag, notation: TradeAmounts, decimals: int) -> int:
     """Return a trade's payment in smallest units, including accrued interest.
 
-    ``exact`` is quantity times price. The gateway never rounds it: if it has too many decimals, the message must state
-    the rounded amount.
+    The gateway never rounds: if quantity times price has too many decimals, the message must state the rounded amount.
     """
     given = _agreed(message, Tag.GrossTradeAmt, Tag.AccruedInterestAmt, Tag.NetMoney)
-    exact *= 10**decimals
-    interest = 0
-    if Tag.AccruedInterestAmt in given and given.decimal(Tag.AccruedInterestAmt):
-        interest = units(given, Tag.AccruedInterestAmt, decimals, Cause.PRICE)
     has_rate = any(tag == Tag.AccruedInterestRate and text.strip("-0.") for tag, text in walk(message))
     if has_rate and Tag.AccruedInterestAmt not in given:
         raise Refusal(Cause.PRICE, f"{named(Tag.AccruedInterestRate)} needs {named(Tag.AccruedInterestAmt)}")
-    gross = {units(given, Tag.GrossTradeAmt, decimals, Cause.PRICE)} if Tag.GrossTradeAmt in given else set()
-    if Tag.NetMoney in given:
-        gross.add(units(given, Tag.NetMoney, decimals, Cause.PRICE) - interest)
-    if not gross and exact.denominator != 1:
-        what = f"quantity times price has more than {decimals} decimals: give {named(Tag.GrossTradeAmt)}"
-        raise Refusal(Cause.PRICE, what)
-    if len(gross) > 1 or any(abs(each - exact) >= 1 for each in gross):
+
+    def stated(tag: Tag, *, is_rounded: bool = False) -> Amount | None:
+        if tag not in given:
+            return None
+        if (Fraction(given.decimal(tag)) * 10**decimals).denominator != 1:
+            raise Refusal(Cause.PRICE, f"{named(tag)} has more than {decimals} decimals")
+        return Amount(given.decimal(tag), rounding=Decimal(is_rounded).scaleb(-decimals))
+
+    positive(message, price, Cause.PRICE)
+    amounts = notation._replace(
+        quantity=message.decimal(quantity),
+        price=Amount(message.decimal(price)),
+        gross=stated(Tag.GrossTradeAmt, is_rounded=True),
+        accrued_interest=stated(Tag.AccruedInterestAmt),
+        net=stated(Tag.NetMoney, is_rounded=Tag.GrossTradeAmt not in given),
+    )
+    try:
+        amounts.check()
+    except Mismatch as mismatch:
         what = f"{named(Tag.GrossTradeAmt)}, or {named(Tag.NetMoney)} less accrued interest"
-        raise Refusal(Cause.PRICE, f"{what}, is not quantity times price, {amount_text(round(exact), decimals)}")
-    if not 0 < (cash := (gross.pop() if gross else int(exact)) + interest) <= U64_MAX:
-        raise Refusal(Cause.PRICE, "the payment is zero or too large")
-    return cash
-
-
-async def _quoted_per(market: Market, message: Message, security: bytes, book: BookLine | None) -> int:
-    """Return the number of units that a price is quoted for: from PriceType, or else from the venue's books."""
-    if Tag.PriceType in message:
-        return 100 if message[Tag.PriceType] == "1" else 1
-    found = {each.quoted_per for each in ([book] if book else await market.books_of(security))}
-    if len(found) > 1:
+        raise Refusal(Cause.PRICE, f"{what}, is not quantity times price: {mismatch}") from None
+    if (cash := Fraction(amounts.payment()) * 10**decimals).denominator != 1:
         raise Refusal(
-            Cause.PRICE,
-            f"{named(Tag.PriceType)} is needed, because the security's books quote prices for different quantities",
+            Cause.PRICE, f"quantity times price has more than {decimals} decimals: give {named(Tag.GrossTradeAmt)}"
         )
-    return found.pop() if found else 1
+    if not 0 < cash <= U64_MAX:
+        raise Refusal(Cause.PRICE, "the payment is zero, negative or too large")
+    return int(cash)
 
 
 async def _sides(market: Market, session: SessionConfig, report: Message) -> tuple[bytes, bytes, bytes]:
@@ -180,9 +241,11 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     if not (currency := _currency(report) or (code_of(book.money) if book else "")):
         raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Currency)} is missing")
     money = await market.asset(currency, [book.money] if book else [])
-    quantity = units(report, Tag.LastQty, market.decimals(security), Cause.QUANTITY)
-    price = positive(report, Tag.LastPx, Cause.PRICE) / await _quoted_per(market, report, security, book)
-    cash = _cash(report, price * quantity / 10 ** market.decimals(security), market.decimals(money))
+    notation = (await _notation(market, report, security, book))._replace(
+        charges=_commissions(market, report, currency)
+    )
+    quantity = _quantity(report, Tag.LastQty, notation, market.decimals(security))
+    cash = _cash(report, Tag.LastQty, Tag.LastPx, notation, market.decimals(money))
     calendar, trade_day = await market.calendar(security), day(report, Tag.TradeDate)
     if Tag.SettlDate in report:
         settle_day = day(report, Tag.SettlDate)
@@ -257,8 +320,11 @@ async def allocation(market: Market, session: SessionConfig, message: Message, b
     account = delivery.taker if SIDES[message[Tag.Side]] is Side.BUY else delivery.giver
     if account not in own:
         raise Refusal(Cause.MISMATCH, f"{named(Tag.Side)} is the counterparty's side of the trade")
-    if units(message, Tag.Quantity, delivery.decimals, Cause.QUANTITY) != delivery.amount:
-        raise Refusal(Cause.QUANTITY, f"{named(Tag.Quantity)} is not {amount_text(delivery.amount, delivery.decimals)}")
+    notation = await _notation(market, message, security, book)
+    if _quantity(message, Tag.Quantity, notation, delivery.decimals) != delivery.amount:
+        raise Refusal(
+            Cause.QUANTITY, f"{named(Tag.Quantity)} is not {amount_text(delivery.amount, delivery.decimals)} units"
+        )
     for tag, known in (Tag.TradeDate, found.trade_day), (Tag.SettlDate, found.line.settle_day):
         if tag in message and day(message, tag) != known:
             raise Refusal(Cause.MISMATCH, f"{named(tag)} of the trade is {day_text(known)}")
@@ -266,14 +332,13 @@ async def allocation(market: Market, session: SessionConfig, message: Message, b
     if payment is not None and _currency(message) not in ("", code_of(payment.asset)):
         raise Refusal(Cause.MISMATCH, f"{named(Tag.Currency)} of the trade is {code_of(payment.asset)}")
     if payment is not None and Tag.AvgPx in message:
-        price = positive(message, Tag.AvgPx, Cause.PRICE) / await _quoted_per(market, message, security, book)
-        if _cash(message, price * delivery.amount / 10**delivery.decimals, payment.decimals) != payment.amount:
+        if _cash(message, Tag.Quantity, Tag.AvgPx, notation, payment.decimals) != payment.amount:
             paid = amount_text(payment.amount, payment.decimals)
             raise Refusal(Cause.PRICE, f"{named(Tag.AvgPx)} and the amounts do not give the trade's payment, {paid}")
     shares = [
         Allocation(
             await market.own_account(session, each[Tag.AllocAccount]),
-            units(each, Tag.AllocQty, delivery.decimals, Cause.QUANTITY),
+            _quantity(each, Tag.AllocQty, notation, delivery.decimals),
         )
         for each in message.group(Tag.NoAllocs)
     ]

@@ -38,6 +38,7 @@ from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
+from p2pledger.services.face_values import load_face_values
 from p2pledger.services.fix.acceptor import Acceptor, listen, server_tls
 from p2pledger.services.fix.gateway.config import Config, LedgerConfig
 from p2pledger.services.fix.gateway.credentials import admits, expiry_of
@@ -159,6 +160,7 @@ class _Runner:
         self._config, self.tenant, self._intake, self._keypair = config, tenant, intake, keypair
         self.scope = trio.CancelScope(shield=bool(tenant.abandoned_before))
         """The tenant's cancel scope. With cancel on disconnect it is shielded, to keep working after the logouts."""
+        self._face_values = load_face_values(config.ledger.directory)
         self.where = f"tenant {tenant.config.comp_id}"
         self.has_tried = trio.Event()
         self.failure: P2PLedgerError | None = None
@@ -216,6 +218,7 @@ class _Runner:
         tenant, records = self.tenant, self.tenant.records
         client.submit_batch_size = MAX_ROUND
         market = await Market.open(client, tenant.config, self._keypair)
+        market.default_face_values = self._face_values
         accounts = followed_accounts(tenant, market)
         if new := [account for account in accounts if not records.cursor(account)]:
             (await connect_index(client)).end_node_session()

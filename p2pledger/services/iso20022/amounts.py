@@ -1,0 +1,82 @@
+"""Checks the settlement amount of a sese.023 against its deal price and its other amounts.
+
+The standard makes each component optional. The sum is therefore checked only if the message itemises it, by a trade
+amount and a further component. Otherwise only a difference that no interest or charge would explain is rejected.
+"""
+
+from __future__ import annotations
+
+import re
+from decimal import Decimal
+from itertools import product
+from xml.etree.ElementTree import Element
+
+from p2pledger.services.iso20022.incoming import Rejected
+from p2pledger.services.iso20022.settings import SETTINGS_FILE
+from p2pledger.services.trade_amounts import (
+    Amount,
+    ForeignCurrency,
+    Mismatch,
+    TradeAmounts,
+    UnknownFaceValue,
+    price_rounding,
+)
+
+
+def check_amounts(root: Element, trade: TradeAmounts, decimals: int, *, pays: bool) -> None:
+    """Raise Rejected if a message's price or components contradict ``trade``, which has its quantity and net amount.
+
+    ``decimals`` are those of the currency. A yield, a discount, a premium and another currency are not checked.
+    """
+    step = Decimal(1).scaleb(-decimals)
+    components: dict[str, tuple[Amount, bool]] = {}
+    for element in root.iterfind("{*}OthrAmts/*"):
+        if (amount := _read_amount(element.find("{*}Amt"))) and amount.value:
+            name, direction = element.tag.rpartition("}")[2], element.findtext("{*}CdtDbtInd", "").strip()
+            is_added = (direction == "DBIT") == pays if direction else pays or name.startswith("Acrd")
+            components[name] = amount._replace(rounding=step), is_added
+    components.pop("NetGnLoss", None)  # It is not part of the payment.
+    gross = components.pop("TradAmt")[0] if "TradAmt" in components else None
+    is_itemised = gross is not None and bool(components)
+    signed = {name: amount if is_added else amount.negated() for name, (amount, is_added) in components.items()}
+    interest, charges = signed.pop("AcrdIntrstAmt", None), tuple(signed.values())
+
+    value, price = root.find("{*}TradDtls/{*}DealPric/{*}Val/*"), None
+    if root.findtext("{*}TradDtls/{*}DealPric/{*}Tp/*", "").strip() in ("false", "0", "PARV"):
+        price = _read_amount(value)
+    trade = trade._replace(
+        gross=gross,
+        price=price if price and price.value else None,
+        is_percent=value is not None and value.tag.endswith("Rate"),
+    )
+    # Senders differ on whose view the direction of a component takes.
+    interests = (interest, interest.negated()) if interest else (None,)
+    failures = []
+    for each_interest, each_charges in product(interests, (charges, tuple(each.negated() for each in charges))):
+        try:
+            _check_convertible(trade._replace(accrued_interest=each_interest, charges=each_charges))
+        except ForeignCurrency:
+            return
+        except Mismatch as mismatch:
+            if mismatch.is_far or mismatch.field == "gross" or is_itemised:
+                failures.append(str(mismatch))
+                continue
+        return
+    hint = f"To accept such messages, set check_amounts = false in {SETTINGS_FILE}"
+    raise Rejected("its amounts do not add up", why=failures[0], hint=hint, code="DMON")
+
+
+def _check_convertible(trade: TradeAmounts) -> None:
+    """Check a trade, without its price if that needs an unknown face value or exchange rate."""
+    try:
+        trade.check()
+    except (UnknownFaceValue, ForeignCurrency):
+        trade._replace(price=None).check()
+
+
+def _read_amount(element: Element | None) -> Amount | None:
+    if element is None:
+        return None
+    if not re.fullmatch(r"[+-]?(\d{1,30}\.?\d{0,30}|\.\d{1,30})", text := (element.text or "").strip(), re.ASCII):
+        raise Rejected(f"{text[:60]!r} in DealPric or OthrAmts is not a number", code="DMON")
+    return Amount(Decimal(text), element.get("Ccy", "")[:3], price_rounding(len(text.partition(".")[2])))
