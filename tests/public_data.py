@@ -17,6 +17,7 @@ SOURCES = (
     "offerings",
     "pfmi",
     "sse_600519",
+    "trade_files",
     "vectors/confidential-proofs.json",
     "vectors/evm-cancun.jsonl.xz",
     "vectors/merkle",

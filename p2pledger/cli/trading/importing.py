@@ -6,7 +6,7 @@ import json
 import re
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -19,7 +19,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
-    from p2pledger.services.importing import Format, Report, Sheet
+    from p2pledger.services.importing import Format, Problem, ProblemGroup, Report, Sheet
 
 _PROGRESS_EVERY_S: Final = 1.0
 _MAX_DRAFTS_SHOWN: Final = 20
@@ -80,6 +80,9 @@ def import_files(
     reverse: Annotated[
         bool, typer.Option("--reverse", help="Let corrections undo settled trades, by opposite trades.")
     ] = False,
+    all_problems: Annotated[
+        bool, typer.Option("--all-problems", help="Print every problem, instead of a few rows for each cause.")
+    ] = False,
     *,
     sending: PlainSending,
 ) -> None:
@@ -112,7 +115,7 @@ def import_files(
     if show:
         if sending.as_json:
             raise InvalidInput("--show prints a JSON object for each row", hint="Leave --json out", code="usage")
-        _show(files or [], format)
+        _show(files or [], format, all_problems)
         return
     report = importing.import_market_sync(
         files or [],
@@ -122,7 +125,7 @@ def import_files(
         node=sending.node,
         timeout_s=sending.timeout,
         progress=Progress(),
-        on_problem=(lambda problem: None) if sending.as_json else print,
+        on_problem=print if all_problems and not sending.as_json else lambda problem: None,
         correct=correct,
         reverse=reverse,
     )
@@ -135,6 +138,8 @@ def import_files(
             sheet["totals"] = {asset: f"{total:f}" for asset, total in sheet["totals"].items()}
         emit("p2pledger.import/1", {"ok": report.ok, "is_complete": report.is_complete, **values})
     else:
+        if not all_problems:
+            _print_groups(report.problem_groups, report.problem_count, print)
         _print(report)
     has_unknown = report.unknown or any("?" in each.columns.values() for each in report.sheets)
     if draft:
@@ -143,7 +148,7 @@ def import_files(
         step = 'replace each "?" in it' if has_unknown else "set what applies in it"
         is_ready = report.is_valid and not has_unknown
         say(f"drafted {draft}: " + ("it needs no change" if is_ready else f"{step}, and run this command again"))
-    elif not mapping and has_unknown:
+    elif not mapping and (has_unknown or any(each.missing for each in report.sheets)):
         say("--dry-run --mapping NEW.toml drafts a mapping for the headers and names that are not known")
     if not report.ok:
         raise SystemExit(ExitCode.FAILED if report.is_valid else ExitCode.USAGE)
@@ -170,18 +175,37 @@ def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
         emit("p2pledger.import-template/1", {"path": str(path), "tables": columns})
 
 
-def _show(files: list[Path], format: Format) -> None:
+def _show(files: list[Path], format: Format, all_problems: bool) -> None:
     from p2pledger.services import importing
+    from p2pledger.services.importing.report import group_problems
 
-    is_valid = True
-    for found in importing.read_rows(files, format, on_sheet=lambda sheet: _print_unseen(sheet, say)):
-        if isinstance(found, importing.Problem):
-            is_valid = False
-            say(str(found))
-        else:
-            print(json.dumps({"table": found[0], **found[1]}, ensure_ascii=False))
-    if not is_valid:
+    count = 0
+
+    def print_rows() -> Iterator[Problem]:
+        nonlocal count
+        for found in importing.read_rows(files, format, on_sheet=lambda sheet: _print_unseen(sheet, say)):
+            if isinstance(found, importing.Problem):
+                count += 1
+                yield found
+            else:
+                print(json.dumps({"table": found[0], **found[1]}, ensure_ascii=False))
+
+    if all_problems:
+        for problem in print_rows():
+            say(str(problem))
+    else:
+        groups = group_problems(print_rows())
+        _print_groups(groups, count, say)
+    if count:
         raise SystemExit(ExitCode.USAGE)
+
+
+def _print_groups(groups: Sequence[ProblemGroup], count: int, write: Callable[[str], None]) -> None:
+    for group in groups:
+        for line in str(group).split("\n"):
+            write(line)
+    if hidden := count - sum(len(each.examples) for each in groups):
+        write(f"--all-problems also prints the other {hidden:,}")
 
 
 def _name(sheet: Sheet) -> str:
@@ -198,7 +222,7 @@ def _print_unseen(sheet: Sheet, write: Callable[[str], None], heading: str = "")
 def _print_sheet(sheet: Sheet) -> None:
     """Print what a dry run has read."""
     read, others = [], dict[str, list[str]]()
-    titles = {"describes": "only describe", "charge": "must be zero", "ignore": "ignored", "?": "not known"}
+    titles = {"describes": "only describe", "charge": "charges", "ignore": "ignored", "?": "not known"}
     for header, meaning in sheet.columns.items():
         shown = " ".join(header.split()) + " (hidden)" * (header in sheet.hidden_columns)
         if meaning in titles:

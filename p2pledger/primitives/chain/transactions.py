@@ -481,9 +481,16 @@ class Transaction:
 
     def sign(self, keypairs: Iterable[Keypair]) -> bytes:
         """Sign the transaction, and return its canonical bytes, ready to submit."""
+        return self.sign_with_id(keypairs)[1]
+
+    def sign_with_id(self, keypairs: Iterable[Keypair]) -> tuple[bytes, bytes]:
+        """Return the identifier and the signed bytes, encoding the transaction only once."""
         body = self.encode()
-        message = TRANSACTION_SIGN_TAG + tagged_hash(TRANSACTION_TAG, body)
-        return _with_signatures(body, {one.public_key: one.sign_transaction(message, body) for one in keypairs})
+        identifier = tagged_hash(TRANSACTION_TAG, body)
+        message = TRANSACTION_SIGN_TAG + identifier
+        return identifier, _with_signatures(
+            body, {one.public_key: one.sign_transaction(message, body) for one in keypairs}
+        )
 
     @property
     def message(self) -> bytes:

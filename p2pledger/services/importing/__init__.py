@@ -9,7 +9,7 @@ what is there, sends the rest, and reconciles. See docs/integrating/import.md.
 
 from p2pledger.services.importing.mapping import Format, draft_mapping
 from p2pledger.services.importing.reading import read_rows
-from p2pledger.services.importing.report import Break, Correction, Counts, Problem, Report, Sheet
+from p2pledger.services.importing.report import Break, Correction, Counts, Problem, ProblemGroup, Report, Sheet
 from p2pledger.services.importing.run import import_market, import_market_sync
 from p2pledger.services.importing.samples import write_sample, write_template
 
@@ -19,6 +19,7 @@ __all__ = [
     "Counts",
     "Format",
     "Problem",
+    "ProblemGroup",
     "Report",
     "Sheet",
     "draft_mapping",

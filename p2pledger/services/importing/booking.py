@@ -8,7 +8,6 @@ booking is its reversal. None of these salts may ever change: trades that were i
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
@@ -27,6 +26,10 @@ Such a cancellation carries the terms of the replacing row, not those of the can
 """
 _MAX_SHOWN_DIGITS: Final = 11
 """The maximum digits that a spreadsheet shows without an exponent."""
+DERIVED_REFERENCE: Final = re.compile(
+    r"(?P<identity>~(?P<account>[a-z2-7]{6})-(?P<date>[0-9]{8})-[a-z2-7]{12})-(?P<day>[a-z2-7]{5})"
+)
+"""Matches the reference that ``unreferenced.py`` gives a row without one."""
 _LEADING_ZEROS: Final = re.compile(r"^0+(?=\d+$)")
 
 
@@ -35,7 +38,11 @@ def reference_salt(reference: str, day: int | None = None) -> bytes:
 
     ``day`` is the trade date of a reference that restarts each day.
     """
-    key = _LEADING_ZEROS.sub("", normalise_characters(reference).casefold())
+    if reference.startswith("~") and (derived := DERIVED_REFERENCE.fullmatch(reference)):
+        return salt_of("trade", derived["identity"])
+    key = (reference.strip() if reference.isascii() else normalise_characters(reference)).casefold()
+    if key.startswith("0"):
+        key = _LEADING_ZEROS.sub("", key)
     return salt_of("trade", key) if day is None else salt_of("trade", key, day)
 
 
@@ -47,7 +54,8 @@ class Trade(NamedTuple):
     """A validated row of the trades table. ``amount`` is 0 for a delivery free of payment.
 
     ``action``: "", ``AMEND``, ``CANCEL`` or ``REPLACE``. With ``needs_original``, the trade that it corrects must be
-    on the ledger. ``written``: the reference as the file has it, if that is not its plain form.
+    on the ledger. ``written``: the reference as the file has it, if that is not its plain form. ``doubt``: a column,
+    and the cause for which the row cannot enter as a new trade.
     """
 
     salt: bytes
@@ -65,6 +73,7 @@ class Trade(NamedTuple):
     needs_original: bool = False
     written: str = ""
     version: int = 0
+    doubt: tuple[str, str] | None = None
 
     @property
     def id(self) -> bytes:
@@ -102,13 +111,13 @@ class Trade(NamedTuple):
         instruct = self.instruct()
         return instruct, Affirm(instruct.id, self.buyer, instruct.digest)
 
-    def changes(self) -> Iterator[tuple[Position, int]]:
-        """Yield the changes of holdings when the trade settles."""
-        yield (self.seller, self.asset), -self.quantity
-        yield (self.buyer, self.asset), self.quantity
-        if self.amount:
-            yield (self.buyer, self.money), -self.amount
-            yield (self.seller, self.money), self.amount
+    def changes(self) -> list[tuple[Position, int]]:
+        """Return the changes of holdings when the trade settles."""
+        seller, buyer, asset, quantity, money, amount = self[4:10]
+        changes = [((seller, asset), -quantity), ((buyer, asset), quantity)]
+        if amount:
+            changes += ((buyer, money), -amount), ((seller, money), amount)
+        return changes
 
 
 class Plan(NamedTuple):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from functools import lru_cache, partial
@@ -73,6 +73,7 @@ _DRESSED_NUMBER: Final = re.compile(
     r"([^\d.,]*)((?:(?<!\w)[.,])?\d(?:[\d.,' ]*\d)?(?:E[+-]?\d+)?)(?:[.,]-+)?(.*)", re.I
 )
 _SIGNS: Final = {"": "", "+": "", "-": "-", "()": "-"}
+_OFFSET: Final = re.compile(r"[Tt] ?\+ ?([0-9]{1,2})")
 _MAX_DATE_LENGTH: Final = 60
 _MAX_NUMBER_LENGTH: Final = 100
 _MARK_NAMES: Final = {".": "point", ",": "comma"}
@@ -83,7 +84,9 @@ class UnknownValue(ValueError):
     """A cell with an unknown value. The table ``kind`` of a mapping's values could translate it."""
 
     def __init__(self, kind: str, value: str, cause: str) -> None:
-        super().__init__(f"{cause}. A mapping can translate it under [values.{kind}]")
+        super().__init__(
+            f"{cause}. A mapping can translate it under [values.{kind}]" + ', also to "skip"' * (kind in WORDS)
+        )
         self.kind, self.value = kind, value
 
 
@@ -97,7 +100,7 @@ class Spelling:
         self._given, self._has_dotted_days = given, has_dotted_days
         self._zone = load_zone(given.zone) if given.zone else None
         self._values = {
-            kind: {_loosely(text): meant for text, meant in values.items() if meant != UNDECIDED}
+            kind: {normalise_value(text): meant for text, meant in values.items() if meant != UNDECIDED}
             for kind, values in given.values.items()
         }
         self._marks = Counter[str]()
@@ -158,7 +161,7 @@ class Spelling:
         return number if number == "0" else sign + number, self._unit(label)
 
     def _unit(self, label: str) -> Unit:
-        unit = unit_of(self._values.get("unit", {}).get(_loosely(label), label))
+        unit = unit_of(self._values.get("unit", {}).get(normalise_value(label), label))
         if unit is None:
             raise UnknownValue("unit", label, f"it is shown with {label[:40]!r}, which may change its meaning")
         return unit
@@ -174,7 +177,7 @@ class Spelling:
             raise ValueError(f"the spreadsheet has made it a date, {cell[1][:10]}. Format the column as text")
         if cell[0] == "flag":
             raise ValueError(f"it is {cell[1]}, which is not text, a number or a date")
-        if cell[2] and self._values.get("unit", {}).get(_loosely(cell[2])) != "":
+        if cell[2] and self._values.get("unit", {}).get(normalise_value(cell[2])) != "":
             raise UnknownValue("unit", cell[2], f"it is {cell[1]}, but its format adds {cell[2][:40]!r}")
         return cell[1]
 
@@ -191,7 +194,9 @@ class Spelling:
     def _text(self, column: Column, cell: Cell) -> str:
         is_flag = column.kind == "word" and not isinstance(cell, str) and cell[0] == "flag"
         text, kind = cell[1] if is_flag else self._untyped(cell), VALUES_OF.get(column.name, "")
-        text = _checked(column, self._values.get(kind, {}).get(_loosely(text), text))
+        values = self._values.get(kind, {})
+        key = match_value(values, text) if column.kind == "word" else normalise_value(text)
+        text = _checked(column, text if key is None else values.get(key, text))
         if column.kind == "word" and text:
             if meaning := WORDS[column.name].get(key_of(text)):
                 return meaning
@@ -208,6 +213,8 @@ class Spelling:
     def _date(self, column: Column, note: str, cell: Cell) -> str:
         is_typed = not isinstance(cell, str) and cell[0] == "date"
         text = cell[1] if is_typed else _checked(column, self._untyped(cell))[: _MAX_DATE_LENGTH + 1]
+        if column.name == "settlement_date" and (days := _OFFSET.fullmatch(text)):
+            return f"T+{int(days[1])}"
         readings, clock, zone = _moment(text)
         if is_typed and self._orders and not self._has_late_date_cell and not self._given.dates:
             if text[5:7] != text[8:10]:
@@ -267,7 +274,14 @@ def plain_reference(text: str) -> str:
     return found[1].replace(",", "") if (found := _SAVED_NUMBER.fullmatch(text)) else text
 
 
-def _loosely(text: str) -> str:
+def match_value(values: Mapping[str, str], text: str) -> str | None:
+    """Return the key of a mapping's ``values`` that a cell matches: itself, or else the longest ``PREFIX*``."""
+    if (text := normalise_value(text)) in values:
+        return text
+    return max((key for key in values if key.endswith("*") and text.startswith(key[:-1])), key=len, default=None)
+
+
+def normalise_value(text: str) -> str:
     """Normalise width and spaces. Letter case is kept, because GBp is not GBP."""
     return " ".join(normalise_characters(text).split())
 

@@ -58,6 +58,7 @@ TABLES: Final[Mapping[str, tuple[Column, ...]]] = MappingProxyType(
 """The columns of each table. The tables are in the order in which they are entered."""
 
 _FURTHER: Final = {
+    "instruments": (Column("face_value", "number", is_required=False),),
     "holdings": (Column("register", "code", is_required=False),),
     "trades": (
         Column("register", "code", is_required=False),
@@ -66,6 +67,13 @@ _FURTHER: Final = {
         Column("counterparty", is_required=False),
         Column("price", "number", is_required=False),
         Column("price_currency", "asset", is_required=False),
+        Column("dirty_price", "number", is_required=False),
+        Column("lot_size", "number", is_required=False),
+        Column("gross_amount", "number", is_required=False),
+        Column("accrued_interest", "number", is_required=False),
+        Column("charge_currency", "asset", is_required=False),
+        Column("exchange_rate", "number", is_required=False),
+        Column("kind", "word", is_required=False),
         Column("action", "word", is_required=False),
         Column("status", "word", is_required=False),
         Column("cancelled", "word", is_required=False),

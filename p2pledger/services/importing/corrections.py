@@ -47,7 +47,7 @@ class Corrections:
         """Simulate the reversals on the free balances in ``left``, and fail the rows whose parties lack the units."""
         market = self._market
         for row, plan in self.plans(State.NEW):
-            changes = list(plan.reversal().changes()) if plan.step == "reverse" else []
+            changes = plan.reversal().changes() if plan.step == "reverse" else []
             for (account, asset), change in changes:
                 if left[account, asset] < -change and market.may_read(account, asset):
                     needs = f"{market.name(account)} must return {market.amount(asset, -change)}"

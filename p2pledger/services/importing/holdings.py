@@ -9,16 +9,21 @@ whether the row has changed.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from decimal import Decimal
 
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.names import asset_text, opened_account_id
+from p2pledger.primitives.names import AssetKind, asset_text, opened_account_id
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
+from p2pledger.services.face_values import face_value_of
+from p2pledger.services.importing.arithmetic import NO_FACE_VALUE, convert_face_amount
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
+from p2pledger.services.importing.vocabulary import FACE, FACE_OR_UNITS
+from p2pledger.services.trade_amounts import TradeAmounts
 
 
 class Holdings:
@@ -36,8 +41,12 @@ class Holdings:
         await self._staging.check("holdings", self._check)
 
     async def _check(self, row: Row) -> None:
-        market, (party, code, quantity) = self._market, row.data
+        market, (party, code, quantity, quantity_type) = self._market, row.data
         account, line = await market.account("party", party), market.asset("instrument", code)
+        face_value = face_value_of(market.face_values, line.asset)
+        is_face_amount = quantity_type == FACE or (quantity_type == FACE_OR_UNITS and face_value is not None)
+        if is_face_amount and face_value:
+            quantity = convert_face_amount(TradeAmounts(Decimal(quantity), is_face_amount=True, face_value=face_value))
         asset, amount = line.asset, units("quantity", quantity, line)
         self._staging.claim("holdings", account + asset, row, "party and instrument")
         row = row._replace(data=(account, asset, amount))
@@ -51,6 +60,8 @@ class Holdings:
                     "entries",
                 )
             return self._staging.rewrite(row, row.data, State.PRESENT)
+        if is_face_amount and not face_value and line.kind == AssetKind.SECURITY:
+            raise BadCell(*NO_FACE_VALUE)
         for other in () if account in market.absent else market.namesakes(code):
             if other != asset and await self._exists(self._markers(row._replace(data=(account, other, amount)))[0]):
                 cause = f"this party's {code} was imported as {asset_text(other)}"

@@ -23,7 +23,15 @@ from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.names import asset_text, object_id
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, InstructionStatement
 from p2pledger.primitives.text.dates import DAY_MS, day_text
-from p2pledger.services.importing.booking import MAX_VERSION, REPLACE, Plan, Trade, reference_salt, version_salt
+from p2pledger.services.importing.booking import (
+    DERIVED_REFERENCE,
+    MAX_VERSION,
+    REPLACE,
+    Plan,
+    Trade,
+    reference_salt,
+    version_salt,
+)
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.market import Market, Position
 from p2pledger.services.importing.staging import Changes, Progress, Row, Staging, State
@@ -100,7 +108,7 @@ class Search:
 
         It is set if trades have retired from the ledger's state and no index is available to look them up.
         """
-        self._retired_day = -1
+        self.retired_day = -1
         """The last UTC day on which a retired trade can have ended, or -1 if none has retired.
 
         In a market's own time zone, that date may be one day later.
@@ -113,18 +121,18 @@ class Search:
             return
         is_scanned = self._market.reads_all and await self._scan(1 + total // _LOOKUPS_A_PAGE)
         retirement = await fetch_retention_status(self._market.client)
-        self._retired_day = retirement.until_ms // DAY_MS if retirement.height else -1
+        self.retired_day = retirement.until_ms // DAY_MS if retirement.height else -1
         async with AsyncExitStack() as stack:
             past, done = await self._index(stack), 0
             if retirement.height and past is None:
-                self.blind_day = self._retired_day
+                self.blind_day = self.retired_day
             if is_scanned:
                 await self._follow_scan(past)
             if is_scanned and not retirement.height:
                 return
             for page in self._staging.pages("trades", State.NEW, *[State.PRESENT] * (not is_scanned)):
                 for row in page:
-                    is_old = Trade(*row.data).trade_day <= self._retired_day + 1
+                    is_old = Trade(*row.data).trade_day <= self.retired_day + 1
                     if is_old or not is_scanned:
                         await self._look_up(row, past if is_old else None, by_reference=not is_scanned)
                 self._progress("looking up", done := done + len(page), total)
@@ -210,7 +218,7 @@ class Search:
             return None
         if trade.action:
             return self._staging.fail(row, "reference", f"the trade was retired from the state. {_NEEDS_INDEX}")
-        if row.day > self._retired_day + bool(trade.calendar):  # It cannot have settled by then.
+        if row.day > self.retired_day + bool(trade.calendar):  # It cannot have settled by then.
             cause = "a retired trade had this reference: an earlier one, or this one if it was cancelled"
             return self._staging.fail(row, "reference", f"{cause}. Use a new reference, or remove the row")
         return self._present(row, RETIRED)
@@ -254,6 +262,9 @@ class Search:
             self._staging.fail(
                 row, "reference", f"a later version of the trade may have been retired from the state. {_NEEDS_INDEX}"
             )
+        elif not live and not trade.action and DERIVED_REFERENCE.fullmatch(trade.reference):
+            cause = "a trade with these terms was cancelled, and without a reference this row cannot be told from it"
+            self._staging.fail(row, "", f"{cause}. Remove the row, or import it with a reference")
         elif not live and (is_repeated or trade.is_cancellation):
             self._present(row, CANCELLED, [])
         elif booking.is_same and not trade.is_cancellation:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from difflib import get_close_matches
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -11,13 +11,18 @@ from typing import Final, NamedTuple
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import Cell, text_in, unwrapped
 from p2pledger.services.importing.columns import COLUMNS, TABLES
-from p2pledger.services.importing.mapping import IGNORE, UNDECIDED, Format
+from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
 from p2pledger.services.importing.vocabulary import (
     CHARGE,
+    CLASSIFIER,
     DESCRIBES,
+    GROSS,
     HEADERS,
     LOTS,
+    NET,
     NO_UNIT,
+    PERCENT,
+    QUANTITY_NOTATIONS,
     UTC_OFFSETS,
     Unit,
     key_of,
@@ -36,6 +41,9 @@ _SUFFIXED: Final = (
 
 The suffix is a unit, a note on the column's dates, or the same name in another language.
 """
+_POSITION: Final = re.compile(r"#([1-9][0-9]{0,2})")
+_OF_TRADES: Final = ("side", "trade_date", "seller", "buyer", "counterparty")
+"""The columns that suggest trades even if they are ignored."""
 _MAX_SPLIT_LENGTH: Final = 100
 _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]+mm(dd|tt)"))
 
@@ -44,7 +52,7 @@ class Heading(NamedTuple):
     """The interpretation of one header cell.
 
     ``meaning`` is the import column that it names, or a marker such as ``describes``. ``note`` is the date order or
-    time zone that it states.
+    time zone that it states. ``notation`` is the type of a quantity, a price or an amount, such as ``face``.
     """
 
     meaning: str
@@ -52,6 +60,8 @@ class Heading(NamedTuple):
     unit: Unit = NO_UNIT
     note: str = ""
     states_unit: bool = False
+    notation: str = ""
+    is_mapped: bool = False
 
 
 class Layout:
@@ -63,69 +73,152 @@ class Layout:
     def __init__(self, row: Sequence[Cell], format: Format) -> None:
         self._format = format
         self.names = [unwrapped(text_in(cell)) for cell in row]
-        ignored = {key_of(name) for name in format.ignore}
-        mapped = {key_of(header): meaning for header, meaning in format.columns.items() if meaning != UNDECIDED}
-        mapped |= dict.fromkeys(ignored, IGNORE)
-        readings = {table: [self._heading(table, name, mapped) for name in self.names] for table in TABLES}
+        given = {header: meaning for header, meaning in format.columns.items() if meaning != UNDECIDED}
+        given |= dict.fromkeys(format.ignore, IGNORE)
+        self._by_position = {int(key[1:]) - 1: meaning for key, meaning in given.items() if _POSITION.fullmatch(key)}
+        self._by_name = {key_of(key): meaning for key, meaning in given.items() if not _POSITION.fullmatch(key)}
+        table, self.headings = self._choose_table()
+        self.names += [""] * (len(self.headings) - len(self.names))
+        self.places = _columns(table, self.headings)
+        """The position of each column in a row."""
+        self.table = table if len(self.places) > 1 else ""
+        self.missing = self._missing(table, self.headings)
+        if table == "holdings" and format.table != table and self._may_be_trades(self.headings):
+            self.table, self.headings = "trades" * bool(self.table), self._read("trades")
+            self.names += [""] * (len(self.headings) - len(self.names))
+            self.missing = ["table", *self._missing("trades", self.headings)]
+            self.places = _columns("trades", self.headings)
+        self.charges = [at for at in range(len(self.names)) if self.table == "trades" and self._is_charge(at)]
+        """The positions of the columns of charges. An ignored one is among them, since the amount may include it."""
+        self.unnamed = [at for at, each in enumerate(self.headings) if not self.names[at] and not each.is_mapped]
+
+    @property
+    def score(self) -> tuple[int, int]:
+        """How well the row serves as a header. A mapping's positions fit any row, so numbers do not count."""
+        if not self._by_position:
+            return len(self.places), 0
+        cells = [self.names[at] for at in self.places.values()]
+        return sum(bool(name) and not name[0].isdecimal() for name in cells), len(self.places)
+
+    def label(self, at: int) -> str:
+        """Return the key by which a mapping names a column: its header if that is unique, or else its position."""
+        name = self.names[at]
+        return name if name and self.names.index(name) == at else f"#{at + 1}"
+
+    def find(self, key: str) -> int | None:
+        """Return the position of the column that a mapping names."""
+        if _POSITION.fullmatch(key):
+            return int(key[1:]) - 1
+        return next((at for at, name in enumerate(self.names) if key_of(name) == key_of(key)), None)
+
+    def meanings(self) -> dict[str, str]:
+        """Return the meaning of each header, as a report shows it."""
+        return {
+            self.label(at): each.meaning for at, each in enumerate(self.headings) if self.names[at] or each.is_mapped
+        }
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield a column and a cause for each header that is unknown, repeated or missing."""
+        if "table" in self.missing:
+            yield "", 'the table may list trades or opening holdings. Set table = "trades" or "holdings" in a mapping'
+            return
+        format = self._format
+        has_lot_size = "quantity" in format.scale or "lot_size" in (*self.places, *format.defaults)
+        for at, (name, heading) in enumerate(zip(self.names, self.headings, strict=True)):
+            if heading.meaning == UNDECIDED:
+                known = _misspelt(name[:60], COLUMNS[self.table])
+                how = "leave it out with --ignore, or name it in a mapping"
+                if self.table == "trades" and CLASSIFIER.search(name):
+                    how = f"if it tells live trades from other rows, map it as side, kind or status. Otherwise {how}"
+                yield name[:60] or self.label(at), f"{self.table} have no such column; {how}. {known}"
+            elif (first := self.places.get(heading.meaning, at)) != at:
+                cause = f"{self.label(first)[:60]} gives the {heading.meaning} too. Leave one out with --ignore"
+                if name and key_of(self.names[first]) == key_of(name):
+                    cause = f'the column appears twice. A mapping can name this one as "#{at + 1}"'
+                yield name[:60] or self.label(at), cause
+            elif heading.meaning == "quantity" and LOTS.search(name) and not has_lot_size:
+                yield name[:60], "the quantity is in lots. Give the lot_size in a mapping, under [defaults]"
+        hints = {
+            "party": ", or --party NAME, to know who buys from or sells to the counterparty",
+            "amount": ", or price_per or price_type in a mapping" * ("price" in self.places),
+            "reference": f', or references = "{BY_CONTENT}" in a mapping',
+            "settlement_date": ', or a default such as "T+2" in a mapping',
+            **dict.fromkeys(("counterparty", "currency"), ", or a default in a mapping"),
+        }
+        for name in self.missing:
+            yield name, f"{self.table} need this column{hints.get(name, '') * (self.table == 'trades')}"
+        for key in format.skip if self.table == (format.table or "trades") else ():
+            if self.find(key) is None:
+                yield key[:60], "the mapping skips rows by this column, but the table lacks it"
+
+    def _choose_table(self) -> tuple[str, list[Heading]]:
+        """Return the table that fits best. A mapping's table yields only to another that needs no mapping."""
+        stated = self._format.table
+        if stated:
+            for table in TABLES:
+                own = [_known_heading(table, name) if name else Heading(IGNORE) for name in self.names]
+                meanings = {each.meaning for each in own}
+                needed = {each.name for each in TABLES[table] if each.is_required}
+                if table != stated and needed <= meanings <= {*COLUMNS[table], IGNORE}:
+                    if self._missing(stated, self._read(stated)) or self._by_position:
+                        return table, _resolve_choices(self.names, own)
+            return stated, self._read(stated)
+        readings = {table: self._read(table) for table in TABLES}
 
         def fit(table: str) -> tuple[bool, int, int]:
             found = _columns(table, readings[table])
             return len(found) > 1, len(found) - len(self._missing(table, readings[table])), -len(TABLES[table])
 
         table = max(TABLES, key=fit)
-        self.headings = _without_second_choices(readings[table])
-        is_net = any(each.meaning == "amount" and each.is_first_choice for each in self.headings)
-        if is_net:  # It is paid, in whichever currency the price was agreed.
-            self.headings = [Heading(DESCRIBES) if each.meaning == "price_currency" else each for each in self.headings]
-        self.places = _columns(table, self.headings)
-        """The position of each column in a row."""
-        self.table = table if len(self.places) > 1 else ""
-        self.missing = self._missing(table, self.headings)
-        self.charges = [at for at, each in enumerate(self.headings) if each.meaning == CHARGE and not is_net]
-        """The positions of the columns of fees and interest. It is empty if the amount is net, and so includes them."""
+        return table, readings[table]
 
-    def meanings(self) -> dict[str, str]:
-        """Return the meaning of each header, as a report shows it."""
-        shown = {name: each.meaning for name, each in zip(self.names, self.headings, strict=True) if name}
-        charged = {self.names[at] for at in self.charges}
-        return {name: DESCRIBES if each == CHARGE and name not in charged else each for name, each in shown.items()}
+    def _may_be_trades(self, as_holdings: Sequence[Heading]) -> bool:
+        """Return whether a table that fits holdings has signs of trades. Ignoring a column does not remove them."""
+        known = [_known_heading("trades", name) for name in self.names]
+        is_priced = any(each.meaning == "price" for each in known)
+        has_party = any(each.meaning == "party" for each in as_holdings)
+        for holding, trade, own in zip(as_holdings, self._read("trades"), known, strict=False):
+            if holding.meaning == UNDECIDED and (is_priced or not has_party or trade.meaning in _OF_TRADES):
+                return True
+            if holding.meaning == IGNORE and own.meaning in _OF_TRADES and (own.is_first_choice or is_priced):
+                return True
+        return False
 
-    def problems(self) -> Iterator[tuple[str, str]]:
-        """Yield a column and a cause for each header that is unknown, repeated or missing."""
-        for at, (name, heading) in enumerate(zip(self.names, self.headings, strict=True)):
-            if name and heading.meaning == UNDECIDED:
-                known = _misspelt(name[:60], COLUMNS[self.table])
-                how = "leave it out with --ignore, or name it in a mapping"
-                yield name[:60], f"{self.table} have no such column; {how}. {known}"
-            elif (first := self.places.get(heading.meaning, at)) != at:
-                cause = f"{self.names[first][:60]} gives the {heading.meaning} too. Leave one out with --ignore"
-                yield name[:60], "the column appears twice" if key_of(self.names[first]) == key_of(name) else cause
-            elif heading.meaning == "quantity" and LOTS.search(name) and "quantity" not in self._format.scale:
-                yield name[:60], "the quantity is in lots. Give the lot size in a mapping, under [scale]"
-        hints = {
-            "party": ", or --party NAME, to know who buys from or sells to the counterparty",
-            "amount": ", or price_per in a mapping" * ("price" in self.places),
-        }
-        for name in self.missing:
-            yield name, f"{self.table} need this column{hints.get(name, '') * (self.table == 'trades')}"
+    def _is_charge(self, at: int) -> bool:
+        if (meaning := self.headings[at].meaning) == IGNORE:
+            return _known_heading("trades", self.names[at]).meaning in (CHARGE, "accrued_interest")
+        return meaning == CHARGE
 
-    def _heading(self, table: str, name: str, mapped: Mapping[str, str]) -> Heading:
-        meaning = mapped.get(key_of(name)) if name else IGNORE
+    def _read(self, table: str) -> list[Heading]:
+        names = self.names + [""] * (max(self._by_position, default=-1) + 1 - len(self.names)) * bool(self.names)
+        return _resolve_choices(names, [self._heading(table, at, name) for at, name in enumerate(names)])
+
+    def _heading(self, table: str, at: int, name: str) -> Heading:
+        meaning = self._by_position.get(at) or (self._by_name.get(key_of(name)) if name else None)
+        known = _known_heading(table, name) if name else Heading(IGNORE)
         if meaning == IGNORE:
-            return Heading(IGNORE)
-        if meaning is not None and meaning in COLUMNS[table]:
-            found = (_with_suffix(table, Heading(meaning), suffix) for _, suffix in _splits(name))
-            return next(filter(None, found), Heading(meaning))
-        return _known_heading(table, name)
+            return known._replace(meaning=IGNORE, is_mapped=True)
+        if known.meaning == "amount" and known.is_first_choice:
+            known = known._replace(notation=NET)
+        if meaning is None or meaning not in (*COLUMNS[table], *(NET_AMOUNT, CHARGE) * (table == "trades")):
+            is_unused = known.meaning == "reference" and self._format.references == BY_CONTENT
+            return Heading(DESCRIBES) if is_unused else known
+        heading = Heading("amount" if meaning == NET_AMOUNT else meaning)
+        heading = next(filter(None, (_with_suffix(table, heading, suffix) for _, suffix in _splits(name))), heading)
+        if meaning == NET_AMOUNT or (meaning == "amount" and known.notation == NET):
+            heading = heading._replace(notation=NET)
+        return heading._replace(is_mapped=True)
 
     def _missing(self, table: str, headings: Sequence[Heading]) -> list[str]:
         format, there = self._format, {*_columns(table, headings), *self._format.defaults}
         needed = [each.name for each in TABLES[table] if each.is_required]
         if table == "trades":
-            if "counterparty" in there and there.isdisjoint(("seller", "buyer")):
+            if not there.isdisjoint(("counterparty", "side", "party")) and there.isdisjoint(("seller", "buyer")):
                 needed = [each for each in needed if each not in ("seller", "buyer")]
-                needed += ["party"] if format.signed else ["party", "side"]
-            if format.price_per and "price" in there:
+                needed += ["party", "counterparty"] if format.signed else ["party", "counterparty", "side"]
+            if format.references == BY_CONTENT:
+                there.add("reference")
+            if (format.price_per or format.price_type) and not there.isdisjoint(("price", "dirty_price")):
                 there.add("amount")
             if any(each.meaning == "amount" and any(each.unit.currencies[:1]) for each in headings):
                 there.add("currency")
@@ -146,9 +239,22 @@ def _columns(table: str, headings: Sequence[Heading]) -> dict[str, int]:
     return places
 
 
-def _without_second_choices(headings: Sequence[Heading]) -> list[Heading]:
+def _resolve_choices(names: Sequence[str], headings: Sequence[Heading]) -> list[Heading]:
+    """Give each heading the meaning that the others leave for it."""
     chosen = {each.meaning for each in headings if each.is_first_choice}
-    return [Heading(DESCRIBES) if each.meaning in chosen and not each.is_first_choice else each for each in headings]
+    has_amount, resolved = any(each.meaning == "amount" for each in headings), []
+    for name, heading in zip(names, headings, strict=True):
+        if heading.meaning in chosen and not heading.is_first_choice:
+            other = {"amount": "gross_amount", "side": "kind"}.get(heading.meaning, DESCRIBES)
+            heading = heading._replace(meaning=DESCRIBES if other == "gross_amount" and other in chosen else other)
+            chosen.add(other)
+        elif heading.meaning == "gross_amount" and not has_amount:
+            heading = heading._replace(meaning="amount", notation=GROSS)
+        elif heading.meaning == "quantity":
+            notations = (notation for notation, pattern in QUANTITY_NOTATIONS.items() if pattern.search(name[:200]))
+            heading = heading._replace(notation=next(notations, ""))
+        resolved.append(heading)
+    return resolved
 
 
 @lru_cache(maxsize=4_096)
@@ -175,11 +281,13 @@ def _with_suffix(table: str, heading: Heading, suffix: str) -> Heading | None:
     meaning, column = heading.meaning, COLUMNS[table].get(heading.meaning)
     if (other := HEADERS[table].get(key_of(suffix))) and other[0] == meaning:
         return Heading(meaning, heading.is_first_choice or other[1])
+    if other and {meaning, other[0]} == {"amount", "gross_amount"}:
+        return Heading("gross_amount")
     if column is not None and column.kind == "date":
         order = next((order for order, pattern in _ORDERS if re.fullmatch(pattern, key_of(suffix))), "")
         return heading._replace(note=order or suffix) if order or suffix in UTC_OFFSETS else None
-    if meaning in ("price", CHARGE, DESCRIBES) and suffix in ("%", "in %"):
-        return heading
+    if meaning in ("price", "dirty_price", "accrued_interest", CHARGE, DESCRIBES) and suffix in ("%", "in %"):
+        return heading._replace(notation=PERCENT)
     if (column is None or column.kind == "number") and (unit := unit_of(suffix)) is not None:
         return heading._replace(unit=unit, states_unit=True)
     return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import os
+import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, fields
 from pathlib import Path
@@ -13,19 +14,25 @@ from p2pledger.client.api.zones import load_zone
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggest_name
+from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
 from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.report import Report
+from p2pledger.services.importing.vocabulary import CHARGE, FACE, PER_UNIT, PERCENT, UNITS, WORDS
 
 IGNORE: Final = "ignore"
 UNDECIDED: Final = "?"
+SKIP: Final = "skip"
+NET_AMOUNT: Final = "net_amount"
+BY_CONTENT: Final = "content"
 _NAMES: Final = list(dict.fromkeys(name for columns in COLUMNS.values() for name in columns))
 VALUES_OF: Final = {
     **dict.fromkeys(("party", "seller", "buyer", "counterparty", "sponsor", "issuer"), "party"),
     **{name: name for name in ("instrument", "currency", "register", "calendar", "roles", "country")},
-    **{name: name for name in ("side", "action", "status", "cancelled")},
+    **{name: name for name in WORDS},
+    **dict.fromkeys(("price_currency", "charge_currency"), "currency"),
 }
 """Maps each column to the table of ``Format.values`` that translates its cells."""
 _POWERS_OF_TEN: Final = [10**power for power in range(13)]
@@ -53,6 +60,18 @@ class Format:
     defaults: Mapping[str, str] = field(default_factory=dict, hash=False)
     values: Mapping[str, Mapping[str, str]] = field(default_factory=dict, hash=False)
     scale: Mapping[str, int] = field(default_factory=dict, hash=False)
+    table: str = ""
+    skip: Mapping[str, Collection[str]] = field(default_factory=dict, hash=False)
+    whole_days: bool = False
+    source: str = ""
+    settle_from: str = ""
+    quantity_type: str = ""
+    price_type: str = ""
+    charges: str = ""
+    negative: Collection[str] = ()
+    round_amounts: bool = False
+    tolerance: str = ""
+    check_amounts: bool = True
 
     def __post_init__(self) -> None:
         if self.decimal not in ("", ".", ","):
@@ -67,9 +86,26 @@ class Format:
         if self.zone:
             load_zone(self.zone)
         _require("hidden", filter(None, [self.hidden]), ["read", "skip"])
-        _require("references", filter(None, [self.references]), ["unique", "daily"])
+        _require("references", filter(None, [self.references]), ["unique", "daily", BY_CONTENT])
+        _require("table", filter(None, [self.table]), COLUMNS)
+        _require("quantity_type", filter(None, [self.quantity_type]), [UNITS, FACE])
+        _require("price_type", filter(None, [self.price_type]), [PER_UNIT, PERCENT])
+        _require("charges", filter(None, [self.charges]), ["paid", "received", "separate"])
+        _require("negative", self.negative, ["charges", "proceeds"])
+        if not re.fullmatch(r"([0-9]{1,12}(\.[0-9]{1,8})? ?%?)?", self.tolerance):
+            raise InvalidInput(f"tolerance cannot be {self.tolerance!r}", hint='Give "0.5%" or "10.00"', code="usage")
+        if (self.whole_days or self.source) and self.references != BY_CONTENT:
+            raise InvalidInput(f'whole_days and source need references = "{BY_CONTENT}"', code="usage")
+        if self.price_per and self.price_type:
+            raise InvalidInput("price_per and price_type exclude each other", code="usage")
+        if any(isinstance(each, str) for each in self.skip.values()):
+            raise InvalidInput("skip needs a list of values for each column", code="usage")
+        try:
+            day_of_text(self.settle_from or "2026-03-02")
+        except ValueError:
+            raise InvalidInput("settle_from must be a date such as 2026-03-02", code="usage") from None
         _require("price_per", filter(None, [self.price_per]), _POWERS_OF_TEN[:4])
-        _require("columns", self.columns.values(), [*_NAMES, IGNORE, UNDECIDED])
+        _require("columns", self.columns.values(), [*_NAMES, NET_AMOUNT, CHARGE, IGNORE, UNDECIDED])
         _require("defaults", self.defaults, [name for name in _NAMES if name != "reference"])
         _require("values", self.values, [*dict.fromkeys(VALUES_OF.values()), "unit"])
         _require("scale", self.scale, ["quantity", "amount"])
@@ -99,8 +135,9 @@ class Format:
 
 
 _TYPES: Final[Mapping[str, Any]] = {
-    "ignore": list[str],
-    "signed": bool,
+    **dict.fromkeys(("ignore", "negative"), list[str]),
+    **dict.fromkeys(("signed", "whole_days", "round_amounts", "check_amounts"), bool),
+    "skip": dict[str, list[str]],
     "price_per": int,
     "columns": dict[str, str],
     "defaults": dict[str, str],
@@ -118,14 +155,25 @@ def _require(key: str, given: Iterable[object], known: Collection[object]) -> No
 
 
 _SETTINGS: Final = (
+    ("table", '"trades"', "or holdings, instruments or parties"),
     ("decimal", '","', "the decimal separator, where 1.234 is ambiguous"),
     ("dates", '"dmy"', "or mdy or ymd, where 01/02/26 is ambiguous"),
     ("encoding", '"gb18030"', "of CSV files that are not Unicode"),
     ("zone", '"Europe/London"', "in which timestamps become dates"),
     ("hidden", '"skip"', "or read: hidden sheets and struck-through rows; skip also leaves out hidden rows"),
-    ("references", '"daily"', "if references restart on each trade date; or unique"),
+    ("references", '"daily"', "if references restart on each trade date; or unique; or content, if there are none"),
+    ("whole_days", "true", "without references: each file has all trades of its days, so files may overlap"),
+    ("source", '"Broker A"', "without references: tells this sender's files from others of the same party"),
+    ("settle_from", '"2026-03-02"', "earlier settlement dates move to this one, for a history of old trades"),
     ("signed", "true", "if a sale has a negative quantity"),
-    ("price_per", "100", "or 1: the units that a price is for, in a file without amounts"),
+    ("negative", '["charges"]', "if costs are negative; also proceeds, if the amount of a sale is"),
+    ("quantity_type", '"face"', "or units"),
+    ("price_type", '"unit"', "or percent of the face value"),
+    ("price_per", "100", "instead: the units that a price is for"),
+    ("charges", '"paid"', "by the party, as part of the payment; or received; or separate"),
+    ("round_amounts", "true", "round payments half up to the currency's decimals"),
+    ("tolerance", '"0.5%"', "or an amount: for interest or charges that the files do not show"),
+    ("check_amounts", "false", "accept rows that do not add up"),
     ("ignore", '["Notes"]', "sheets, columns and lines to leave out"),
 )
 
@@ -134,24 +182,47 @@ def draft_mapping(report: Report, format: Format | None = None) -> str:
     """Return a mapping file with the settings of ``format``, and a ``?`` for all that a run did not understand."""
     format = format or Format()
     lines = [f'# How to read these files. Replace each "{UNDECIDED}", and remove the # of the settings that apply.', ""]
+    tables, unset = {sheet.table for sheet in report.sheets if sheet.table}, Format()
+    drafted = {
+        "table": tables.pop() if len(tables) == 1 and not any("table" in x.missing for x in report.sheets) else "",
+        # An unknown header may yet turn out to be the reference.
+        "references": BY_CONTENT
+        * any("reference" in x.missing and UNDECIDED not in x.columns.values() for x in report.sheets),
+    }
     for key, example, meaning in _SETTINGS:
-        value = list(format.ignore) if key == "ignore" else getattr(format, key)
-        lines.append(f"{key} = {toml_value(value)}" if value else f"# {key} = {example}  # {meaning}")
+        value = drafted[key] if key in drafted and not getattr(format, key) else getattr(format, key)
+        if key in ("ignore", "negative"):
+            value = list(value) or ()
+        is_set = value != getattr(unset, key)
+        lines.append(f"{key} = {toml_value(value)}" if is_set else f"# {key} = {example}  # {meaning}")
     columns, missing = dict(format.columns), dict[str, str]()
-    lines += ["", "[columns]", f'# A header, and its column or "{IGNORE}".']
+    lines += [
+        "",
+        "[columns]",
+        f'# A header or a position such as "#8", and its column, "{NET_AMOUNT}", "{CHARGE}" or "{IGNORE}".',
+    ]
     lines += [f"# {table}: {', '.join(names)}" for table, names in COLUMNS.items()]
     for sheet in report.sheets:
         columns = {header: UNDECIDED for header, meaning in sheet.columns.items() if meaning == UNDECIDED} | columns
-        missing |= dict.fromkeys(sheet.missing, UNDECIDED)
+        missing |= {
+            name: "T+2" if name == "settlement_date" else UNDECIDED
+            for name in sheet.missing
+            if name not in ("table", "reference")
+        }
     known = {header: meaning for sheet in report.sheets for header, meaning in sheet.columns.items()}
     lines += [f"# {toml_value(header)}: {meaning}" for header, meaning in known.items() if header not in columns]
     lines += _pairs(columns)
     lines += ["", "[defaults]", "# The value of a column that the files lack.", *_pairs(format.defaults)]
     lines += [f"# {line}" for line in _pairs(missing)]
     lines += ["", "[scale]", "# amount = 1000  # if amounts are in thousands", *_pairs(format.scale)]
+    lines += ["", "[skip]", '# "Type" = ["Dividend", "Fee*", ""]  # leaves out the rows with these values']
+    lines += _pairs({header: list(values) for header, values in format.skip.items()})
     for kind in dict.fromkeys((*format.values, *report.unknown)):
         values = dict.fromkeys(report.unknown.get(kind, ()), UNDECIDED) | dict(format.values.get(kind, {}))
-        lines += ["", f"[values.{kind}]", *_pairs(values)]
+        lines += ["", f"[values.{kind}]"]
+        if kind in WORDS:
+            lines.append(f"# {', '.join(dict.fromkeys(WORDS[kind].values()))} or {SKIP}")
+        lines += _pairs(values)
     return "\n".join(lines) + "\n"
 
 

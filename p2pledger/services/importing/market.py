@@ -6,16 +6,20 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
+from decimal import Decimal
 from typing import Final, TypeAlias
 
-from p2pledger.client.access.remote import RemoteNetwork, table_rows
+from p2pledger.client.access.remote import RemoteNetwork, TableReader, table_rows
 from p2pledger.client.api.client import AssetLine, Client, RequestFailed
 from p2pledger.client.api.ledger import fetch_all_names
+from p2pledger.client.api.names import rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
+from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.conditions.retired import Horizon
+from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -27,6 +31,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.netting import NetLine
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.services.face_values import fetch_face_values, load_face_values
 from p2pledger.services.importing.staging import BadCell
 
 Position: TypeAlias = tuple[bytes, bytes]
@@ -48,6 +53,8 @@ class Market:
         self.assets: dict[bytes, AssetLine] = {}
         self.keepers: dict[str, bytes] = {}
         self.calendars = {"": NO_CALENDAR}
+        self.face_values: dict[str, Decimal] = {}
+        self._register_calendars: dict[bytes, CalendarRow] = {}
         self.absent: set[bytes] = set()
         self.listed: set[bytes] = set()
         """The accounts and assets that have a row among the parties or instruments."""
@@ -78,10 +85,14 @@ class Market:
             for line in lines:
                 self.add_asset(line)
             after = lines[-1].asset
-        rows = (await table_rows(client, (Table.REGISTERS,)))[1][Table.REGISTERS]
-        self.keepers = {code.rstrip(b"\0").decode(): Register.decode(row).depository for code, row in rows.items()}
+        registers = (await table_rows(client, (Table.REGISTERS,)))[1][Table.REGISTERS]
+        self.keepers = {code.rstrip(b"\0").decode(): Register.decode(row).depository for code, row in registers.items()}
         rows = (await table_rows(client, (Table.CALENDARS,)))[1][Table.CALENDARS]
         self.calendars.update((each.name, each) for each in map(CalendarRow.decode, rows.values()))
+        successors = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
+        tables = TableReader({Table.REGISTERS: registers, Table.CALENDARS: rows, Table.GOVERNANCE: successors})
+        self._register_calendars = {code: calendar_of(tables, code) for code in registers}
+        self.face_values = load_face_values(self.remote.directory) | await fetch_face_values(client)
         for name in filter(None, self.calendars):
             with suppress(RequestFailed):  # It has never netted.
                 if (await client.netting(name)).statement.mode == "cash":
@@ -127,7 +138,8 @@ class Market:
     async def account(self, column: str, name: str) -> bytes:
         """Return the account of a party's name, or of 64 hexadecimal digits."""
         if name in self._accounts:
-            return await self.read_policy(self._accounts[name])
+            known = self._accounts[name]
+            return known if known in self._signing else await self.read_policy(known)
         if name in self.bad_names:
             raise BadCell(column, "")
         if name not in self._suggestions and (account := self.find_party(name) or self._names.find_account(name)):
@@ -154,6 +166,16 @@ class Market:
         if not found:
             raise BadCell(column, f"there is no instrument {code}. {self._suggest(code, self._by_code)}".strip())
         return self.assets[found[0]]
+
+    def add_business_days(self, day: int, count: int, calendar: str, asset: bytes) -> int:
+        """Return the date T+``count``: by the named calendar, else by the asset's register's, else by weekdays."""
+        found = self.calendars[calendar] if calendar else self._register_calendars[asset[12:]]
+        if found.name:
+            return found.business_days_after(day, count)
+        while count:
+            day += 1
+            count -= (day + 3) % 7 < 5  # Day 0 was a Thursday.
+        return day
 
     def has_asset(self, code: str) -> bool:
         return bool(self._by_code.get(code))
@@ -253,7 +275,10 @@ def units(column: str, number: str, asset: AssetLine) -> int:
     if whole.startswith("-"):
         raise BadCell(column, f"{number} is negative")
     if len(fraction) > asset.decimals:
-        raise BadCell(column, f"{number} has more decimals than the {asset.decimals} of {asset_text(asset.asset)}")
+        how = ". A mapping can set round_amounts = true" * (column == "amount")
+        raise BadCell(
+            column, f"{number[:60]} has more decimals than the {asset.decimals} of {asset_text(asset.asset)}{how}"
+        )
     if (count := int(whole + fraction.ljust(asset.decimals, "0"))) > U64_MAX:
         raise BadCell(column, f"{number} is too large for the ledger's 64-bit amounts")
     return count

@@ -21,14 +21,15 @@ from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
 from p2pledger.primitives.text.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
 from p2pledger.primitives.text.saved_text import detect_encoding, normalise_spaces
 from p2pledger.services.importing import xls, xlsx
+from p2pledger.services.importing.arithmetic import NO_FACE_VALUE, StatedAmounts, resolve_legs
 from p2pledger.services.importing.cells import Cell, plain_reference, text_in
 from p2pledger.services.importing.columns import COLUMNS, TABLES, Column
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import UNDECIDED, Format
 from p2pledger.services.importing.report import Problem, Sheet
-from p2pledger.services.importing.staging import PAGE, Progress, Staging, State
+from p2pledger.services.importing.staging import PAGE, BadCell, Progress, Staging, State
 from p2pledger.services.importing.table import Rows, TableReader, is_number
-from p2pledger.services.importing.vocabulary import CANCELLATIONS, SCALED, key_of
+from p2pledger.services.importing.vocabulary import CANCELLATIONS, FACE, SCALED, key_of
 from p2pledger.services.importing.workbook import Worksheet
 
 Files: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
@@ -52,7 +53,8 @@ def read_rows(
     """Yield each readable row as a pair of table name and cells, and then each problem. It needs no ledger.
 
     A trade has ``action`` and ``replaces`` only if it is a correction. Before the first row is yielded, ``on_sheet`` is
-    called with the ``Sheet`` summary of each sheet or file.
+    called with the ``Sheet`` summary of each sheet or file. A face amount is not converted to units, and a
+    settlement date may be ``T+n``, since both need the ledger.
     """
     with Staging() as staging:
         stage(staging, files, format or Format(), lambda *_: None)
@@ -62,12 +64,28 @@ def read_rows(
             for row in staging.rows(table, State.NEW):
                 cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
                 if table == "trades":
-                    action, replaces, _ = row.data[len(columns) :]
+                    action, replaces, _, _, amounts = row.data[len(columns) :]
+                    try:
+                        cells |= _show_legs(StatedAmounts(*amounts), format or Format()) if amounts else {}
+                    except BadCell as bad:
+                        staging.fail(row, bad.column, bad.cause)
+                        continue
                     cells["reference"] = plain_reference(cells["reference"])
                     further = {"action": action, "replaces": plain_reference(replaces)}
                     cells |= {name: cell for name, cell in further.items() if cell}
+                elif table == "instruments" and row.data[-1]:
+                    cells["face_value"] = row.data[-1]
                 yield table, cells
         yield from staging.problems()
+
+
+def _show_legs(amounts: StatedAmounts, format: Format) -> dict[str, str]:
+    """Return a trade's quantity and amount, as far as they are known without the ledger. Raises ``BadCell``."""
+    legs = resolve_legs(amounts, format)
+    if legs.doubt and legs.doubt != NO_FACE_VALUE:
+        raise BadCell(*legs.doubt)
+    is_face = legs.is_face_amount and (amounts.price is not None or amounts.quantity_type == FACE)
+    return {"quantity": legs.quantity, "amount": legs.amount, **({"quantity_type": FACE} if is_face else {})}
 
 
 def stage(staging: Staging, files: Files, format: Format, progress: Progress) -> None:
@@ -172,9 +190,7 @@ class _Reader:
         """Return the row that names the most columns, and its layout."""
         best = 0, Layout((), self._format)
         for at, row in enumerate(rows):
-            if 1 < len(row) <= _MAX_HEADER_CELLS and len((layout := Layout(row, self._format)).places) > len(
-                best[1].places
-            ):
+            if 1 < len(row) <= _MAX_HEADER_CELLS and (layout := Layout(row, self._format)).score > best[1].score:
                 best = at, layout
         return best
 
@@ -202,7 +218,11 @@ class _Reader:
 
         ``top``: the titles, and then the header. ``hidden``: the positions of hidden columns.
         """
-        *titles, (header, _) = top
+        *titles, (header, cells) = top
+        if any(is_number(cells[at]) for at in layout.places.values() if at < len(cells)):
+            self._staging.problem(
+                source, header, "", "the table needs a header, and this row has a number in its place"
+            )
         self._check_titles(source, titles, layout)
         for column, cause in layout.problems():
             self._staging.problem(source, header, column, cause)
@@ -210,10 +230,20 @@ class _Reader:
         if not layout.missing:
             texts = [(0, sheet.sheet), *((line, " ".join(map(text_in, row)).strip()) for line, row in titles)]
             table.read(texts, header, rows, self._on_page)
+        else:
+            table.survey(rows)
         names = tuple(name for span in hidden for name in layout.names[span.start : span.stop] if name)
-        found = layout.table, header, table.count, layout.meanings(), names, tuple(layout.missing), table.totals
+        found = (
+            layout.table,
+            header,
+            table.count,
+            layout.meanings() | table.unnamed,
+            names,
+            tuple(layout.missing),
+            table.totals,
+        )
         lines = tuple(table.left_out), str(table.hidden_rows)
-        self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, *found, *lines))
+        self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, *found, *lines, dict(table.skipped)))
 
     def _on_page(self) -> None:
         self._count += PAGE
@@ -225,7 +255,7 @@ class _Reader:
             at: column for name, at in layout.places.items() if (column := COLUMNS[layout.table][name]).is_required
         }
         for line, row in titles:
-            if (other := Layout(row[:_MAX_HEADER_CELLS], self._format)).table and not other.missing:
+            if (other := Layout(row[:_MAX_HEADER_CELLS], self._format)).score[0] > 1 and not other.missing:
                 self._staging.problem(source, line, "", "a second table begins below. Give each its own file or sheet")
             elif not layout.missing and all(
                 at < len(row) and _could_be(each, row[at]) for at, each in required.items()

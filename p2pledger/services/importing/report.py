@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from dataclasses import field
 from decimal import Decimal
 from typing import Final
@@ -13,6 +15,10 @@ from p2pledger.primitives.text.display import escape_invisible
 
 MAX_LISTED: Final = 1_000
 """The maximum number of problems, of drafts and of corrections in a report."""
+_MAX_GROUPS: Final = 100
+_MAX_EXAMPLES: Final = 5
+_PARTICULARS: Final = re.compile(r"""'[^']*'|"[^"]*"|(?<!\S)[^\s\d]*\d\S*|(?<= )[-+](?= )""")
+"""Matches the quoted values, numbers and codes in which problems of one cause differ."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +36,42 @@ class Problem:
         return escape_invisible(
             f"{', '.join([self.file, *(f'{word} {part}' for word, part in parts if part)])}: {self.cause}"
         )
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemGroup:
+    """The problems of one column that have the same cause: their number, and up to five of them."""
+
+    count: int
+    examples: tuple[Problem, ...]
+
+    def __str__(self) -> str:
+        more = self.count - len(self.examples)
+        return "\n".join(
+            [*map(str, self.examples), *[f"  and {more:,} more like this ({self.count:,} in all)"] * bool(more)]
+        )
+
+
+def group_problems(problems: Iterable[Problem]) -> tuple[ProblemGroup, ...]:
+    """Group problems by column and cause, in the order of the files. Causes after the first 100 are left out."""
+    counts, examples = Counter[tuple[str, str]](), dict[tuple[str, str], list[Problem]]()
+    for problem in problems:
+        key = (
+            problem.column,
+            _PARTICULARS.sub(
+                "", problem.cause.partition(". ")[0].partition(": ")[0] if problem.column else problem.cause
+            ),
+        )
+        if key not in examples and len(examples) == _MAX_GROUPS:
+            continue
+        counts[key] += 1
+        shown = examples.setdefault(key, [])
+        if len(shown) == _MAX_EXAMPLES and problem.cause not in (causes := [each.cause for each in shown]):
+            if repeated := [at for at, cause in enumerate(causes) if cause in causes[:at]]:
+                del shown[repeated[-1]]  # Another value says more than a repetition.
+        if len(shown) < _MAX_EXAMPLES:
+            shown.append(problem)
+    return tuple(ProblemGroup(counts[key], tuple(shown)) for key, shown in examples.items())
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +111,8 @@ class Sheet:
     ``columns`` maps each header to its column, or to ``describes``, ``charge``, ``ignore`` or, if it is not known,
     ``?``. ``totals`` has the trades' amounts by currency, without cancellations; or the holdings by instrument.
     ``left_out`` names the lines that are no rows of the table, or says why the whole sheet is none.
-    ``hidden_rows`` names the hidden and filtered rows that were read.
+    ``hidden_rows`` names the hidden and filtered rows that were read. ``skipped`` counts the rows that the mapping
+    leaves out, by column and value.
     """
 
     file: str
@@ -83,6 +126,7 @@ class Sheet:
     totals: Mapping[str, Decimal] = field(default_factory=dict)
     left_out: tuple[str, ...] = ()
     hidden_rows: str = ""
+    skipped: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +152,8 @@ class Report:
     ``drafts`` has up to 1,000 identifiers of open drafts, each with who has yet to sign.
     ``reconciled`` counts the holdings that were compared, and ``unreadable`` those that a closed network hides.
     ``sheets`` says what was read, and ``corrections`` lists up to 1,000. ``unknown`` has the names and words that were
-    not understood, by the table of a mapping's ``values`` that can translate them.
+    not understood, by the table of a mapping's ``values`` that can translate them. ``problem_groups`` has the problems
+    by cause, for up to 100 causes.
     """
 
     is_valid: bool
@@ -124,6 +169,7 @@ class Report:
     sheets: tuple[Sheet, ...] = ()
     corrections: tuple[Correction, ...] = ()
     unknown: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    problem_groups: tuple[ProblemGroup, ...] = ()
 
     @property
     def ok(self) -> bool:

@@ -27,7 +27,7 @@ from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PEN
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, Position
 from p2pledger.services.importing.reading import Files, stage
-from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Problem, Report
+from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Problem, Report, group_problems
 from p2pledger.services.importing.sending import Sender
 from p2pledger.services.importing.staging import PAGE, Progress, Staging, State
 from p2pledger.services.importing.standing import Standing
@@ -81,7 +81,7 @@ async def import_market(
                     market.on_unknown = staging.note_unknown
                     await market.load()
                     sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
-                    report = await _Run(market, staging, sender, progress, options).run()
+                    report = await _Run(market, staging, sender, progress, options, format).run()
             except (TimedOut, ConnectionLost) as error:
                 error.hint = "Run the same import again: it continues, and enters no row twice"
                 raise
@@ -116,10 +116,12 @@ def import_market_sync(files: Files, directory: str | Path, **options: Any) -> R
 
 
 class _Run:
-    def __init__(self, market: Market, staging: Staging, sender: Sender, progress: Progress, options: Options) -> None:
+    def __init__(
+        self, market: Market, staging: Staging, sender: Sender, progress: Progress, options: Options, format: Format
+    ) -> None:
         self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
         self._standing, self._holdings = Standing(market, staging), Holdings(market, staging)
-        self._trades = Trades(market, staging, progress, options)
+        self._trades = Trades(market, staging, progress, options, format)
         self._accounts: set[bytes] = set()
 
     async def run(self) -> Report:
@@ -131,6 +133,7 @@ class _Run:
         await self._sender.load()  # Before the rows are looked up: a draft completed in between is not posted again.
         for table in (self._standing, holdings, trades):
             await table.check()
+        await trades.unreferenced.compare(self._sender.drafted_trades())
         self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
         held = await self._steady(trades.search.all)
         opening = Counter({place: sum(units) for place, units in held.items()})
@@ -212,6 +215,7 @@ class _Run:
         sender = self._sender
         return Report(
             *(is_valid, sender.is_dry_run, tables, trades, problems, staging.problem_count, sender.drafts),
+            problem_groups=group_problems(staging.problems()),
             sheets=tuple(staging.sheets),
             corrections=self._trades.corrections.listed(is_sent=not sender.is_dry_run),
             unknown={kind: tuple(values) for kind, values in staging.unknown.items()},

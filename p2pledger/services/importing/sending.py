@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -18,10 +18,12 @@ from typing import Final, NamedTuple
 import trio
 
 from p2pledger.client.api.client import Outcome, Refused, RequestFailed
+from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.text.dates import DAY_MS
@@ -103,7 +105,7 @@ class Sender:
         If a job cannot be sent, its row's state records why. A thread signs the next page while the ledger executes the
         current one.
         """
-        signed: list[tuple[Job, bytes]] = []
+        signed: list[tuple[Job, OutboxEntry]] = []
         with ThreadPoolExecutor(1) as thread:
             for page in pages:
                 ready = [sendable for job in page if (sendable := await self._sendable(job))]
@@ -123,6 +125,8 @@ class Sender:
         if not market.absent.isdisjoint(job.needs):
             self._staging.mark(job.row, State.WAITING)
             return None
+        if job.salt not in self._posted and all(map(market.keys_of, job.signers)):
+            return job
         here = [account for account in job.signers if market.keys_of(account)]
         missing = tuple(account for account in job.signers if account not in here)
         for line in sorted(self._posted.pop(job.salt, ()), key=lambda line: line.status != "open"):
@@ -150,27 +154,30 @@ class Sender:
         operations = (post, *(SignDraft(post.id, account) for account in here))
         return job._replace(operations=operations, signers=(by, *here), missing=missing)
 
-    def _sign(self, jobs: Sequence[Job]) -> list[tuple[Job, bytes]]:
+    def _sign(self, jobs: Sequence[Job]) -> list[tuple[Job, OutboxEntry]]:
         if self.is_dry_run:
-            return [(job, b"") for job in jobs]
+            return [(job, OutboxEntry(b"", b"")) for job in jobs]
         market, genesis, signed = self._market, self._market.client.genesis, []
         window = genesis.parameters.replay_window
         until = market.client.seen_height + window - window // 10
-        for job in jobs:
+        salts = os.urandom(16 * len(jobs))
+        for at, job in enumerate(jobs):
             payer = market.own[0] if market.fee else job.signers[0]  # New parties have no native money.
             fee = market.fee * len(job.operations)
-            transaction = Transaction(genesis.network_id, until, os.urandom(16), payer, job.operations, fee)
-            keys = (key for account in {payer, *job.signers} for key in market.keys_of(account))
-            signed.append((job, transaction.sign(keys)))
+            transaction = Transaction(
+                genesis.network_id, until, salts[16 * at : 16 * at + 16], payer, job.operations, fee
+            )
+            keys = [key for account in {payer, *job.signers} for key in market.keys_of(account)]
+            signed.append((job, OutboxEntry(*transaction.sign_with_id(keys))))
         return signed
 
-    async def _deliver(self, signed: Sequence[tuple[Job, bytes]], done: Callable[[Job, Outcome], object]) -> None:
+    async def _deliver(self, signed: Sequence[tuple[Job, OutboxEntry]], done: Callable[[Job, Outcome], object]) -> None:
         for attempts_left in reversed(range(_ATTEMPTS)):
             if self.is_dry_run or not signed:
                 outcomes = [Outcome(b"", 0, 0, Reason.OK, WHOLE_TRANSACTION)] * len(signed)
             else:
-                transactions = [data for _, data in signed]
-                outcomes = await self._market.client.submit_and_wait(transactions, timeout_s=self._timeout_s)
+                entries = [entry for _, entry in signed]
+                outcomes = await self._market.client.submit_outbox_entries(entries, timeout_s=self._timeout_s)
             expired = []
             for (job, _), outcome in zip(signed, outcomes, strict=True):
                 if outcome.code == Reason.EXPIRED and attempts_left:
@@ -202,6 +209,13 @@ class Sender:
     def has_drafts(self) -> bool:
         """Whether any posted drafts, from earlier runs or from other parties, are not matched to a row yet."""
         return bool(self._posted or self._asked)
+
+    def drafted_trades(self) -> Iterator[Instruct]:
+        """Yield the new trades in the open drafts of earlier runs."""
+        for line in (line for lines in self._posted.values() for line in lines if line.status == "open"):
+            operation = decode_operation(bytes.fromhex(line.operations[0]))
+            if isinstance(operation, Instruct) and operation.salt.hex() == line.salt and operation.legs:
+                yield operation
 
     def has_draft(self, salt: bytes) -> bool:
         """Return whether an earlier run has posted a draft for a row, which is open or was declined."""

@@ -10,6 +10,8 @@ import sqlite3
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
+from itertools import groupby
+from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import trio
@@ -26,12 +28,12 @@ PAGE: Final = 1_024
 _SCHEMA: Final = """
 PRAGMA journal_mode = OFF;
 CREATE TABLE rows (id INTEGER PRIMARY KEY, tab TEXT, source INTEGER, line INTEGER, state INTEGER, day INTEGER, data);
-CREATE INDEX pages ON rows (tab, day);
 CREATE TABLE keys (tab TEXT, key BLOB, id INTEGER, PRIMARY KEY (tab, key)) WITHOUT ROWID;
 CREATE TABLE problems (source INTEGER, line INTEGER, col TEXT, cause TEXT);
 CREATE TABLE results (id INTEGER PRIMARY KEY, status TEXT, changes);
 CREATE TABLE spool (id INTEGER PRIMARY KEY, data);
 CREATE TABLE namesakes (id INTEGER, instruction BLOB, PRIMARY KEY (id, instruction)) WITHOUT ROWID;
+CREATE TABLE occurrences (key BLOB PRIMARY KEY, count INTEGER) WITHOUT ROWID;
 CREATE TABLE plans (id INTEGER PRIMARY KEY, plan);
 """
 
@@ -75,7 +77,11 @@ class Staging:
     """The staged rows of one run. One thread at a time may use it."""
 
     def __init__(self) -> None:
-        self._sql = sqlite3.connect("", check_same_thread=False)
+        self._connection = sqlite3.connect("", check_same_thread=False)
+        self._updates: list[tuple[str, tuple[Any, ...]]] = []
+        self._results: list[tuple[int, str, bytes | int]] = []
+        self._last_ids: dict[str, int] = {}
+        """The last row of each table, at which a scan can stop."""
         self._sql.executescript(_SCHEMA)
         self._sources: list[tuple[str, str]] = []
         self.problem_count = 0
@@ -86,30 +92,43 @@ class Staging:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        self._sql.close()
+        self._connection.close()
         if isinstance(error, sqlite3.OperationalError):
             hint = "Make room in the folder for temporary files (TMPDIR), and run the import again"
             raise P2PLedgerError(
                 "the import's temporary file cannot be used", why=str(error), hint=hint, code="file_system"
             )
 
+    @property
+    def _sql(self) -> sqlite3.Connection:
+        """The connection, after the pending writes. They are collected, because a page costs far less than its rows."""
+        if self._updates:
+            for statement, updates in groupby(self._updates, itemgetter(0)):
+                self._connection.executemany(statement, map(itemgetter(1), updates))
+            self._updates.clear()
+        if self._results:
+            self._connection.executemany("INSERT OR REPLACE INTO results VALUES (?, ?, ?)", self._results)
+            self._results.clear()
+        return self._connection
+
     def add_source(self, file: str, sheet: str = "") -> int:
         self._sources.append((file, sheet))
         return len(self._sources) - 1
 
     def add(self, table: str, source: int, line: int, data: Any) -> None:
-        values = (table, source, line, State.NEW, marshal.dumps(data))
-        self._sql.execute("INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, 0, ?)", values)
+        self.add_all(table, source, [(line, State.NEW, data)])
 
     def add_all(self, table: str, source: int, rows: Iterable[tuple[int, State, Any]]) -> None:
         """Add rows, each with its line and its state."""
-        values = [(table, source, line, int(state), marshal.dumps(data)) for line, state, data in rows]
+        values = [(table, source, line, int(state), _dump(data)) for line, state, data in rows]
         self._sql.executemany("INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, 0, ?)", values)
+        self._last_ids[table] = self._sql.execute("SELECT max(id) FROM rows").fetchone()[0] or 0
 
     def add_checked(self, table: str, beside: Row, data: Any, day: int) -> Row:
         """Add a row that follows from another one, at the same place in the files."""
-        values = (table, beside.source, beside.line, State.NEW, day, marshal.dumps(data))
+        values = (table, beside.source, beside.line, State.NEW, day, _dump(data))
         added = self._sql.execute("INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, ?, ?)", values).lastrowid
+        self._last_ids[table] = added or 0
         return beside._replace(id=added or 0, day=day, data=data)
 
     def spooled(self, pages: Iterable[Any]) -> Iterator[Any]:
@@ -126,14 +145,14 @@ class Staging:
 
     def rewrite(self, row: Row, data: Any, state: State = State.NEW, day: int = 0) -> None:
         """Replace a row's data and state. ``day`` is the key by which ``pages`` sorts with ``by_day``."""
-        values = (marshal.dumps(data), state, day, row.id)
-        self._sql.execute("UPDATE rows SET data = ?, state = ?, day = ? WHERE id = ?", values)
+        values = (_dump(data), int(state), day, row.id)
+        self._updates.append(("UPDATE rows SET data = ?, state = ?, day = ? WHERE id = ?", values))
 
     def set_data(self, row: Row, data: Any) -> None:
-        self._sql.execute("UPDATE rows SET data = ? WHERE id = ?", (marshal.dumps(data), row.id))
+        self._updates.append(("UPDATE rows SET data = ? WHERE id = ?", (_dump(data), row.id)))
 
     def mark(self, row: Row, state: State) -> None:
-        self._sql.execute("UPDATE rows SET state = ? WHERE id = ?", (state, row.id))
+        self._updates.append(("UPDATE rows SET state = ? WHERE id = ?", (int(state), row.id)))
 
     def pages(self, table: str, *states: State, by_day: bool = False) -> Iterator[list[Row]]:
         """Yield pages of the rows in these states (or all), in the order of the files; with ``by_day``, by day first.
@@ -141,11 +160,17 @@ class Staging:
         The caller may change the rows meanwhile.
         """
         wanted = f"state IN ({_listed(states or State)})"
-        days = self._sql.execute("SELECT DISTINCT day FROM rows WHERE tab = ? ORDER BY day", (table,)).fetchall()
-        for (day,) in days if by_day else days[:1]:
-            where, after = f"tab = ? AND day = {day}" if by_day else "+tab = ?", 0
-            query = f"SELECT {_ROW} FROM rows WHERE {where} AND {wanted} AND id > ? ORDER BY id LIMIT {PAGE}"
-            while page := list(map(_row, self._sql.execute(query, (table, after)))):
+        last, filters = self._last_ids.get, ["+tab = ?"]
+        if by_day:  # The index is made only now, since the check of a row changes its day.
+            self._sql.execute("CREATE INDEX IF NOT EXISTS pages ON rows (tab, day)")
+            days = self._sql.execute("SELECT DISTINCT day FROM rows WHERE tab = ? ORDER BY day", (table,))
+            filters = [f"tab = ? AND day = {day}" for (day,) in days]
+        for where in filters:
+            query = (
+                f"SELECT {_ROW} FROM rows WHERE {where} AND {wanted} AND id > ? AND id <= ? ORDER BY id LIMIT {PAGE}"
+            )
+            after = 0
+            while page := list(map(_row, self._sql.execute(query, (table, after, last(table, 0))))):
                 yield page
                 after = page[-1].id
 
@@ -166,16 +191,26 @@ class Staging:
 
     def counts(self, table: str) -> dict[int, int]:
         """Return the number of rows in each state. GROUP BY would sort them, in up to 2 MiB of further memory."""
-        found = Counter(state for (state,) in self._sql.execute("SELECT state FROM rows WHERE tab = ?", (table,)))
-        return {state: found[state] for state in State}
+        query = "SELECT state FROM rows WHERE +tab = ? AND id <= ?"
+        found = Counter(self._sql.execute(query, (table, self._last_ids.get(table, 0))))
+        return {state: found[state,] for state in State}
 
     def claim(self, table: str, key: bytes, row: Row, column: str) -> None:
         """Reserve a key for a row. Raises ``BadCell`` if an earlier row has it."""
-        if not self._sql.execute("INSERT OR IGNORE INTO keys VALUES (?, ?, ?)", (table, key, row.id)).rowcount:
+        if not self._connection.execute(
+            "INSERT OR IGNORE INTO keys VALUES (?, ?, ?)", (table, bytearray(key), row.id)
+        ).rowcount:
             first = self.find(table, key)
             assert first is not None
             elsewhere = "" if first.source == row.source else f" of {' '.join(self._sources[first.source]).strip()}"
             raise BadCell(column.rpartition(" ")[2], f"row {first.line}{elsewhere} has the same {column}")
+
+    def count_occurrence(self, key: bytes) -> int:
+        """Count a key, and return how often it has occurred."""
+        self._sql.execute(
+            "INSERT INTO occurrences VALUES (?, 1) ON CONFLICT (key) DO UPDATE SET count = count + 1", (key,)
+        )
+        return int(self._sql.execute("SELECT count FROM occurrences WHERE key = ?", (key,)).fetchone()[0])
 
     def supersede(self, table: str, key: bytes, earlier: Row, row: Row) -> None:
         """Mark ``earlier`` as superseded, and give its unique key to ``row``."""
@@ -188,7 +223,7 @@ class Staging:
 
     def set_status(self, row: Row, status: str, changes: Changes | None = None) -> None:
         """Note a trade's status on the ledger, and its ``changes`` so far if it has been split or replaced."""
-        self._sql.execute("INSERT OR REPLACE INTO results VALUES (?, ?, ?)", (row.id, status, marshal.dumps(changes)))
+        self._results.append((row.id, status, 0 if changes is None else marshal.dumps(changes)))
 
     def statuses(self) -> dict[str, int]:
         return Counter(status for (status,) in self._sql.execute("SELECT status FROM results"))
@@ -201,7 +236,7 @@ class Staging:
             f"WHERE status IN ({marks}) AND id > ? ORDER BY id LIMIT {PAGE}"
         )
         while found := self._sql.execute(query, (*statuses, after)).fetchall():
-            yield [(_row(each), each[-2], marshal.loads(each[-1])) for each in found]
+            yield [(_row(each), each[-2], marshal.loads(each[-1]) if each[-1] else None) for each in found]
             after = found[-1][0]
 
     def note_namesake(self, row: Row, instruction: bytes) -> None:
@@ -252,8 +287,13 @@ class Staging:
 _ROW: Final = "id, source, line, state, day, data"
 
 
+def _dump(data: Any) -> bytearray:
+    """Serialise a row's data. Version 2 tracks no shared objects, and SQLite's module binds a bytearray directly."""
+    return bytearray(marshal.dumps(data, 2))
+
+
 def _row(found: Sequence[Any]) -> Row:
-    return Row(found[0], found[1], found[2], found[3], found[4], marshal.loads(found[5]))
+    return Row._make((*found[:5], marshal.loads(found[5])))
 
 
 def _listed(states: Iterable[State]) -> str:

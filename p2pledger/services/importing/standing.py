@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Sequence
+from decimal import Decimal
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -16,12 +17,14 @@ from p2pledger.client.api.client import AssetLine, Outcome
 from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
 from p2pledger.primitives.chain.transactions import Define, Open
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.instruments import is_valid_currency
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import RegisterParty, Role, RoleNumber, is_valid_country, is_valid_lei
 from p2pledger.primitives.names import (
     AssetKind,
     asset_id,
+    asset_text,
     is_valid_isin,
     match_known_name,
     opened_account_id,
@@ -30,6 +33,7 @@ from p2pledger.primitives.names import (
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import DirectoryLine
+from p2pledger.primitives.text.prices import read_price
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
 from p2pledger.services.importing.staging import PAGE, BadCell, Row, Staging, State
@@ -135,7 +139,7 @@ class Standing:
 
     async def _check_instrument(self, row: Row) -> None:
         market = self._market
-        code, register, name, issuer_name, decimals = row.data
+        code, register, name, issuer_name, decimals, face_value = row.data
         kind = AssetKind.MONEY if is_valid_currency(code) else AssetKind.SECURITY
         if kind is AssetKind.SECURITY and not is_valid_isin(code):
             raise BadCell("instrument", f"{code} is neither a currency code nor an ISIN with its check digit")
@@ -147,16 +151,35 @@ class Standing:
         self._staging.claim("instruments", asset, row, "instrument")
         issuer = await market.account("issuer", issuer_name) if issuer_name else keeper
         market.listed.add(asset)
+        setting = self._set_face_value(keeper, asset, kind, face_value) if face_value else ()
         if present := market.assets.get(asset):
             _require_same("name", name, present.name)
             _require_same("decimals", decimals or str(present.decimals), str(present.decimals))
             _require_same("issuer", market.name(issuer if issuer_name else present.issuer), market.name(present.issuer))
+            if setting:
+                return self._definitions.append(Job(row, salt_of("face value", asset), setting, (keeper,)))
             return self._staging.mark(row, State.PRESENT)
         places = int(decimals or (2 if kind is AssetKind.MONEY else 0))
         market.add_asset(AssetLine(asset, kind, places, issuer, 0, 0, name))
         market.absent.add(asset)
-        operations, signers = (Define(asset, int(kind), places, issuer, name),), tuple(dict.fromkeys((keeper, issuer)))
+        operations, signers = (
+            (Define(asset, int(kind), places, issuer, name), *setting),
+            tuple(dict.fromkeys((keeper, issuer))),
+        )
         return self._definitions.append(Job(row, salt_of("instrument", asset), operations, signers, (issuer,)))
+
+    def _set_face_value(self, keeper: bytes, asset: bytes, kind: AssetKind, text: str) -> tuple[SetFaceValue, ...]:
+        """Return the operation that gives an asset its face value, unless the ledger has it."""
+        market = self._market
+        if present := market.face_values.get(asset_text(asset)):
+            _require_same("face_value", Decimal(text), present)
+            return ()
+        if kind is AssetKind.MONEY or not re.fullmatch(r"[0-9]{1,11}(\.[0-9]{1,8})?", text) or text == "0":
+            raise BadCell("face_value", "only a security has one: above 0, with up to 11 digits and 8 decimals")
+        if not SetFaceValue.exists_in(market.rules_version):
+            raise BadCell("face_value", "it needs rules version 7. Until then, give it in messages/settings.toml")
+        market.face_values[asset_text(asset)] = Decimal(text)
+        return (SetFaceValue(keeper, asset, read_price(text)),)
 
     async def enter(self, sender: Sender) -> None:
         """Save new keys, then open accounts, then register parties and assets. Each step needs the one before."""
@@ -178,8 +201,8 @@ class Standing:
         """Record a row's outcome. ``asset_exists`` counts as present, since a killed run may just have sent it."""
         if outcome.code not in (Reason.OK, Reason.ASSET_EXISTS):
             return self._staging.fail(job.row, "", refusal(outcome))
-        [operation] = job.operations
-        assert isinstance(operation, RegisterParty | Define)
+        operation = job.operations[0]
+        assert isinstance(operation, RegisterParty | Define | SetFaceValue)
         self._market.absent.discard(operation.party if isinstance(operation, RegisterParty) else operation.asset)
         return self._staging.mark(job.row, State.ENTERED if outcome.ok else State.PRESENT)
 

@@ -1,47 +1,55 @@
 """Turns the rows of one sheet or CSV file into those of an import's table.
 
-The rows are read twice: first to learn the table's spelling and to set totals and notes aside, then to convert them. A
-staged row has the cells of ``TABLES``. A trade then has three more: its action, the reference that it replaces, and
-its currency as written, if that was translated.
+The rows are read twice: first to learn the table's spelling and to set totals and notes aside, then to convert them
+with ``rows.py``.
 """
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from decimal import Context, Decimal
+from decimal import Decimal
 from itertools import product
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from p2pledger.services.importing.cells import Cell, Spelling, UnknownValue, text_in
+from p2pledger.services.importing.arithmetic import plain_text
+from p2pledger.services.importing.cells import (
+    Cell,
+    Spelling,
+    UnknownValue,
+    match_value,
+    normalise_value,
+    text_in,
+    unwrapped,
+)
 from p2pledger.services.importing.columns import COLUMNS, TABLES
 from p2pledger.services.importing.layout import Heading, Layout
-from p2pledger.services.importing.mapping import Format
+from p2pledger.services.importing.mapping import IGNORE, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.rows import TERMS, RowReader
 from p2pledger.services.importing.staging import PAGE, BadCell, Staging, State
 from p2pledger.services.importing.vocabulary import (
-    AMEND,
-    CANCEL,
     CANCELLATIONS,
-    CURRENCY_NAMES,
+    CLASSIFIER,
     DESCRIBES,
-    MINOR_UNITS,
     MONEY,
+    NET,
     NO_UNIT,
     NOMINAL,
+    NOT_LIVE,
     SCALED,
     TOTAL,
-    VOID,
+    WORDS,
     Unit,
     key_of,
     unit_of,
 )
 from p2pledger.services.importing.workbook import HIDDEN
+from p2pledger.services.trade_amounts import EXACT
 
 Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell], str]]
 """A table's rows, each with its line, and a word such as ``hidden`` if its sender may not have meant to include it."""
 
-_EXACT: Final = Context(prec=400)
 _MAX_LISTED_LINES: Final = 10
 _MAX_KEPT_LINES: Final = 1_000
 """The maximum number of total lines that are compared, and of notes below a table."""
@@ -94,14 +102,18 @@ class TableReader:
         self._spelling = Spelling(format, has_dotted_days=is_latin)
         self._ignored = {key_of(name) for name in format.ignore}
         self._headings = {name: layout.headings[at] for name, at in layout.places.items()}
-        self._units = {name: self._headings.get(name, Heading(name)).unit for name in ("quantity", "amount", "price")}
         self._summed = "amount" if self._table == "trades" else "quantity"
-        self._sums: defaultdict[tuple[str, int, str, bool, bool], Decimal] = defaultdict(Decimal)
+        self._rows = RowReader(layout, format, self._spelling)
+        self._sums = self._rows.sums
+        self.skipped = Counter[str]()
+        self.unnamed: dict[str, str] = {}
+        """The columns that have cells but no header, for the draft of a mapping."""
         self._stated: list[tuple[int, Cell]] = []
         self._left_out: defaultdict[str, _Lines] = defaultdict(_Lines)
         self.hidden_rows = _Lines()
         stated = {*layout.places, *format.defaults}
         self._lacks_action = layout.table == "trades" and stated.isdisjoint(("action", "status", "cancelled"))
+        self._is_net = self._headings.get("amount", Heading("")).notation == NET
         self._is_whole = True
         self.count = 0
 
@@ -111,12 +123,13 @@ class TableReader:
         totals: defaultdict[str, Decimal] = defaultdict(Decimal)
         for (asset, power, _, is_cancelled, _), total in sorted(self._sums.items()):
             if not is_cancelled:
-                totals[asset] = _EXACT.add(totals[asset], _EXACT.scaleb(total, power))
-        return {asset: Decimal(_plain(total)) for asset, total in totals.items()}
+                totals[asset] = EXACT.add(totals[asset], EXACT.scaleb(total, power))
+        return {asset: Decimal(plain_text(total)) for asset, total in totals.items()}
 
     @property
     def left_out(self) -> list[str]:
-        return [f"{what}: {lines}" for what, lines in self._left_out.items()]
+        counted = {what: f"{count:,} skipped with {what}" for what, count in self.skipped.items()}
+        return [f"{counted.get(what, what)}: {lines}" for what, lines in self._left_out.items()]
 
     def read(self, titles: Iterable[tuple[int, str]], header: int, rows: Rows, on_page: Callable[[], None]) -> None:
         """Read the table. ``titles``: the texts above the header, each with its line; the sheet's name has line 0."""
@@ -125,6 +138,47 @@ class TableReader:
         pages = self._staging.spooled(self._pages(header, rows, on_page))
         self._spelling.decide()
         self._convert(pages)
+
+    def survey(self, rows: Rows) -> None:
+        """Note the unknown words and unnamed columns of a table that lacks a column, for the draft of a mapping."""
+        layout, rules = self._layout, self._skip_rules()
+        words = [(at, self._reader(name)) for name, at in layout.places.items() if name in WORDS]
+        for line, row, _ in rows:
+            if self._skips(rules, line, row):
+                continue
+            self.unnamed |= {f"#{at + 1}": UNDECIDED for at in layout.unnamed if _at(row, at)}
+            for at, read in words:
+                try:
+                    read(_at(row, at))
+                except ValueError as error:
+                    if isinstance(error, UnknownValue):
+                        self._staging.note_unknown(error.kind, error.value)
+
+    def _skip_rules(self) -> list[tuple[int, str, dict[str, str]]]:
+        """Return the position, the header and the mapping's values of each column by which rows are skipped."""
+        layout, format = self._layout, self._format
+        given = [(layout.find(key), key, dict.fromkeys(values, SKIP)) for key, values in format.skip.items()]
+        given *= format.table in ("", self._table)
+        given += [
+            (at, layout.label(at), dict(format.values.get(name, {})))
+            for name, at in layout.places.items()
+            if name in WORDS
+        ]
+        return [
+            (at, header, {normalise_value(text): meant for text, meant in values.items()})
+            for at, header, values in given
+            if at is not None and SKIP in values.values()
+        ]
+
+    def _skips(self, rules: list[tuple[int, str, dict[str, str]]], line: int, row: Sequence[Cell]) -> bool:
+        for at, header, values in rules:
+            cell = _at(row, at)
+            key = match_value(values, unwrapped(text_in(cell))) if cell[:1] != ("fault",) else None
+            if key is not None and values[key] == SKIP:
+                self.skipped[what := f"{header} = {key or '(empty)'}"] += 1
+                self._leave_out(what, line)
+                return True
+        return False
 
     def _problem(self, line: int, column: str, cause: str) -> None:
         self._is_whole = False
@@ -159,15 +213,28 @@ class TableReader:
     def _pages(self, header: int, rows: Rows, on_page: Callable[[], None]) -> Iterator[list[Any]]:
         """Yield pages of data rows, each row as its line number and the cells in use.
 
-        A total has None for its cells.
+        A total has None for its cells. A skipped row has only its amount, in a tuple, since a total may include it.
         """
         layout, spelling = self._layout, self._spelling
         names, places = layout.names, [*layout.places.values(), *layout.charges]
-        unnamed, width = [at for at, name in enumerate(names) if not name], 1 + max(places)
+        unnamed, width = layout.unnamed, 1 + max(places)
+        # A row may end before the columns that only explain its amount.
+        min_width = (
+            1 + max(at for name, at in layout.places.items() if name not in TERMS)
+            if self._is_net
+            else 1 + max(at for at in places if layout.headings[at].meaning != IGNORE)
+        )
         of_kind = [(at, self._columns[name]) for at, name in enumerate(layout.places)]
         required = [at for at, column in of_kind if column.is_required]
         numbers, dates = ([at for at, column in of_kind if column.kind == kind] for kind in ("number", "date"))
-        remarks = [at for at, each in enumerate(layout.headings) if each.meaning == DESCRIBES and self._lacks_action]
+        actions = [layout.places[name] for name in ("action", "status", "cancelled") if name in layout.places]
+        remarks = [
+            at
+            for at, each in enumerate(layout.headings if self._table == "trades" else ())
+            if (each.meaning == DESCRIBES and (self._lacks_action or actions))
+            or (each.meaning == IGNORE and CLASSIFIER.search(names[at]))
+        ]
+        rules, summed = self._skip_rules(), layout.places.get(self._summed)
         page: list[Any] = []
         notes: list[tuple[int, str]] = []
         previous, is_closed = header, False
@@ -175,6 +242,14 @@ class TableReader:
             is_closed |= line > previous + 1
             previous = line
             cells = [row[at] for at in places] if len(row) >= width else [_at(row, at) for at in places]
+            if rules and self._skips(rules, line, row):
+                if summed is not None:
+                    page.append((line, (_at(row, summed),)))
+                if len(page) >= PAGE:
+                    yield page
+                    page = []
+                    on_page()
+                continue
             if not all(map(cells.__getitem__, required)):
                 texts = [text for cell in row if (text := text_in(cell))]
                 if texts and key_of(texts[0]) in self._ignored:
@@ -208,17 +283,22 @@ class TableReader:
                 stray := [at for at in (*unnamed, *range(len(names), len(row))) if _at(row, at)]
             ):
                 cause = f"cell {stray[0] + 1} has no name in the header"
-                self._problem(line, "", cause + ". Does a value contain an unquoted comma?" * self._is_csv)
-            elif self._is_csv and len(row) < width:
-                self._problem(line, "", f"the row ends after cell {len(row)} of {width}")
+                how = f' A mapping can name the column "#{stray[0] + 1}", and --ignore "#{stray[0] + 1}" leaves it out'
+                self._problem(
+                    line, "", cause + (". Does a value contain an unquoted comma?" if self._is_csv else ".") + how
+                )
+                self.unnamed |= {f"#{at + 1}": UNDECIDED for at in stray[:_MAX_LISTED_LINES]}
+            elif self._is_csv and len(row) < min_width:
+                self._problem(line, "", f"the row ends after cell {len(row)} of {min_width}")
             else:
                 for at in numbers:
                     spelling.observe_number(cells[at])
                 for at in dates:
                     spelling.observe_date(cells[at])
                 for at in remarks:
-                    if _says_cancelled(remark := _at(row, at)):
-                        how = "Name the column as action in a mapping, or leave it out with --ignore"
+                    if _says_cancelled(remark := _at(row, at)) and not any(_at(row, each) for each in actions):
+                        how = "Name the column as status in a mapping, or skip such rows"
+                        how += ", or leave it out with --ignore" * (not CLASSIFIER.search(names[at]))
                         self._problem(line, names[at][:60], f"{remark!r} suggests that the trade is cancelled. {how}")
                 page.append((line, cells))
             if len(page) >= PAGE:
@@ -245,7 +325,7 @@ class TableReader:
         elif label:
             is_total = not _has_date(filled) and not filled.keys() >= {"reference", "instrument"}
         else:
-            is_total = "amount" in filled and filled.keys() <= {"quantity", "amount", "price", "currency"}
+            is_total = "amount" in filled and filled.keys() <= {"quantity", "amount", "currency", *TERMS}
         if not is_total:
             return False
         found = TOTAL.search(label)
@@ -269,13 +349,13 @@ class TableReader:
     def _convert(self, pages: Iterable[list[Any]]) -> None:
         readers = [(name, self._reader(name)) for name in self._layout.places]
         fixed: dict[str, Any] = {name: _NO_NUMBER if c.kind == "number" else "" for name, c in self._columns.items()}
+        fixed |= dict.fromkeys(TERMS, "")
         for name, text in self._format.defaults.items():
             if name in self._columns and name not in self._layout.places:
                 try:
                     fixed[name] = self._reader(name)(text)
                 except ValueError as error:
                     return self._problem(0, name, f"the mapping's default cannot be read: {error}")
-        finish = {"trades": self._trade, "holdings": self._holding}.get(self._table, self._standing)
         stated, before, open_totals = dict(self._stated), dict(self._sums), []
         for page in pages:
             staged = []
@@ -285,6 +365,10 @@ class TableReader:
                         open_totals.append(line)
                     before = dict(self._sums) if len(self._sums) <= _MAX_COMPARED_GROUPS else {}
                     continue
+                if isinstance(cells, tuple):
+                    if number := self._number_or_none(cells[0])[0]:  # It counts like a cancellation.
+                        self._sums["", 0, "", True, number[0] == "-"] += abs(Decimal(number))
+                    continue
                 values, state = fixed.copy(), State.NEW
                 for (name, read), cell in zip(readers, cells, strict=False):
                     try:
@@ -293,7 +377,9 @@ class TableReader:
                         values[name], state = None, State.UNREADABLE
                         self._refuse(line, name, error)
                 try:
-                    data: list[Any] | None = finish(values, cells[len(readers) :]) if state is State.NEW else None
+                    data: list[Any] | None = (
+                        self._rows.read(line, values, cells[len(readers) :]) if state is State.NEW else None
+                    )
                 except BadCell as bad:
                     data, state = None, State.UNREADABLE
                     self._problem(line, bad.column, bad.cause)
@@ -302,6 +388,8 @@ class TableReader:
                 staged.append((line, state, data))
             self._staging.add_all(self._table, self._source, staged)
             self.count += len(staged)
+        for problem in self._rows.odd_signs():
+            self._problem(*problem)
         for line in open_totals if self._is_whole else ():
             if not self._adds_up(stated[line], {}):  # A total may stand above its rows.
                 cause = f"the total is {text_in(stated[line])}, but the rows do not add up to it. Is a row missing?"
@@ -315,8 +403,8 @@ class TableReader:
 
     def _reader(self, name: str) -> Callable[[Cell], Any]:
         column, number = self._columns[name], self._spelling.number
-        if name == "price" and "amount" in self._layout.places:
-            return self._number_or_none
+        if name in TERMS:
+            return lambda cell: cell
         if column.kind == "number":
             return number
         return self._spelling.reader(column, self._headings.get(name, Heading(name)).note)
@@ -345,161 +433,13 @@ class TableReader:
                     sums[a, b, c, asset, side] += amount * sign * weight
         return any(abs(abs(each) - abs(Decimal(stated))) <= _HALF_A_CENT for each in (*sums.values(), Decimal()))
 
-    def _standing(self, values: dict[str, Any], _: Sequence[Cell]) -> list[str]:
-        if self._table == "instruments":
-            if values["instrument"] in MINOR_UNITS:
-                raise BadCell("instrument", f"it is a minor currency unit. Write {MINOR_UNITS[values['instrument']]}")
-            values["decimals"] = values["decimals"][0]
-        return [values[each.name] for each in TABLES[self._table]]
-
-    def _holding(self, values: dict[str, Any], _: Sequence[Cell]) -> list[str]:
-        code, quantity, power = self._quantity(values)
-        written = values["quantity"][0]
-        self._add((code, power, "", False, written[0] == "-"), written)
-        return [values["party"], code, quantity]
-
-    def _quantity(self, values: dict[str, Any]) -> tuple[str, str, int]:
-        """Return the instrument, the quantity in its whole units, and the power of ten that has been applied."""
-        (number, unit), code, register = values["quantity"], values["instrument"], values["register"]
-        if not number:
-            raise BadCell("quantity", "it is empty")
-        power = self._power("quantity", unit)
-        if len(code.partition("@")[0]) == 3:
-            code, minor = _currency("quantity", code, self._units["quantity"], unit)
-            power += minor
-        if register and code.partition("@")[2] not in ("", register):
-            raise BadCell("register", f"it is {register}, but the instrument is {code}")
-        return f"{code.partition('@')[0]}@{register}" if register else code, _shifted(number, power), power
-
-    def _power(self, name: str, unit: Unit) -> int:
-        header, scale = self._units[name].power, self._format.scale.get(name)
-        if scale is None and not header:
-            return unit.power
-        powers = {header, unit.power} - {0} | ({len(str(scale)) - 1} if scale else set())
-        if len(powers) > 1:
-            raise BadCell(name, "its header, its cell and the mapping's scale do not state the same factor")
-        return powers.pop()
-
-    def _trade(self, values: dict[str, Any], charges: Sequence[Cell]) -> list[str]:
-        said = values["action"], values["status"], values["cancelled"]
-        action = CANCEL if CANCEL in said else VOID if VOID in said else AMEND if AMEND in said else ""
-        is_cancelled = action in (CANCEL, VOID)
-        code, quantity, _ = self._quantity(values)
-        for at, cell in zip(self._layout.charges, charges, strict=True):
-            if cell and cell != "-" and self._number_or_none(cell)[0] != "0":
-                how = "If the amount includes it, or it is paid apart, leave it out with --ignore"
-                raise BadCell(
-                    self._layout.names[at][:60],
-                    f"this fee, tax or interest may change the payment, and the file has no net amount. {how}",
-                )
-        written, currency, power = self._amount(values, quantity)
-        amount, side = _shifted(written, power), values["side"]
-        seller, buyer, party, other = values["seller"], values["buyer"], values["party"], values["counterparty"]
-        if not seller:
-            side = side or ("sell" if quantity[0] == "-" else "buy") * ("side" not in self._layout.places)
-            for name, value in (("side", side), ("party", party), ("counterparty", other)):
-                if not value:
-                    raise BadCell(name, "it is empty")
-            seller, buyer = (party, other) if side == "sell" else (other, party)
-        elif party or other:
-            self._check_sides(values)
-        if quantity[0] == "-" or amount[0] == "-":
-            if not is_cancelled:
-                self._check_signs(side, quantity, amount)
-            quantity, amount = quantity.lstrip("-"), amount.lstrip("-")
-        self._add((currency, power, side, is_cancelled, written[0] == "-"), written)
-        reference, traded, settles = values["reference"], values["trade_date"], values["settlement_date"]
-        translated = values["currency"] * (values["currency"] != currency)
-        terms = seller, buyer, code, quantity, amount, currency, values["calendar"]
-        return [reference, traded, settles, *terms, action, values["replaces"], translated]
-
-    def _amount(self, values: dict[str, Any], quantity: str) -> tuple[str, str, int]:
-        """Return the amount as written, its currency, and the power of ten that gives whole units of that."""
-        name = "price" if self._format.price_per and "amount" not in self._layout.places else "amount"
-        (number, unit), code = values[name], values["currency"]
-        if not number:
-            raise BadCell(name, "it is empty")
-        quoted = CURRENCY_NAMES.get(values["price_currency"], values["price_currency"]).partition("@")[0]
-        quote = Unit((quoted,)) if quoted else NO_UNIT
-        units = self._units[name], unit, quote if name == "price" else NO_UNIT
-        currency, minor = _currency(name, CURRENCY_NAMES.get(code, code), *units)
-        power = self._power(name, unit) + minor
-        if name == "price":
-            if number[0] == "-":
-                raise BadCell(name, f"{number} is negative")
-            worth = _EXACT.multiply(Decimal(quantity.lstrip("-")), Decimal(number))
-            return _plain(_EXACT.divide(worth, self._format.price_per)), currency, power
-        price = values["price"][0]
-        price_power = _currency("price", currency, quote)[1] if quoted else minor  # It refuses another currency.
-        if price and price_power != minor:
-            if not _is_near(number, power - price_power, quantity, price):
-                raise BadCell(name, f"it is far from quantity times price. Is it in {quoted}, like the price?")
-        elif price and minor and not (self._units[name].currencies or unit.currencies):
-            if not _is_near(number, 0, quantity, price):  # Many files give the price in pence, the amount in pounds.
-                how = f'If amounts are in {currency}, translate "{code}" under [values.currency] in a mapping'
-                raise BadCell(
-                    name, f"it is far from quantity times price, so only one of amount and price is in {code}. {how}"
-                )
-        return number, currency, power
-
-    def _check_sides(self, values: dict[str, Any]) -> None:
-        """Check that a row's party and counterparty agree with its seller, buyer and side."""
-        seller, buyer = values["seller"], values["buyer"]
-        meant = {"sell": ([seller], [buyer]), "buy": ([buyer], [seller])}.get(values["side"], ([seller, buyer],) * 2)
-        for name, allowed in zip(("party", "counterparty"), meant, strict=True):
-            if name in self._layout.places and values[name] and values[name] not in allowed:
-                raise BadCell(name, f"it is {values[name]}, but {seller} sells to {buyer}")
-
-    def _check_signs(self, side: str, quantity: str, amount: str) -> None:
-        """Refuse a negative quantity or amount, since it may mark a reversal.
-
-        The exceptions are the quantity of a sale and the amount of a purchase.
-        """
-        if side == "sell" and quantity[0] == "-" and (self._format.signed or (amount[0] != "-" and amount != "0")):
-            return
-        if side == "buy" and quantity[0] != "-":
-            return
-        column, number = ("quantity", quantity) if quantity[0] == "-" else ("amount", amount)
-        how = ". If every sale is negative, set signed = true in a mapping" * (side == "sell" and column == "quantity")
-        raise BadCell(column, f"{number} is negative{', which may mark a reversal' * bool(side)}{how}")
-
-    def _add(self, group: tuple[str, int, str, bool, bool], number: str) -> None:
-        self._sums[group] = _EXACT.add(self._sums[group], Decimal(number).copy_abs())
-
-
-def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
-    """Return the currency that a code and the units of a number agree on, and -2 if the number is in hundredths."""
-    name, at, register = code.partition("@")
-    if stated := [unit.currencies for unit in units if unit.currencies]:
-        allowed = [name, *(minor for minor, major in MINOR_UNITS.items() if major == name)] if name else stated[0][:1]
-        found = next((each for each in allowed if each and all(each in some for some in stated)), None)
-        if found is None:
-            shown = " and ".join(" or ".join(filter(None, some[:3])) for some in stated)
-            raise BadCell(column, f"it is shown in {shown}, but the currency is {name or 'not stated'}")
-        name = found
-    return (MINOR_UNITS[name] + at + register, -2) if name in MINOR_UNITS else (name + at + register, 0)
-
-
-def _is_near(amount: str, power: int, quantity: str, price: str) -> bool:
-    """Return whether an amount times 10^``power`` is within a factor of two of quantity times price, or is zero."""
-    worth = abs(Decimal(quantity) * Decimal(price))
-    return amount == "0" or worth / 2 <= abs(_EXACT.scaleb(Decimal(amount), power)) <= worth * 2
-
-
-def _shifted(number: str, power: int) -> str:
-    return _plain(_EXACT.scaleb(Decimal(number), power)) if power else number
-
-
-def _plain(number: Decimal) -> str:
-    return f"{number.normalize(_EXACT):f}"
-
 
 def _at(row: Sequence[Cell], at: int) -> Cell:
     return row[at] if at < len(row) else ""
 
 
 def _says_cancelled(cell: Cell) -> bool:
-    return isinstance(cell, str) and CANCELLATIONS.match(cell) is not None
+    return isinstance(cell, str) and NOT_LIVE.match(cell) is not None
 
 
 def is_number(cell: Cell) -> bool:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
+from typing import Final
 
 import trio
 
@@ -19,14 +21,20 @@ from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import AssetKind, asset_text, suggest_name
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
+from p2pledger.services.face_values import face_value_of
+from p2pledger.services.importing.arithmetic import StatedAmounts, resolve_legs
 from p2pledger.services.importing.booking import REPLACE, Trade
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
 from p2pledger.services.importing.instructions import CANCELLED, PENDING, RETIRED, SETTLED, Options, Search
+from p2pledger.services.importing.mapping import BY_CONTENT, Format
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.sending import Job, Sender, refusal
-from p2pledger.services.importing.staging import BadCell, Progress, Row, Staging, State
-from p2pledger.services.importing.vocabulary import AMEND, CANCEL, VOID
+from p2pledger.services.importing.staging import BadCell, Changes, Progress, Row, Staging, State
+from p2pledger.services.importing.unreferenced import UnreferencedTrades
+from p2pledger.services.importing.vocabulary import AMEND, CANCEL, UNITS, VOID
+
+_parse_day: Final = lru_cache(1_024)(day_of_text)
 
 
 class Trades:
@@ -35,10 +43,16 @@ class Trades:
     After ``check``, a row's data are the fields of a ``Trade``, and its day is the settlement date.
     """
 
-    def __init__(self, market: Market, staging: Staging, progress: Progress, options: Options) -> None:
+    def __init__(self, market: Market, staging: Staging, progress: Progress, options: Options, format: Format) -> None:
         self._market, self._staging, self._progress = market, staging, progress
         self._today = market.now_ms // DAY_MS
-        self._options = options
+        self._options, self._format = options, format
+        self._first_day = day_of_text(format.settle_from) if format.settle_from else 0
+        self._by_dates: dict[tuple[int, int, str], Trade] = {}
+        """One trade for each combination of dates and calendar."""
+        self._are_plain = not options.correct
+        """Whether no row has an action or a doubt."""
+        self.unreferenced = UnreferencedTrades(market, staging, format, cancels_missing=options.correct)
         self.search, self.corrections = Search(market, staging, progress, options), Corrections(market, staging)
         self.positions: set[Position] = set()
         """The holdings that the trades change."""
@@ -49,9 +63,14 @@ class Trades:
     async def _check(self, row: Row) -> None:
         if isinstance(row.data, tuple):  # ``_replace`` has added it.
             return
-        market = self._market
-        written, traded, settles, seller, buyer, code, quantity, amount, currency, calendar = row.data[:10]
-        (action, replaces, translated), trade_day = row.data[10:], day_of_text(traded)
+        written, trade_day, (action, replaces, _, party) = row.data[0], _parse_day(row.data[1]), row.data[10:14]
+        if not written:
+            written = await self.unreferenced.identify(row, await self._read_trade(row), party, action)
+            same = self._staging.find("trades", self._options.salt(written, trade_day))
+            if same is not None and same.source != row.source and same.state == State.NEW:
+                if not action or Trade(*same.data).is_cancellation:  # Two files have the same whole day.
+                    self._staging.mark(row, State.SUPERSEDED)
+                    return
         if replaces and action in (CANCEL, VOID):  # The cancellation has a reference of its own.
             written, replaces = replaces, ""
         salt, earlier = self._options.salt(written, trade_day), None
@@ -63,6 +82,27 @@ class Trades:
             earlier = self._earlier(salt, action)
             if earlier is None:
                 raise
+        reference = plain_reference(written)
+        needs_original = action == CANCEL or (action == AMEND and self._options.is_daily and not replaces)
+        action, written = CANCEL if action == VOID else action, written * (written != reference)
+        trade = await self._read_trade(row, salt, reference, (action, needs_original, written))
+        self.positions.update(dict(trade.changes()))
+        self._by_dates[trade.trade_day, trade.settle_day, trade.calendar] = trade
+        if action or replaces or trade.doubt:
+            self._are_plain = False
+        if earlier is not None:
+            trade = self._supersede(earlier, row, trade)
+        if replaces:
+            self._replace(row, trade, replaces)
+        self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
+
+    async def _read_trade(
+        self, row: Row, salt: bytes = b"", reference: str = "", marks: tuple[str, bool, str] = ("", False, "")
+    ) -> Trade:
+        """Return a row's trade. ``marks`` are its ``action``, ``needs_original`` and ``written``."""
+        market = self._market
+        traded, settles, seller, buyer, code, quantity, amount, currency, calendar = row.data[1:10]
+        translated, _, amounts = row.data[12:]
         if translated and market.has_asset(translated):
             raise BadCell("currency", f"{translated} may mean {currency}, or the asset {translated}. Add its register")
         sides = await market.account("seller", seller), await market.account("buyer", buyer)
@@ -73,25 +113,25 @@ class Trades:
             raise BadCell(
                 "currency", f"{currency} is {'also the instrument' if money is asset else 'not a money asset'}"
             )
+        doubt = None
+        if amounts:
+            stated, face_value = StatedAmounts(*amounts), face_value_of(market.face_values, asset.asset)
+            if asset.kind == AssetKind.MONEY:
+                stated = stated._replace(quantity_type=UNITS)
+            quantity, amount, doubt, _ = resolve_legs(stated, self._format, face_value, money.decimals)
         legs = asset.asset, units("quantity", quantity, asset), money.asset, units("amount", amount, money)
         if calendar not in market.calendars:
             known = suggest_name(calendar, list(filter(None, market.calendars)))
             raise BadCell("calendar", f"there is no calendar {calendar!r}. {known}".strip())
-        reference = plain_reference(written)
-        needs_original = action == CANCEL or (action == AMEND and self._options.is_daily and not replaces)
-        action, written = CANCEL if action == VOID else action, written * (written != reference)
-        days = trade_day, day_of_text(settles)
-        trade = Trade(salt, reference, *days, *sides, *legs, calendar, action, needs_original, written)
-        if not trade.quantity:
+        if not legs[1]:
             raise BadCell("quantity", "it must not be 0")
-        if trade.settle_day < trade.trade_day:
+        trade_day = _parse_day(traded)
+        if settles.startswith("T+"):
+            settle_day = market.add_business_days(trade_day, int(settles[2:]), calendar, asset.asset)
+        elif (settle_day := _parse_day(settles)) < trade_day:
             raise BadCell("settlement_date", f"{settles} is before the trade date, {traded}")
-        self.positions.update(position for position, _ in trade.changes())
-        if earlier is not None:
-            trade = self._supersede(earlier, row, trade)
-        if replaces:
-            self._replace(row, trade, replaces)
-        self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
+        days, (action, needs_original, written) = (trade_day, max(settle_day, self._first_day)), marks
+        return Trade(salt, reference, *days, *sides, *legs, calendar, action, needs_original, written, 0, doubt)
 
     def _earlier(self, salt: bytes, action: str) -> Row | None:
         """Return the earlier row with the same reference, or None if the new row may not repeat that reference.
@@ -142,7 +182,7 @@ class Trades:
         staging, sees = self._staging, self._market.sees_trades
 
         async def check(row: Row) -> None:
-            trade = Trade(*row.data)
+            trade = Trade._make(row.data)
             is_absent = bool(trade.action) and not staging.has_plan(row)
             if is_absent and not (await sees(trade.seller, trade.asset) or await sees(trade.buyer, trade.asset)):
                 hint = "Import the correction in the directory of one of its sides, or of their custodian"
@@ -152,11 +192,19 @@ class Trades:
                 what = f"the ledger has no trade {trade.reference}{day} to {trade.action}"
                 raise BadCell("replaces" if trade.action == REPLACE else "reference", what)
             if not trade.is_cancellation:
+                if trade.doubt:
+                    raise BadCell(*trade.doubt)
                 self._check_dates(trade)
             elif is_absent:
                 staging.mark(row, State.PRESENT)
 
-        await staging.check("trades", check)
+        try:
+            for trade in self._by_dates.values():
+                self._check_dates(trade)
+        except BadCell:
+            self._are_plain = False
+        if not self._are_plain:
+            await staging.check("trades", check)
         for row, plan in self.corrections.plans(State.NEW):
             try:
                 if plan.step == "reverse":
@@ -178,6 +226,10 @@ class Trades:
                 "trades of that day were retired from the state; ruling out a duplicate needs a node with a history "
                 "index",
             )
+        if is_new and self._format.references == BY_CONTENT and trade.trade_day <= self.search.retired_day:
+            raise BadCell(
+                "trade_date", "trades of that day may have retired, so a row without a reference may repeat one"
+            )
         if trade.trade_day > today + 1:  # Somewhere it is tomorrow already.
             raise BadCell("trade_date", f"{day_text(trade.trade_day)} is in the future")
         if day < today and calendar.is_business_day(day):
@@ -185,7 +237,10 @@ class Trades:
                 raise BadCell("settlement_date", f"{day_text(day)} is in the past, which needs rules version 5")
             if market.now_ms > expiry_ms(calendar, day):
                 cause = f"{day_text(day)} was more than {EXPIRY_BUSINESS_DAYS} business days ago"
-                raise BadCell("settlement_date", f"{cause}. Include older trades in the opening holdings")
+                raise BadCell(
+                    "settlement_date",
+                    f"{cause}. Include older trades in the opening holdings, or set settle_from in a mapping",
+                )
             day = calendar.business_day_from(today)
         try:
             settlement_day(calendar, day, market.now_ms, market.rules_version)
@@ -201,24 +256,27 @@ class Trades:
         self.corrections.check_funds(left)
         for page in self._pending():
             for row in page:
-                left.update({place: max(0, units) for place, units in Trade(*row.data).changes()})
+                left.update({place: max(0, units) for place, units in Trade._make(row.data).changes()})
 
-        def lacking(trade: Trade) -> tuple[Position, int] | None:
-            short = ((place, -units) for place, units in trade.changes() if left[place] < -units)
-            return next((each for each in short if each[1] > 0 and market.may_read(*each[0])), None)
+        def lacking(changes: Changes) -> tuple[Position, int] | None:
+            for place, change in changes:
+                if change < 0 and left[place] < -change and market.may_read(*place):
+                    return place, -change
+            return None
 
         state, has_advanced = State.NEW, True
         while has_advanced:
             has_advanced = False
             for page in staging.pages("trades", state, by_day=True):
                 for row in page:
-                    if not self._is_due(trade := Trade(*row.data)):
+                    if not self._is_due(trade := Trade._make(row.data)):
                         continue
                     is_ours = market.keys_of(trade.seller) and market.keys_of(trade.buyer)
-                    if is_ours and lacking(trade):
+                    changes = trade.changes()
+                    if is_ours and lacking(changes):
                         staging.mark(row, State.SHORT)
                         continue
-                    for place, change in trade.changes():
+                    for place, change in changes:
                         left[place] += change if is_ours else max(0, change)
                     has_advanced = True
                     if state is State.SHORT:
@@ -226,8 +284,8 @@ class Trades:
                 await trio.lowlevel.checkpoint()
             state = State.SHORT
         for row in staging.rows("trades", State.SHORT):
-            trade = Trade(*row.data)
-            (account, asset), needed = lacking(trade) or ((b"", b""), 0)
+            trade = Trade._make(row.data)
+            (account, asset), needed = lacking(trade.changes()) or ((b"", b""), 0)
             cause = f"{market.name(account)} needs {market.amount(asset, needed)}, and would have"
             column = "quantity" if asset == trade.asset else "amount"
             staging.fail(row, column, f"{cause} {market.amount(asset, left[account, asset])}")
@@ -238,7 +296,7 @@ class Trades:
     def _pending(self) -> Iterator[list[Row]]:
         """Yield pages of the trades that are on the ledger and could settle now."""
         for page in self._staging.with_status(PENDING):
-            yield [row for row, _, _ in page if self._is_due(Trade(*row.data))]
+            yield [row for row, _, _ in page if self._is_due(Trade._make(row.data))]
 
     async def enter(self, sender: Sender) -> None:
         """Send the trades by settlement date. Those that lack units are sent again, as long as others settle."""
@@ -279,10 +337,12 @@ class Trades:
             pages = staging.pages("trades", state, by_day=True)
             await sender.enter((list(map(self._job, page)) for page in pages), done, after_page)
             state = State.SHORT
+        if not any(staging.pages("trades", State.SHORT, State.NEW)):
+            return
         tables = map(staging.counts, ("parties", "instruments", "holdings", "trades"))
         others_wait = any(counts[State.DRAFTED] for counts in tables) or any(self._pending())
         for row in staging.rows("trades", State.SHORT, State.NEW):
-            trade = Trade(*row.data)
+            trade = Trade._make(row.data)
             if row.state == State.NEW:
                 staging.fail(row, "reference", "the ledger has this reference, in a trade that cannot be read here")
             elif others_wait:
@@ -292,7 +352,7 @@ class Trades:
                 staging.fail(row, "", f"it was not entered: {assets}")
 
     def _job(self, row: Row) -> Job:
-        trade, market = Trade(*row.data), self._market
+        trade, market = Trade._make(row.data), self._market
         (instruct, affirm), sides = trade.operations(), (trade.seller, trade.buyer)
         operations: tuple[Operation, ...] = (instruct, affirm)
         if self._is_due(trade) and all(map(market.keys_of, sides)):  # A draft must not depend on the day or on funds.
@@ -302,7 +362,7 @@ class Trades:
     def _settlements(self, page: list[Row]) -> list[Job]:
         jobs = []
         for row in page:
-            trade = Trade(*row.data)
+            trade = Trade._make(row.data)
             if by := next(filter(self._market.keys_of, (trade.seller, trade.buyer)), None):
                 jobs.append(Job(row, b"", (Settle(trade.id, by),), (by,)))
         return jobs
@@ -322,7 +382,7 @@ class Trades:
         for page in self._staging.with_status(SETTLED, RETIRED, PENDING, CANCELLED):
             for row, status, changes in page:
                 if changes is None and status in (SETTLED, RETIRED):
-                    changes = list(Trade(*row.data).changes())
+                    changes = Trade._make(row.data).changes()
                 for place, change in changes or ():
                     moved[place] += change
             await trio.lowlevel.checkpoint()

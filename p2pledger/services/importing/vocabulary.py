@@ -17,7 +17,15 @@ from p2pledger.primitives.text.typed_text import normalise_characters
 DESCRIBES: Final = "describes"
 """The meaning of a column that can change no amount, date or owner."""
 CHARGE: Final = "charge"
-"""The meaning of a column of fees or interest, which a net amount includes."""
+"""The meaning of a column of fees or taxes, which a net amount includes."""
+UNITS: Final = "units"
+FACE: Final = "face"
+FACE_OR_UNITS: Final = "nominal"
+"""The notations of a quantity. Many systems call a number of shares "nominal" too."""
+PER_UNIT: Final = "unit"
+PERCENT: Final = "percent"
+NET: Final = "net"
+GROSS: Final = "gross"
 AMEND: Final = "amend"
 CANCEL: Final = "cancel"
 VOID: Final = "void"
@@ -95,6 +103,7 @@ HEADERS: Final = {
         name=_SECURITY_NAME,
         issuer="issuer, Emittent, 发行人",
         decimals="decimals, decimal places, Nachkommastellen, Dezimalstellen, 小数位数",
+        face_value="face value, 面值",
         describes=f"{_REMARKS}, {_ABOUT_SECURITY}",
     ),
     "holdings": _headers(
@@ -121,8 +130,10 @@ HEADERS: Final = {
         "Abwicklungsdatum, 结算日期, 结算日, 交收日期, 交收日, 交割日期, 交割日",
         seller="seller, seller name, selling party, deliverer, Verkäufer, 卖方, 卖出方, 卖方名称",
         buyer="buyer, buyer name, buying party, receiver, Käufer, 买方, 买入方, 买方名称",
-        side="side, buy/sell, B/S, direction, type, trade type, transaction type, Kauf/Verkauf, K/V, Geschäftsart, "
-        "Richtung, Seite, 买卖方向, 交易方向, 方向, 买卖, 买/卖, 买卖标志, 买卖类别",
+        side="side, buy/sell, B/S, direction, Kauf/Verkauf, K/V, "
+        "Richtung, Seite, 买卖方向, 交易方向, 方向, 买卖, 买/卖, 买卖标志, 买卖类别 "
+        "| type, trade type, transaction type, Geschäftsart",
+        kind="kind",
         party="party, firm, our firm, entity, legal entity, account, portfolio, fund, Mandant, Depot, Konto, Fonds, "
         "本方, 本方名称, 本方机构, 我方, 账户, 账户名称",
         counterparty="counterparty, counterparty name, cpty, cpty name, ctpy, contra, Kontrahent, Gegenpartei, "
@@ -130,12 +141,17 @@ HEADERS: Final = {
         instrument=f"{_ISIN} | {_INSTRUMENT}",
         register=_REGISTER,
         quantity=_QUANTITY,
+        lot_size="lot size",
         price=_PRICE,
+        dirty_price="dirty price, 全价",
+        exchange_rate="exchange rate, Devisenkurs, 汇率",
         price_currency="price currency, price ccy, px ccy, Kurswährung, Preiswährung, 价格币种, 报价币种",
         amount="net amount, net amt, net consideration, net proceeds, net money, settlement amount, settle amount, "
         "ausmachender Betrag, Nettobetrag, Abrechnungsbetrag, Endbetrag, 结算金额, 交收金额, 清算金额, 发生金额 "
-        "| amount, amt, consideration, cash amount, total amount, gross amount, gross consideration, Betrag, "
-        "Gegenwert, Kurswert, Bruttobetrag, 金额, 成交金额, 交易金额",
+        "| amount, amt, consideration, cash amount, total amount, Betrag, Gegenwert, 金额, 成交金额, 交易金额",
+        gross_amount="gross amount, gross consideration, Kurswert, Bruttobetrag",
+        accrued_interest="accrued interest, accrued, Stückzinsen, 应计利息总额 | 应计利息",
+        charge_currency="charge currency",
         currency=f"{_CURRENCY}, settlement currency, settlement ccy, settle ccy, Abrechnungswährung, 结算币种",
         calendar="calendar, Kalender, 日历",
         action="action, Aktion, 操作, 操作类型",
@@ -143,12 +159,12 @@ HEADERS: Final = {
         cancelled="cancelled, canceled, cancel flag, Storno, storniert, Stornokennzeichen, 撤销标志, 是否撤销",
         replaces="replaces, original reference, original ref, orig ref, original trade id, previous reference, "
         "Ursprungsreferenz, Originalreferenz, ersetzt, 原成交编号, 原交易编号, 原编号",
-        charge="accrued, accrued interest, commission, comm, brokerage, fee, fees, charges, tax, stamp duty, levy, "
-        "Stückzinsen, Provision, Courtage, Gebühr, Gebühren, Spesen, Steuer, Steuern, 应计利息, 应计利息总额, 佣金, "
+        charge="charge, commission, comm, brokerage, fee, fees, charges, tax, stamp duty, levy, "
+        "Provision, Courtage, Gebühr, Gebühren, Spesen, Steuer, Steuern, 佣金, "
         "手续费, 印花税, 过户费, 费用",
         describes=f"{_REMARKS}, {_ABOUT_SECURITY}, {_SECURITY_NAME}, trader, desk, strategy, venue, exchange, market, "
-        "MIC, yield, dirty price, their ref, counterparty ref, entered by, Händler, Börse, Handelsplatz, Börsenplatz, "
-        "time, Uhrzeit, Rendite, 交易员, 市场, 交易市场, 交易场所, 收益率, 到期收益率, 全价",
+        "MIC, yield, their ref, counterparty ref, entered by, Händler, Börse, Handelsplatz, Börsenplatz, "
+        "time, Uhrzeit, Rendite, 交易员, 市场, 交易市场, 交易场所, 收益率, 到期收益率",
     ),
 }
 """For each table, maps a header's lookup key to its meaning and whether it is a first choice for that meaning."""
@@ -162,11 +178,13 @@ _ACTIONS: Final = _words(
     cancel="cancel, cancellation, CANC, CXL, delete, Storno, Stornierung, stornieren, 撤销, 取消, 冲正",
     void="void, voided, cancelled, canceled, deleted, storniert, gelöscht, 已撤销, 已撤, 已取消, 作废, 已作废",
 )
+_SIDES: Final = _words(
+    buy="buy, B, BUYI, bought, purchase, Kauf, K, Ankauf, 买, 买入, 买进, 证券买入",
+    sell="sell, S, sold, sale, Verkauf, V, 卖, 卖出, 证券卖出",
+)
 WORDS: Final = {
-    "side": _words(
-        buy="buy, B, BUYI, bought, purchase, Kauf, K, Ankauf, 买, 买入, 买进, 证券买入",
-        sell="sell, S, sold, sale, Verkauf, V, 卖, 卖出, 证券卖出",
-    ),
+    "side": _SIDES,
+    "kind": dict.fromkeys((*_SIDES, "trade"), "trade"),
     "action": _ACTIONS,
     "status": _ACTIONS,
     "cancelled": _words(new="no, N, false, 0, nein, 否", void="yes, Y, X, true, 1, ja, J, Storno, storniert, 是"),
@@ -222,6 +240,18 @@ SCALED: Final = re.compile(
 MONEY: Final = re.compile(r"[元€£$]|\b[A-Z]{3,4}\b|(?i:amount|betr[aä]g|pence|cent)")
 NOMINAL: Final = re.compile(r"nominal|face|\bpar\b|nennwert|面", re.IGNORECASE)
 """Matches the header of a quantity that is a nominal amount of money."""
+QUANTITY_NOTATIONS: Final = {
+    FACE: re.compile(r"^[^/]*(?:face|\bpar\b|nominal ?(?:amount|value|betrag)|nennwert|面)[^/]*$", re.IGNORECASE),
+    FACE_OR_UNITS: NOMINAL,
+    UNITS: re.compile(r"shares|units|stück|stk|股数", re.IGNORECASE),
+}
+"""Matches the headers that state the notation of a quantity. The first match counts."""
+CLASSIFIER: Final = re.compile(r"status|\bstate\b|type|\btyp\b|kind|action|art$|状态|类型|业务", re.IGNORECASE)
+"""Matches the header of a column that may say whether a row is a live trade."""
+NOT_LIVE: Final = re.compile(
+    r"cancel|void(?:ed)?\b|storn|revers(?:al|ed)\b|rejected|已?(?:撤销|作废|冲正)|废单", re.IGNORECASE
+)
+"""Matches the beginning of a remark which says that its row is no live trade."""
 CANCELLATIONS: Final = re.compile(r"\bcancel|\bvoid(?:ed)?\b|\bstorn|已?(?:撤销|作废|冲正)", re.IGNORECASE)
 """Matches a title, sheet name or remark which suggests that the rows are not new trades."""
 TOTAL: Final = re.compile(

@@ -261,7 +261,7 @@ def test_a_side_that_has_signed_an_agents_draft_declines_it_with_the_cancellatio
 def test_an_interrupted_correction_continues(desk: Desk, monkeypatch, sent: int, has_both_keys: bool) -> None:
     side = (offices(desk, is_closed=False)[0], desk)[has_both_keys]
     run(desk, deal("1", 10), deal("2", 20), deal("3", 40), deal("4", 15)).check()
-    submit, left = Client.submit_and_wait, sent
+    submit, left = Client.submit_outbox_entries, sent
 
     async def submit_some(client, transactions, **options):
         nonlocal left
@@ -275,7 +275,7 @@ def test_an_interrupted_correction_continues(desk: Desk, monkeypatch, sent: int,
         monkeypatch.context() as patch,
         pytest.RaisesGroup(InterruptedError, allow_unwrapped=True, flatten_subgroups=True),
     ):
-        patch.setattr(Client, "submit_and_wait", submit_some)
+        patch.setattr(Client, "submit_outbox_entries", submit_some)
         run(side, *CORRECTED)
     run(side, *CORRECTED).check()
     sign_everything(desk)
@@ -370,7 +370,8 @@ def english(path: Path, day: date, trades: list[tuple]) -> None:
     for reference, is_sale, quantity, amount, action in trades:
         dates = f"{day}T18:45:10-05:00", f"{day + timedelta(3):%d-%b-%y}"
         cash = f"{amount:,.2f}" if is_sale else f"({amount:,.2f})"
-        terms = ANN, "Sell" if is_sale else "Buy", BO, BOND, "Osier 2031", quantity, 99.5, 1.25, cash, "CNY"
+        price = round((amount + (1.25 if is_sale else -1.25)) / quantity, 4)
+        terms = ANN, "Sell" if is_sale else "Buy", BO, BOND, "Osier 2031", quantity, price, 1.25, cash, "CNY"
         sheet.append([f"EN-{reference}", *dates, *terms, {"": "Confirmed"}.get(action, action.title())])
     sheet.append(["Total", *[None] * 10, sum(each[3] if each[1] else -each[3] for each in trades)])
     sheet.append(["Prepared by: Operations"])
@@ -388,7 +389,8 @@ def german(path: Path, day: date, trades: list[tuple]) -> None:
     sheet.append([*header, "Stück/Nominale", "Kurs in %", "Stückzinsen", "Ausmachender Betrag", "Währung", "Aktion"])
     for number, (reference, is_sale, quantity, amount, action) in enumerate(trades, start=1):
         cash = f"{amount:,.2f}".translate(str.maketrans(",.", ".,"))
-        terms = "Verkauf" if is_sale else "Kauf", BO, "A1B2C3", BOND, f"{quantity:,} Stk.".replace(",", "."), "99,5"
+        price = f"{(amount - 3.10) / quantity:.4f}".replace(".", ",")
+        terms = "Verkauf" if is_sale else "Kauf", BO, "A1B2C3", BOND, f"{quantity:,} Stk.".replace(",", "."), price
         word = {"": "", "amend": "Korrektur", "cancel": "Storno"}[action]
         dates = f"{day:%d.%m.%y}", day + timedelta(3)
         sheet.append([number, f"DE/{reference}", *dates, *terms, "3,10", cash, "CNY", word])

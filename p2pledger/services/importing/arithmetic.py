@@ -1,0 +1,331 @@
+"""Finds the notation in which a row agrees with itself, and takes the trade's quantity and payment from it.
+
+Headers leave some things open: ``Nominal`` may count units or face amount, and ``Amount`` may be gross or net. Each
+reading that the headers and the mapping allow is checked by ``TradeAmounts``. Readings in units and in face amount
+differ by the face value, so at most one of them passes. A net amount is paid as stated.
+
+If a row states its payment, an objection is only a *doubt*: the legs may still be right. A doubt stops a new trade. It
+does not stop a row from being recognised as a trade that is already on the ledger.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from decimal import ROUND_HALF_UP, Decimal
+from itertools import product
+from typing import Final, NamedTuple, TypeAlias
+
+from p2pledger.services.face_values import SET_FACE_VALUE_HINT
+from p2pledger.services.importing.mapping import Format
+from p2pledger.services.importing.staging import BadCell
+from p2pledger.services.importing.vocabulary import FACE, FACE_OR_UNITS, GROSS, NET, PER_UNIT, PERCENT, UNITS
+from p2pledger.services.trade_amounts import (
+    EXACT,
+    Amount,
+    ForeignCurrency,
+    Mismatch,
+    TradeAmounts,
+    UnknownFaceValue,
+    price_rounding,
+)
+
+Number: TypeAlias = tuple[str, str, int]
+"""A number in whole units, its currency, and the decimals to which its sender may have rounded it."""
+Doubt: TypeAlias = tuple[str, str]
+"""A column, and the cause for which its row cannot enter as a new trade."""
+
+NO_FACE_VALUE: Final[Doubt] = (
+    "quantity",
+    (
+        f"a face amount or a price in percent needs the face value of one unit. {SET_FACE_VALUE_HINT}. "
+        'If the column counts units, set quantity_type = "units" in a mapping, and price_per = 100 if it applies'
+    ),
+)
+_MAX_PRICE_OF_PAR: Final = 3
+"""A payment above this multiple of the quantity shows that the quantity is no face amount."""
+_COLUMNS: Final = {"net": "amount", "gross": "gross_amount", "charges": "charge"}
+
+
+class StatedAmounts(NamedTuple):
+    """The numbers of a row, in types that can be staged. An empty ``..._type`` is not stated.
+
+    Only interest and charges keep their signs. ``ignored_charges`` may or may not be part of the amount.
+    ``is_outflow``: the amount is written as negative. ``charge_header`` names a column of interest or charges.
+    """
+
+    quantity: str
+    currency: str
+    side: str
+    quantity_type: str
+    price_type: str
+    amount_type: str
+    lot_size: str
+    amount: Number | None
+    price: Number | None
+    dirty_price: Number | None
+    gross: Number | None
+    accrued_interest: Number | None
+    exchange_rate: Number | None
+    charges: tuple[Number, ...]
+    ignored_charges: tuple[Number, ...]
+    is_outflow: bool
+    may_accrue_per_price: bool
+    charge_header: str
+    doubt: Doubt | None
+
+
+class Legs(NamedTuple):
+    """A row's units and payment, as decimal texts."""
+
+    quantity: str
+    amount: str
+    doubt: Doubt | None = None
+    is_face_amount: bool = False
+
+
+def plain_text(number: Decimal) -> str:
+    return f"{number.normalize(EXACT):f}"
+
+
+def convert_face_amount(amounts: TradeAmounts) -> str:
+    """Return the units of a quantity. Raises ``BadCell`` if the face value does not divide it."""
+    if len((units := plain_text(amounts.units())).partition(".")[2]) > 100:
+        raise BadCell("quantity", f"{amounts.quantity:f} is not a multiple of the face value, {amounts.face_value:f}")
+    return units
+
+
+def resolve_legs(row: StatedAmounts, format: Format, face_value: Decimal | None = None, decimals: int = 2) -> Legs:
+    """Return the legs of a row, or raise ``BadCell``. ``decimals`` are those of its currency."""
+    notations = list(_notations(row, format, face_value))
+    failures: list[tuple[TradeAmounts, Mismatch | UnknownFaceValue]] = []
+    for notation in notations:
+        for reading in _readings(row, notation, format, decimals):
+            try:
+                reading.check()
+                payment = reading.payment()
+            except (Mismatch, UnknownFaceValue) as error:
+                failures.append((reading, error.with_traceback(None)))
+            else:
+                if reading.net is not None and row.amount_type != NET and reading.gross is None:
+                    return _choose_gross_or_net(row, format, reading, decimals)
+                return _legs(row, format, reading, payment, decimals, row.doubt if format.check_amounts else None)
+    reading, failure = min(failures, key=lambda each: each[1].is_far if isinstance(each[1], Mismatch) else 0.5)
+    if isinstance(failure, UnknownFaceValue):
+        if reading.net is None:
+            raise BadCell(*NO_FACE_VALUE)
+        return _legs(row, format, reading, reading.net.value, decimals, NO_FACE_VALUE if format.check_amounts else None)
+    doubt: Doubt | None = (explained := _explain(row, failure))
+    if reading.net is None and (format.check_amounts or isinstance(failure, ForeignCurrency)):
+        raise BadCell(*explained)
+    if not format.check_amounts:
+        doubt = None
+    if row.amount_type not in (NET, GROSS) and (reading.charges or reading.accrued_interest):
+        doubt = doubt or _undecided_charges(row)
+    return _legs(row, format, reading, reading.payment(), decimals, doubt)
+
+
+def _choose_gross_or_net(row: StatedAmounts, format: Format, as_net: TradeAmounts, decimals: int) -> Legs:
+    """Return the legs of an amount that fits as net. If it fits as gross too, only an exact price can decide."""
+    doubt = row.doubt if format.check_amounts else None
+    if row.accrued_interest or (row.charges and format.charges != "separate"):
+        as_gross = _as_gross(row, format, as_net._replace(gross=as_net.net, net=None), decimals)
+        if _agrees(as_gross):
+            price, dirty_price = (
+                each and each._replace(rounding=Decimal(0)) for each in (as_net.price, as_net.dirty_price)
+            )
+            is_net, is_gross = (
+                _agrees(each._replace(price=price, dirty_price=dirty_price)) for each in (as_net, as_gross)
+            )
+            if is_gross and not is_net:
+                return _legs(row, format, as_gross, as_gross.payment(), decimals, doubt)
+            if is_net == is_gross:
+                doubt = _undecided_charges(row)
+    return _legs(row, format, as_net, as_net.payment(), decimals, doubt)
+
+
+def _agrees(reading: TradeAmounts) -> bool:
+    try:
+        reading.check()
+    except Mismatch:
+        return False
+    return True
+
+
+def _notations(row: StatedAmounts, format: Format, face_value: Decimal | None) -> Iterator[TradeAmounts]:
+    """Yield the possible meanings of quantity and price, the likeliest first."""
+    plain = TradeAmounts(
+        *(Decimal(row.quantity), row.currency, False, face_value, Decimal(row.lot_size or 1)),
+        *(_price(row.price), _price(row.dirty_price)),
+    )
+    kind, is_known = row.quantity_type, face_value is not None
+    if row.price is None and row.dirty_price is None:
+        is_near_par = row.amount is not None and Decimal(row.amount[0]) <= _MAX_PRICE_OF_PAR * plain.units()
+        if is_known and face_value != 1 and kind in (FACE, FACE_OR_UNITS) and not (is_near_par or format.quantity_type):
+            raise BadCell("quantity", "the amount is far above this face amount. Set quantity_type in a mapping")
+        is_paid = row.amount is not None and row.amount[0] != "0"
+        yield plain._replace(
+            is_face_amount=kind == FACE or (kind == FACE_OR_UNITS and (is_known or (is_near_par and is_paid)))
+        )
+        return
+    if format.price_per == 100 and (is_known or kind == FACE):
+        yield plain._replace(is_face_amount=kind != UNITS, is_percent=True)
+    elif format.price_per:
+        yield plain._replace(is_face_amount=kind == FACE, price_per=format.price_per)
+    if row.amount is None:  # Nothing can confirm a reading, so there must be only one.
+        if not format.price_per:
+            is_percent = row.price_type == PERCENT
+            if (not kind if is_percent else kind == FACE_OR_UNITS and is_known) and face_value != 1:
+                raise BadCell("quantity", 'it may count units or face amount. Set quantity_type = "units" or "face"')
+            yield plain._replace(is_face_amount=kind == FACE or (is_percent and kind != UNITS), is_percent=is_percent)
+        return
+    face_in_percent = [plain._replace(is_face_amount=True, is_percent=True)] * (row.price_type != PER_UNIT)
+    if kind == FACE or (kind == FACE_OR_UNITS and is_known):
+        yield from face_in_percent
+    if (kind != FACE or not (is_known or format.quantity_type)) and (row.price_type != PERCENT or not is_known):
+        yield plain
+    if kind != UNITS:
+        yield from face_in_percent
+    if kind != FACE and (row.price_type == PERCENT or (is_known and not row.price_type)):
+        yield plain._replace(is_percent=True)
+    if (kind in (FACE, FACE_OR_UNITS) and row.price_type == PER_UNIT) or (
+        kind == FACE and is_known and not row.price_type
+    ):
+        yield plain._replace(is_face_amount=True)
+
+
+def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decimals: int) -> Iterator[TradeAmounts]:
+    """Yield the ways in which a row's money may add up, the likeliest first."""
+    amount, gross, interest = (
+        _money(each, decimals) if each else None for each in (row.amount, row.gross, row.accrued_interest)
+    )
+    charges = [_money(each, decimals) for each in row.charges] if format.charges != "separate" else []
+    if amount is not None and format.tolerance:
+        allowed = Decimal(format.tolerance.rstrip("% ")) * (amount.value / 100 if "%" in format.tolerance else 1)
+        amount = amount._replace(rounding=amount.rounding + allowed)
+    is_gross = amount is None or (row.amount_type == GROSS and bool(charges or interest))
+    is_priced = row.price is not None or row.dirty_price is not None
+    if amount is not None and not is_gross:
+        ignored = [_money(each, decimals) for each in row.ignored_charges]
+        rates: list[Amount | None] = [None]
+        if row.exchange_rate is not None:  # A rate may be quoted in either direction.
+            rate, currency, rounding = (
+                Decimal(row.exchange_rate[0]),
+                row.exchange_rate[1],
+                price_rounding(max(4, row.exchange_rate[2])),
+            )
+            rates = [Amount(rate, currency, rounding), Amount(1 / rate, currency, rounding / rate**2)]
+        interests = [interest]
+        if interest is not None and row.is_outflow:
+            interests.append(interest.negated())
+        if row.accrued_interest is not None and row.may_accrue_per_price:
+            size = notation.quantity * notation.lot_size / (100 if notation.is_face_amount else notation.price_per)
+            interests.append(
+                Amount(size * Decimal(row.accrued_interest[0]), "", size * price_rounding(row.accrued_interest[2]))
+            )
+        costs = [*_signed_charges(charges, row.side, format)]
+        for further in [ignored, *([each] for each in ignored)] if ignored else ():
+            costs += [(*costs[0], *each) for each in _signed_charges(further, "", format)]
+        for each_rate, each_interest, each_costs in product(rates, interests, costs):
+            reading = notation._replace(
+                net=amount, exchange_rate=each_rate, accrued_interest=each_interest, charges=each_costs
+            )
+            yield reading._replace(gross=gross) if gross else reading
+            if gross is not None and each_rate is not None:
+                yield reading._replace(gross=gross._replace(currency=each_rate.currency))
+            if (
+                gross is not None and each_interest is not None and is_priced
+            ):  # A gross amount may include the interest.
+                yield reading._replace(
+                    gross=Amount(
+                        gross.value - each_interest.value, gross.currency, gross.rounding + each_interest.rounding
+                    )
+                )
+        if row.amount_type == NET or not is_priced or not (charges or interest):
+            return
+    yield _as_gross(row, format, notation._replace(gross=amount), decimals)
+
+
+def _as_gross(row: StatedAmounts, format: Format, reading: TradeAmounts, decimals: int) -> TradeAmounts:
+    """Add interest and charges to a reading without a net amount, with the signs that the mapping gives them."""
+    charges = [_money(each, decimals) for each in row.charges] if format.charges != "separate" else []
+    if ("charges" in format.negative) ^ (row.side == "sell") ^ (format.charges == "received"):
+        charges = [each.negated() for each in charges]
+    interest = _money(row.accrued_interest, decimals) if row.accrued_interest else None
+    return reading._replace(accrued_interest=interest, charges=tuple(charges))
+
+
+def _signed_charges(charges: list[Amount], side: str, format: Format) -> Iterator[tuple[Amount, ...]]:
+    """Yield the possible effects of charges on a stated payment: all as costs, or with rebates by their signs."""
+    written = tuple(each.negated() if "charges" in format.negative else each for each in charges)
+    costs = tuple(each.negated() if each.value < 0 else each for each in charges)
+    is_deducted = (side == "sell") != (format.charges == "received")
+    for signed in dict.fromkeys((costs, written)):
+        if not side or not is_deducted:
+            yield signed
+        if not side or is_deducted:
+            yield tuple(each.negated() for each in signed)
+
+
+def _legs(
+    row: StatedAmounts, format: Format, reading: TradeAmounts, payment: Decimal, decimals: int, doubt: Doubt | None
+) -> Legs:
+    if reading.net is None:
+        _require_known_signs(row, format, reading)
+        if payment < 0:
+            raise BadCell("amount", f"interest and charges make it negative, {plain_text(payment)}")
+    if format.round_amounts:
+        payment = payment.quantize(Decimal(1).scaleb(-decimals), ROUND_HALF_UP, EXACT)
+    if reading.is_face_amount and not reading.face_value:
+        reading, doubt = reading._replace(face_value=Decimal(1)), doubt or NO_FACE_VALUE
+    return Legs(convert_face_amount(reading), plain_text(payment), doubt, reading.is_face_amount)
+
+
+def _require_known_signs(row: StatedAmounts, format: Format, reading: TradeAmounts) -> None:
+    """Refuse to compute a payment from numbers whose meaning only a net amount would confirm."""
+    if reading.charges and not format.charges:
+        raise BadCell(*_undecided_charges(row))
+    if reading.charges and not row.side:
+        raise BadCell(row.charge_header, "the row has no side, so it does not say who bears this charge")
+    if reading.charges and "charges" not in format.negative and any(each[0][0] == "-" for each in row.charges):
+        raise BadCell(row.charge_header, 'a charge is negative. If costs are, set negative = ["charges"] in a mapping')
+    if reading.accrued_interest is not None:
+        if row.is_outflow:
+            raise BadCell(
+                "accrued_interest", "its sign is unclear beside a negative amount. The file needs a net amount"
+            )
+        if row.may_accrue_per_price:
+            raise BadCell(
+                row.charge_header, "it may be quoted like the price. If it is a total, map it as accrued_interest"
+            )
+
+
+def _undecided_charges(row: StatedAmounts) -> Doubt:
+    return (
+        row.charge_header,
+        (
+            "this fee, tax or interest may change the payment, and the file has no net amount. In a mapping, name the "
+            'amount as net_amount or gross_amount, and set charges = "paid" to settle charges too, or "separate"'
+        ),
+    )
+
+
+def _explain(row: StatedAmounts, failure: Mismatch) -> Doubt:
+    column = "amount" if failure.field == "gross" and row.gross is None else _COLUMNS.get(failure.field, failure.field)
+    if isinstance(failure, ForeignCurrency):
+        how = 'set charges = "separate"' if column == "charge" else "leave the column out"
+        return column, f"{failure}. Map an exchange_rate beside a net amount, or {how}"
+    if failure.is_far:
+        how = "A bond needs its face value, and a mapping can give the lot_size or the price_currency"
+        return column, f"it is far from quantity times price: {failure}. {how}"
+    return (
+        column,
+        f"the row does not add up: {failure}. Map the missing column, or set charges or tolerance in a mapping",
+    )
+
+
+def _money(number: Number, decimals: int) -> Amount:
+    return Amount(Decimal(number[0]), number[1], Decimal(1).scaleb(-min(number[2], decimals)))
+
+
+def _price(number: Number | None) -> Amount | None:
+    return Amount(Decimal(number[0]), number[1], price_rounding(number[2])) if number else None

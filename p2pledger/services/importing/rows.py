@@ -1,0 +1,334 @@
+"""Turns the cells of one row into a staged row: it applies units, currencies, sides and signs.
+
+A staged row has the cells of ``TABLES``. An instrument then has its face value, and a holding the type of its quantity.
+A trade has its action, the reference that it replaces, its currency as written if that was translated, its party, and
+its ``StatedAmounts`` if it has more numbers than units and a payment. These are resolved once the face value is known.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from decimal import Decimal
+from functools import lru_cache
+from typing import Any, Final
+
+from p2pledger.services.importing.arithmetic import Doubt, Number, StatedAmounts, plain_text, resolve_legs
+from p2pledger.services.importing.cells import Cell, Spelling, text_in
+from p2pledger.services.importing.columns import TABLES
+from p2pledger.services.importing.layout import Heading, Layout
+from p2pledger.services.importing.mapping import IGNORE, Format
+from p2pledger.services.importing.report import MAX_LISTED
+from p2pledger.services.importing.staging import BadCell
+from p2pledger.services.importing.vocabulary import (
+    AMEND,
+    CANCEL,
+    CURRENCY_NAMES,
+    MINOR_UNITS,
+    NET,
+    PER_UNIT,
+    PERCENT,
+    UNITS,
+    VOID,
+    Unit,
+)
+from p2pledger.services.trade_amounts import EXACT
+
+TERMS: Final[tuple[str, ...]] = ("price", "dirty_price", "gross_amount", "accrued_interest", "exchange_rate")
+"""The columns that explain an amount. Their cells reach ``RowReader`` unconverted."""
+_PRICES: Final = TERMS[:2]
+_FRACTION: Final = re.compile(r"[.,](\d+)\D*$")
+_BLANK: Final = re.compile(r"[-\u2013\u2014 ]*|n/?a|none|null", re.IGNORECASE)
+
+
+class RowReader:
+    """Converts the rows of one table. Its methods raise ``BadCell``.
+
+    ``sums`` has the written amounts by asset, power of ten, side, cancellation and sign.
+    """
+
+    def __init__(self, layout: Layout, format: Format, spelling: Spelling) -> None:
+        self._layout, self._format, self._spelling = layout, format, spelling
+        self._headings = defaultdict(
+            lambda: Heading(""), {name: layout.headings[at] for name, at in layout.places.items()}
+        )
+        self._quantity_type = format.quantity_type or self._headings["quantity"].notation
+        stated = {*layout.places, *format.defaults}
+        self._has_amount = "amount" in layout.places or ("amount" in stated and not format.price_per)
+        self._terms = [name for name in TERMS if name in stated]
+        self._is_plain = self._quantity_type in ("", UNITS) and not (
+            self._terms or layout.charges or "lot_size" in stated or format.round_amounts
+        )
+        self.sums: defaultdict[tuple[str, int, str, bool, bool], Decimal] = defaultdict(Decimal)
+        self._sign_counts = Counter[tuple[str, str, bool]]()
+        self._sign_lines: defaultdict[tuple[str, str, bool], list[int]] = defaultdict(list)
+
+    def read(self, line: int, values: dict[str, Any], charges: Sequence[Cell]) -> list[Any]:
+        """Return the staged row. ``charges`` are the cells of ``Layout.charges``."""
+        if (table := self._layout.table) == "trades":
+            return self._trade(line, values, charges)
+        if table == "holdings":
+            code, quantity, power = self._quantity(values)
+            written = values["quantity"][0]
+            self._add((code, power, "", False, written[0] == "-"), written)
+            return [values["party"], code, quantity, self._quantity_type]
+        if table == "parties":
+            return [values[each.name] for each in TABLES[table]]
+        if values["instrument"] in MINOR_UNITS:
+            raise BadCell("instrument", f"it is a minor currency unit. Write {MINOR_UNITS[values['instrument']]}")
+        values["decimals"], (face_value, unit) = values["decimals"][0], values["face_value"]
+        return [
+            *(values[each.name] for each in TABLES[table]),
+            face_value and _shifted(face_value, self._power("face_value", unit)),
+        ]
+
+    def odd_signs(self) -> Iterator[tuple[int, str, str]]:
+        """Yield the line, column and cause of rows whose sign differs from most others of their side."""
+        for (column, side, is_negative), count in self._sign_counts.items():
+            if (count, not is_negative) < (self._sign_counts[column, side, not is_negative], is_negative):
+                others = "purchases" if side == "buy" else "sales"
+                cause = f"its sign differs from that of the other {others}, which may mark a reversal"
+                for line in self._sign_lines[column, side, is_negative]:
+                    yield line, column, f"{cause}. Give the row an action, or skip it in a mapping"
+
+    def _quantity(self, values: dict[str, Any]) -> tuple[str, str, int]:
+        """Return the instrument, the quantity in its whole units, and the power of ten that has been applied."""
+        (number, unit), code, register = values["quantity"], values["instrument"], values["register"]
+        if not number:
+            raise BadCell("quantity", "it is empty")
+        power = self._power("quantity", unit)
+        if len(code.partition("@")[0]) == 3:
+            code, minor = _currency("quantity", code, self._headings["quantity"].unit, unit)
+            power += minor
+        if register and code.partition("@")[2] not in ("", register):
+            raise BadCell("register", f"it is {register}, but the instrument is {code}")
+        return f"{code.partition('@')[0]}@{register}" if register else code, _shifted(number, power), power
+
+    def _power(self, name: str, unit: Unit, heading: Heading | None = None) -> int:
+        header, scale = (heading or self._headings[name]).unit.power, self._format.scale.get(name)
+        if scale is None and not header:
+            return unit.power
+        powers = {header, unit.power} - {0} | ({len(str(scale)) - 1} if scale else set())
+        if len(powers) > 1:
+            raise BadCell(name, "its header, its cell and the mapping's scale do not state the same factor")
+        return powers.pop()
+
+    def _trade(self, line: int, values: dict[str, Any], charges: Sequence[Cell]) -> list[Any]:
+        said = values["action"], values["status"], values["cancelled"]
+        action = CANCEL if CANCEL in said else VOID if VOID in said else AMEND if AMEND in said else ""
+        is_cancelled = action in (CANCEL, VOID)
+        if not values["kind"] and "kind" in self._layout.places:
+            raise BadCell("kind", "it is empty")
+        code, quantity, _ = self._quantity(values)
+        written, currency, power = self._amount(values)
+        amount, side = _shifted(written, power), values["side"]
+        seller, buyer, party, other = values["seller"], values["buyer"], values["party"], values["counterparty"]
+        if not seller:
+            side = side or ("sell" if quantity[0] == "-" else "buy") * ("side" not in self._layout.places)
+            for name, value in (("side", side), ("party", party), ("counterparty", other)):
+                if not value:
+                    raise BadCell(name, "it is empty")
+            seller, buyer = (party, other) if side == "sell" else (other, party)
+        elif party or other:
+            self._check_sides(values)
+        if not is_cancelled and (side or quantity[0] == "-" or amount[0] == "-"):
+            self._check_signs(line, side, quantity, amount)
+        quantity, amount, deferred = quantity.lstrip("-"), amount.lstrip("-"), None
+        if not self._is_plain:
+            number = (amount, "", 2 - max(power, 0)) if self._has_amount else None
+            stated = self._state_amounts(values, charges, quantity, number, currency.partition("@")[0], side)
+            deferred = tuple(stated)
+            if not self._has_amount:
+                with suppress(BadCell):  # It is reported once the face value is known.
+                    written = resolve_legs(stated, self._format).amount
+        self._add((currency, power, side, is_cancelled, written[0] == "-"), written)
+        reference, traded, settles = values["reference"], values["trade_date"], values["settlement_date"]
+        translated = values["currency"] * (values["currency"] != currency)
+        terms = seller, buyer, code, quantity, amount, currency, values["calendar"]
+        return [reference, traded, settles, *terms, action, values["replaces"], translated, party, deferred]
+
+    def _amount(self, values: dict[str, Any]) -> tuple[str, str, int]:
+        """Return the amount as written, its currency, and the power of ten that gives whole units of that."""
+        code = CURRENCY_NAMES.get(values["currency"], values["currency"])
+        if not self._has_amount:
+            return "0", _currency("currency", code)[0], 0
+        number, unit = values["amount"]
+        if not number:
+            raise BadCell("amount", "it is empty")
+        currency, minor = _currency("amount", code, self._headings["amount"].unit, unit)
+        return number, currency, self._power("amount", unit) + minor
+
+    def _state_amounts(
+        self,
+        values: dict[str, Any],
+        cells: Sequence[Cell],
+        quantity: str,
+        amount: Number | None,
+        currency: str,
+        side: str,
+    ) -> StatedAmounts:
+        layout, headings, price_type = self._layout, self._headings, self._format.price_type
+        amount_type, own, doubts = headings["amount"].notation, values["currency"] or currency, list[Doubt]()
+
+        def read(name: str, cell: Cell, heading: Heading, code: str) -> Number | None:
+            try:
+                return self._number(name, cell, heading, code, own)
+            except ValueError as error:
+                if heading.meaning == IGNORE:
+                    return None
+                if amount is None or (amount_type != NET and name not in _PRICES):
+                    raise BadCell(name, str(error)) from None
+                doubts.append((name, f"{error}. So the amount cannot be checked"))
+                return None
+
+        terms: dict[str, Number | None] = dict.fromkeys(TERMS)
+        for name in self._terms:
+            cell, is_price = values[name], name in _PRICES
+            if is_price and (percentage := _without_percent_sign(cell)) is not None:
+                cell, price_type = percentage, PERCENT
+            number = terms[name] = read(name, cell, headings[name], values["price_currency"] * is_price)
+            if is_price:
+                price_type = price_type or headings[name].notation
+            if number and number[0][0] == "-" and name != "accrued_interest":
+                if amount is None:
+                    raise BadCell(name, f"{number[0]} is negative")
+                terms[name] = number[0][1:], number[1], number[2]
+        price, dirty_price, gross, interest, rate = terms.values()
+        if amount is None and not (price or dirty_price):
+            if not re.search("0", text_in(values["price"])):
+                raise BadCell("price", "it is empty")
+            price = "0", "", 2
+        if _currency_code(values["price_currency"] or own) in MINOR_UNITS:
+            price_type = price_type or PER_UNIT
+        quoted = (price or dirty_price or ("", currency))[1]
+        if quoted != currency and not rate and amount_type == NET and not headings["price_currency"].is_mapped:
+            price = dirty_price = gross = None  # The file says that it was paid in another currency, at no stated rate.
+        if gross and amount and gross[0] == amount[0] and not headings["gross_amount"].is_first_choice:
+            gross = None  # A column such as Total may repeat the net amount.
+
+        charges, ignored = list[Number](), list[Number]()
+        header = (
+            layout.names[layout.places["accrued_interest"]] if interest and "accrued_interest" in layout.places else ""
+        )
+        for at, cell in zip(layout.charges, cells, strict=True):
+            heading, name = layout.headings[at], layout.label(at)
+            if (number := read(name, cell, heading, values["charge_currency"])) is None:
+                continue
+            if heading.notation == PERCENT:
+                if amount_type != NET and heading.meaning != IGNORE:
+                    raise BadCell(name, "a rate of charges needs a net amount. Leave it out if it is paid apart")
+                basis = Decimal(gross[0]) if gross else Decimal(quantity) * Decimal(price[0] if price else 0)
+                ignored.append((plain_text(basis * Decimal(number[0]) / 100), "", 2))
+            elif heading.meaning == IGNORE:
+                ignored.append(number)
+            else:
+                charges.append(number)
+                header = header or name
+        lot_size = values["lot_size"][0] and _shifted(
+            values["lot_size"][0], self._power("lot_size", values["lot_size"][1])
+        )
+        if (lot_size or "lot_size" in layout.places) and not Decimal(lot_size or 0) > 0:
+            raise BadCell("lot_size", "it must be above 0")
+        return StatedAmounts(
+            *(quantity, currency, side, self._quantity_type, price_type, amount_type, lot_size),
+            *(amount, price, dirty_price, gross, interest),
+            exchange_rate=(rate[0], quoted, rate[2]) if rate and quoted != currency else None,
+            charges=tuple(charges),
+            ignored_charges=tuple(ignored),
+            is_outflow=values["amount"][0].startswith("-"),
+            may_accrue_per_price=not headings["accrued_interest"].is_first_choice
+            or headings["accrued_interest"].notation == PERCENT,
+            charge_header=header[:60],
+            doubt=doubts[0] if doubts else None,
+        )
+
+    def _number(self, name: str, cell: Cell, heading: Heading, code: str, own: str) -> Number | None:
+        """Read a price or an amount; None if it is blank or zero. Raises ValueError.
+
+        ``code`` is the currency that another column gives it, and ``own`` that of the row.
+        """
+        if isinstance(cell, str) and _BLANK.fullmatch(cell):
+            return None
+        number, unit = self._spelling.number(cell)
+        if number in ("", "0"):
+            return None
+        decimals = len(number.partition(".")[2])
+        if decimals and isinstance(cell, str) and (fraction := _FRACTION.search(cell)):
+            decimals = max(decimals, len(fraction[1]))
+        if name == "exchange_rate":
+            return number, "", decimals
+        try:
+            currency, minor = _currency(name, _currency_code(code or own), heading.unit, unit)
+        except BadCell:
+            if code:
+                raise
+            currency, minor = _currency(name, "", heading.unit, unit)
+        power = self._power(name if name in _PRICES else "amount", unit, heading) + minor
+        if name in _PRICES or name == "accrued_interest":
+            return _shifted(number, power), currency, max(decimals, 2) - power
+        return _shifted(number, power), currency, 2 - max(power, 0)
+
+    def _check_sides(self, values: dict[str, Any]) -> None:
+        """Check that a row's party and counterparty agree with its seller, buyer and side."""
+        seller, buyer = values["seller"], values["buyer"]
+        meant = {"sell": ([seller], [buyer]), "buy": ([buyer], [seller])}.get(values["side"], ([seller, buyer],) * 2)
+        for name, allowed in zip(("party", "counterparty"), meant, strict=True):
+            if name in self._layout.places and values[name] and values[name] not in allowed:
+                raise BadCell(name, f"it is {values[name]}, but {seller} sells to {buyer}")
+
+    def _check_signs(self, line: int, side: str, quantity: str, amount: str) -> None:
+        """Refuse a negative quantity or amount, since it may mark a reversal.
+
+        The exceptions are the quantity of a sale and the amount of a purchase, and what the mapping declares.
+        """
+        format, is_short, is_outflow = self._format, quantity[0] == "-", amount[0] == "-"
+        has_negative_proceeds = "proceeds" in format.negative
+        if side == "sell" and is_short:
+            is_allowed = (
+                format.signed or has_negative_proceeds or not (is_outflow or (amount == "0" and self._has_amount))
+            )
+        else:
+            is_allowed = not is_short and (not is_outflow or side == ("sell" if has_negative_proceeds else "buy"))
+        if not is_allowed:
+            column, number = ("quantity", quantity) if is_short else ("amount", amount)
+            setting = "signed = true" if is_short else 'negative = ["proceeds"]'
+            how = f". If every sale is negative, set {setting} in a mapping" * (side == "sell")
+            raise BadCell(column, f"{number} is negative{', which may mark a reversal' * bool(side)}{how}")
+        for key in (("quantity", side, is_short), ("amount", side, is_outflow))[: 1 + (amount != "0")] if side else ():
+            self._sign_counts[key] += 1
+            if len(lines := self._sign_lines[key]) < MAX_LISTED:
+                lines.append(line)
+
+    def _add(self, group: tuple[str, int, str, bool, bool], number: str) -> None:
+        self.sums[group] = EXACT.add(self.sums[group], Decimal(number).copy_abs())
+
+
+@lru_cache(maxsize=256)
+def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
+    """Return the currency that a code and the units of a number agree on, and -2 if the number is in hundredths."""
+    name, at, register = code.partition("@")
+    if stated := [unit.currencies for unit in units if unit.currencies]:
+        allowed = [name, *(minor for minor, major in MINOR_UNITS.items() if major == name)] if name else stated[0][:1]
+        found = next((each for each in allowed if each and all(each in some for some in stated)), None)
+        if found is None:
+            shown = " and ".join(" or ".join(filter(None, some[:3])) for some in stated)
+            raise BadCell(column, f"it is shown in {shown}, but the currency is {name or 'not stated'}")
+        name = found
+    return (MINOR_UNITS[name] + at + register, -2) if name in MINOR_UNITS else (name + at + register, 0)
+
+
+def _currency_code(text: str) -> str:
+    return CURRENCY_NAMES.get(text, text).partition("@")[0]
+
+
+def _without_percent_sign(cell: Cell) -> Cell | None:
+    """Return the number of percent that a cell shows, or None if it shows no percentage."""
+    if isinstance(cell, str):
+        return cell[:-1].strip() if cell.endswith("%") else None
+    return ("number", _shifted(cell[1], 2), "") if cell[0] == "number" and cell[2] == "%" else None
+
+
+def _shifted(number: str, power: int) -> str:
+    return plain_text(EXACT.scaleb(Decimal(number), power)) if power else number

@@ -1,0 +1,89 @@
+"""A row agrees with itself, or is refused with its sum."""
+
+import pytest
+
+from tests.services.importing.files import problems, read
+
+HEAD, ROW = "Trade Date,Settle Date,Firm,Counterparty,ISIN,Ccy,Ref,B/S", "2026-12-28,2026-12-30,Ann,Bo,XS9900000019,CNY"
+PAID, BY_PRICE = {"charges": "paid"}, {"price_type": "unit"}
+
+
+def blotter(folder, headers, *rows, **format):
+    return read(
+        folder, "\n".join([f"{HEAD},{headers}", *(f"{ROW},T{at},{row}" for at, row in enumerate(rows))]), **format
+    )
+
+
+@pytest.mark.parametrize(
+    ("headers", "row", "format", "expected"),
+    [
+        ("Qty,Price,Net Amount", "Buy,37,100,3700", {}, ("37", "3700")),
+        ("Qty,Price,Net Amount", "Buy,37,101,37370", {}, "37 x 101 = 3,737, not 37,370"),
+        ("Qty,Price,Net Amount", "Buy,37,101,37370", {"defaults": {"lot_size": "10"}}, ("370", "37370")),
+        ("Qty,Price,Net Amount", "Buy,100,50,35621", {}, "100 x 50 = 5,000, not 35,621"),
+        ("Qty,Price,Net Amount", "Buy,100,50,0", {}, "not 0"),
+        ("Qty,Price,Net Amount", "Buy,1000,10.33,10333.33", {}, ("1000", "10333.33")),
+        ("Qty,Price,Net Amount", "Buy,1000,10.3300,10333.33", {}, "does not add up"),
+        ("Qty,Price,Net Amount", "Buy,10,100,1004", {"tolerance": "0.5%"}, ("10", "1004")),
+        ("Qty,Price,Net Amount", "Buy,10,100,1006", {"tolerance": "5"}, "does not add up"),
+        ("Qty,Price,Net Amount", "Buy,10,100,5", {"check_amounts": False}, ("10", "5")),
+        ("Qty,Price,Net Amount", "Buy,10,99-16,995", {}, "cannot be checked"),
+        ("Shares,Price,Net Amount", "Buy,100,50,50", {}, "far from"),
+        ("Qty,Clean Price,Dirty Price,Gross Amount", "Buy,100,100.25,102.11,10025", {}, "= 10,211, not 10,025"),
+        ("Qty,Clean Price,Dirty Price,Net Amount", "Buy,100,100.25,102.11,10211", {}, ("100", "10211")),
+        ("Qty,Price,Dirty Price,Accrued,Net Amount", "Buy,100,100.25,102.11,5,10030", {}, "at the dirty price"),
+        ("Qty,净价,应计利息,结算金额", "Buy,100,100.25,1.86,10211", {}, ("100", "10211")),
+        ("Qty,净价,应计利息", "Buy,100,100.25,1.86", BY_PRICE, "may be quoted like the price"),
+        ("Qty,Price,Accrued,Fee,Net Amount", "Sell,10,99.5,-1.20,2,991.80", {}, ("10", "991.8")),
+        ("Qty,Price,Accrued,Fee,Net Amount", "Buy,10,99.5,-1.20,2,991.80", {}, "- 1.2 interest + 2 charges = 995.8"),
+        ("Qty,Price,Fee,Net Amount", "Buy,10,100,-2,-1002", {}, ("10", "1002")),
+        ("Qty,Price,Fee,Net Amount", "Sell,10,100,2,1002", {"charges": "received"}, ("10", "1002")),
+        ("Qty,Price,Fee,Net Amount", "Buy,10,100,2,1000", {}, "= 1,002, not 1,000"),
+        ("Qty,Price,Fee,Net Amount", "Buy,10,100,2,1000", {"charges": "separate"}, ("10", "1000")),
+        ("Qty,Price,Fee %,Net Amount", "Buy,10,100,0.2,1002", {}, ("10", "1002")),
+        ("Qty,Price,Fee,Amount", "Buy,10,100,2,1002", {"ignore": ["Fee"]}, ("10", "1002")),
+        ("Qty,Price,Fee,Amount", "Buy,10,100,2,1000", {}, "may change the payment"),
+        ("Qty,Price,Fee,Amount", "Buy,10,100,2,1000", PAID, ("10", "1002")),
+        ("Qty,Price,Fee,Amount", "Buy,10000,1.25,2,12500", PAID, ("10000", "12502")),
+        ("Qty,Price,Fee,Amount", "Buy,10000,1.25,2,12502", PAID, ("10000", "12502")),
+        ("Qty,Price,Fee,Amount", "Buy,10000,1.25,2,12510", PAID, "net_amount or gross_amount"),
+        ("Qty,Fee,Gross Amount", "Sell,10,2,1000", PAID, ("10", "998")),
+        ("Qty,Fee,Gross Amount", "Sell,10,-2,1000", PAID, "a charge is negative"),
+        ("Qty,Fee,Gross Amount", "Sell,10,2,1", PAID, "make it negative"),
+        ("Qty,Fee (USD),Gross Amount", "Sell,10,2,1000", PAID, "shown in USD"),
+        ("Qty,Fee,Gross Amount", "Buy,10,2,1000", {"columns": {"Gross Amount": "amount"}}, "may change the payment"),
+        ("Qty,Fee,Montant", "Buy,10,2,1000", {"columns": {"Montant": "amount"}}, "may change the payment"),
+        ("Qty,Fee,Montant", "Buy,10,2,1000", {"columns": {"Montant": "net_amount"}}, ("10", "1000")),
+        ("Qty,Price,Montant", "Buy,10,90,1000", {"columns": {"Montant": "net_amount"}}, "= 900, not 1,000"),
+        ("Qty,Price,Dev,Net Amount", "Buy,10,90,USD,1000", {"columns": {"Dev": "price_currency"}}, "shown in USD"),
+        ("Qty,Price,Price Ccy,Exchange Rate,Net Amount", "Buy,100,50,USD,7.1242,35621", {}, ("100", "35621")),
+        ("Qty,Price,Price Ccy,Exchange Rate,Net Amount", "Buy,100,50,USD,0.1404,35621", {}, ("100", "35621")),
+        ("Qty,Price,Price Ccy,Exchange Rate,Net Amount", "Buy,100,50,USD,7.2,35621", {}, "100 x 50 USD x 7.2"),
+        ("Qty,Price", "Buy,3,0.3350", BY_PRICE | {"round_amounts": True}, ("3", "1.01")),
+        ("Qty,Price", "Buy,300,99.5", {"price_type": "percent"}, "Set quantity_type"),
+        ("Qty,Amount", "Sell,10,-1000", {"negative": ["proceeds"]}, ("10", "1000")),
+        ("Qty,Amount,Type", "Buy,10,1000,Repo", {}, "'Repo' is not known to mean trade"),
+        ("Qty,Amount,Order State", "Buy,10,1000,Rejected", {"ignore": ["Order State"]}, "'Rejected' suggests"),
+        ("Qty,Amount,Status,Note", "Buy,10,1000,,Reversal of A", {}, "'Reversal of A' suggests"),
+    ],
+)
+def test_a_row_is_read_as_meant_or_refused(tmp_path, headers, row, format, expected):
+    found = blotter(tmp_path, headers, row, **format)
+    if isinstance(expected, str):
+        [(line, _, cause)] = problems(found)
+        assert (line, expected in cause) == (2, True), cause
+    else:
+        assert problems(found) == []
+        assert [(cells["quantity"], cells["amount"]) for _, cells in found] == [expected]
+
+
+@pytest.mark.parametrize(
+    ("rows", "column"),
+    [
+        (("Buy,10,1003", "Buy,20,2006", "Buy,10,-1003"), "amount"),
+        (("Buy,10,-1003", "Buy,20,-2006", "Buy,10,1003"), "amount"),
+        (("Sell,-10,1003", "Sell,-20,2006", "Sell,10,1003"), "quantity"),
+    ],
+)
+def test_a_row_with_the_opposite_sign_of_its_side_is_refused(tmp_path, rows, column):
+    assert [each[:2] for each in problems(blotter(tmp_path, "Qty,Net Amount", *rows))] == [(4, column)]
