@@ -10,6 +10,7 @@ PUBLIC_METHODS = {
             instruction_reasons instructions investor keep_outbox least_fee limits lookup losses lottery money_supply
             negotiations netting next_block node obligations offering offerings order_records orders outturns
             parked_tasks party penalties positions posted_draft posted_drafts proofs proposal proposals query
+            published_values
             read_barrier readers reconnect record_proof recovery reorganisation repo repos restrictions row rows
             rulebook sale sales settled settlements shortages signers simulate standing status storage submit
             submit_and_wait subscriptions supply tasks traders trading_order trading_orders transact transactions turns

@@ -172,6 +172,7 @@ _DRAWS: dict[str, Draw] = {
         orders.Appeal(made.id, ALICE, bytes(32)),
     ],
     "operation cancel_recovery": _kinds(recovery.SetRecovery, recovery.CancelRecovery),
+    "operation correct_value": _kinds(contracts.PublishValue, contracts.CorrectValue),
     "operation start_recovery": _kinds(recovery.SetRecovery, recovery.StartRecovery),
     "operation drop_permission": _kinds(parties.SetPermission, parties.DropPermission),
     "operation execute_draft": _kinds(drafts.PostDraft, drafts.ExecuteDraft),
