@@ -20,18 +20,22 @@ from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.work import simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
-from p2pledger.primitives.market.credit import LimitKind, SetLimit
+from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import register_code
 from tests.market import market_world
+from tests.market.features.corporate_actions.servicing import announced
 from tests.market.features.exchange.flow import Flow, HugeFlow, TroubledFlow
+from tests.market.features.exchange.venue import SSE, ask, listed
 from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account
 from tests.market.mixture import NAMES, SIGNERS, Mixture, funded
+from tests.market.trades.routes import BOB, bar, prepare
 from tests.market.trading import TODAY, affirm, dvp, instruct, leg, salt, settle
 from tests.sizes import sized
 
@@ -188,3 +192,22 @@ def test_allocations_and_crossings(seen):
         sent = [world.signed([draw() for _ in range(rng.choice((1, 2)))], *NAMES) for _ in range(15)]
         world.block(*sent, *mixture.transactions(1))
     assert min(seen[True, True], seen[True, False], seen[False, True]) > 20
+
+
+@pytest.mark.parametrize("way", ["plain trade", "instruction", "book"])
+def test_trades_around_an_ex_date_and_a_bar(way, seen):
+    world = listed()
+    announced(world, kind=ActionKind.DIVIDEND, ex_day=TODAY + 1, record_day=TODAY + 1, payment_day=TODAY + 2)
+    for _ in range(3):
+        world.do(prepare(world, way), "alice", "bob")
+        world.pass_days(1)
+    bar(world, BOB, *(operations := prepare(world, way)), register=b"CSDC")
+    world.refuse("not_permitted", operations, "alice", "bob")
+    assert (seen[True, True], seen[True, False]) == (1, 1)
+
+
+def test_an_order_that_draws_on_a_position(seen):
+    world = listed()
+    world.do(CommitUnits(BOB, SSE, BOND, 10), "bob")
+    world.do(ask("sse", 10, 1, account=BOB), "sse")
+    assert seen[True, True] == 1

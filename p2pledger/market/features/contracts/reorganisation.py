@@ -14,6 +14,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.limits import rescale_usage
 from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms
 from p2pledger.market.conditions.valuation import owed_for, with_outturns
 from p2pledger.market.feature import Follower, Stage
@@ -55,6 +56,7 @@ def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: 
     if change.asset in named_assets(row.decoded_terms()):
         basis_ms = old_units_until_ms(books, change.asset, place.time_ms) - 1
         row = replace(row, basis_ms=min(row.basis_ms or basis_ms, basis_ms))
+    rescale_usage(books, key[1:33], change.asset, change.kept)
     owed: Counter[bytes] = row.owed_to_by()
     if units := owed.pop(change.asset, 0):
         outturn = owed_for(books, place, change, abs(units), row.terms.by if units > 0 else row.terms.other)

@@ -10,6 +10,7 @@ from typing import Annotated, ClassVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.market.conditions.limits import count_usage
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.conditions.valuation import owed_since
@@ -336,6 +337,7 @@ def end(
     if (margin := books.row(MarginRow, MarginRow.key(identifier))) is not None:
         unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
         books.put(MarginRow, MarginRow.key(identifier), None)
+    count_usage(books, place, identifier, ())
     # End the contract before freeing its units, because a regulatory order may take them then.
     _put(books, identifier, replace(row, status=status, deliveries=(), next_ms=0, ended_ms=place.time_ms))
     spot = Spot(Bucket.PLEDGED, identifier)

@@ -12,9 +12,10 @@ from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.contracts.moments import DAY
-from p2pledger.market.contracts.running import Contract, State
+from p2pledger.market.contracts.running import Contract, Event, State
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts import publishing
+from p2pledger.market.features.contracts.description import admit_contract
 from p2pledger.market.features.contracts.execution import begin
 from p2pledger.market.features.contracts.proceeds import has_matured
 from p2pledger.market.features.contracts.rows import (
@@ -84,7 +85,7 @@ class AgreeContractRule:
                 needed; from rules version 6 on, no security that has matured
     changes     a new contract, with its first event scheduled
     refuses     not_permitted, same_account, unknown_account, identifier_used, unknown_calendar, unknown_asset,
-                bad_contract (naming the invalid term)
+                bad_contract (naming the invalid term), over_limit, ineligible
     """
 
     def must_sign(self, books: Books, operation: AgreeContract) -> Iterator[bytes]:
@@ -107,11 +108,13 @@ class AgreeContractRule:
                 raise _refused(f"the ledger executes no {terms.contractType}")
             require_few_events(terms)
             contract = running(books, operation, rules_version=place.rules_version)
-            _require_sound(books, operation, contract, place)
+            events = _require_sound(books, operation, contract, place)
+            admit_contract(books, place, operation, terms, events)
             begin(books, operation, contract, place)
 
 
-def _require_sound(books: Books, operation: AgreeContract, contract: Contract, place: BlockContext) -> None:
+def _require_sound(books: Books, operation: AgreeContract, contract: Contract, place: BlockContext) -> list[Event]:
+    """Refuse terms that the ledger cannot execute, and return the events of their trial run."""
     terms = contract.terms
     if terms.gracePeriod is None:
         raise _refused("gracePeriod is missing: how long may a payer be short?")
@@ -123,7 +126,7 @@ def _require_sound(books: Books, operation: AgreeContract, contract: Contract, p
         raise _refused("nothing is due")
     if first // DAY < calendar_of(books, terms).day_of(place.time_ms):
         raise _refused("statusDate: something was due before today")
-    require_runs(books, operation, contract)
+    return require_runs(books, operation, contract)
 
 
 class SecureContractRule:

@@ -333,8 +333,8 @@ class _Tried(Observed):
         return ONE // 50
 
 
-def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract: Contract) -> None:
-    """Refuse a contract that cannot run to its end in a trial with stand-in prices and rates."""
+def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract: Contract) -> list[Event]:
+    """Refuse a contract that cannot run to its end in a trial with stand-in prices and rates. Return its events."""
     if len(contract.agenda) > _MOST_EVENTS:
         raise Refused(Reason.BAD_CONTRACT, f"{len(contract.agenda):,} events are more than {_MOST_EVENTS:,}")
     told = _Tried()
@@ -357,6 +357,7 @@ def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract:
         _require_complete(running(books, operation, rules_version=contract.rules_version, select=list))
     if contract.has(Gate.CONTRACT_AMOUNTS_FIT):
         _require_payable(books, events)
+    return events
 
 
 def _require_applied(contract: Contract) -> None:

@@ -56,6 +56,7 @@ from p2pledger.market.conditions.pools import require_no_pool_income, require_un
 from p2pledger.market.conditions.reorganisations import Involved
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.conditions.shared_payments import require_not_recorded
 from p2pledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.market.features.corporate_actions.entitlements import (
     MOVING_COST,
@@ -247,6 +248,7 @@ class AnnounceActionRule:
         require_not_retired(books, identifier)
         _require_sound(row, calendar, place)
         _require_ex_day(row, before, place)
+        require_not_recorded(books, place, operation, before)
         if operation.kind is ActionKind.REDEMPTION:
             _require_redemption(books, operation)
         if before is None:
