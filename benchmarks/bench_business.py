@@ -107,6 +107,7 @@ class Market:
         self.now_ms, self.random, self._salts = genesis.time_ms + 9 * HOUR_MS, Random(1), count(1)
         self.customers: list[tuple[bytes, bytes, bytes]] = []
         """A party, its broker, and the share that it holds there."""
+        self.sub_accounts: dict[bytes, list[bytes]] = {broker: [] for broker in BROKERS}
         self.spent: Counter[str] = Counter()
         self.histories: list[History] | None = None
         shares = [Define(each, AssetKind.SECURITY, 0, CSDC, asset_text(each)) for each in (*SHARES, UNTRADED)]
@@ -219,13 +220,18 @@ def instructions(market: Market, by_venue: bool = False, factor: int = 1) -> lis
     ]
 
 
-def order(market: Market, off_tick: int = 0) -> list[bytes]:
+def order(market: Market, off_tick: int = 0, account_of: Callable[[bytes], bytes] = bytes) -> list[bytes]:
     """Return a limit order within five ticks of one price. Most orders trade."""
     random, salt = market.random, market.salt()
     side, book = Side(random.getrandbits(1)), book_id(VENUE, f"S{random.randrange(len(SHARES))}")
     by, price = random.choice(BROKERS[side::2]), (10_000 + random.randint(-5, 5)) * 10**6 + off_tick
-    entered = EnterTradingOrder(by, salt, book, side, random.randint(1, 9), price)
+    entered = EnterTradingOrder(account_of(by), salt, book, side, random.randint(1, 9), price)
     return [market.sign([replace(entered, reference=f"O-{int.from_bytes(salt)}")], by)]
+
+
+def customer_order(market: Market) -> list[bytes]:
+    """Return an order like ``order``, in one of its broker's 64 sub-accounts."""
+    return order(market, account_of=lambda broker: market.random.choice(market.sub_accounts[broker]))
 
 
 def repo(market: Market) -> list[bytes]:
@@ -263,6 +269,17 @@ def many_customers(market: Market) -> None:
         )
         market.do([Allocate(broker, b"", party, share, 10**5) for party, _, share in customers], broker)
         market.customers += customers
+
+
+def sub_accounts(market: Market) -> None:
+    from p2pledger.primitives.market.parties import OpenSubAccount  # Releases up to 0.4.0 lack it.
+
+    for party, broker, _ in market.customers:
+        opening = OpenSubAccount(broker, market.salt(), party)
+        units = [Transfer(broker, opening.id, each, 10**9 if each == CASH else 10**5) for each in (CASH, *SHARES)]
+        market.do([opening], broker)
+        market.do(units, broker)
+        market.sub_accounts[broker].append(opening.id)
 
 
 def frozen_brokers(market: Market) -> None:
@@ -350,6 +367,7 @@ KINDS = {
     "plain-omnibus": Kind(trade, [omnibus], 0.25),
     "two-sided-omnibus": Kind(instructions, [omnibus], 0.25),
     "order-omnibus": Kind(order, [books, omnibus], 0.25),
+    "order-customer": Kind(customer_order, [books, omnibus, many_customers, sub_accounts]),
     "plain-trust-limit": Kind(trade, [trust_limits], 0.25),
     "refused-funds": Kind(partial(trade, price=10**13), is_refused=True),
     "refused-holder-rules": Kind(trade, [unmet_holder_rules], 0.25, is_refused=True),

@@ -16,6 +16,7 @@ TABLE_REPLAY = 8
 TABLE_NATIVE = 9
 TABLE_SHARED = 63
 USED_KEY_KIND = 160
+SUB_ACCOUNT_KIND = bytes((168,))
 FLAGGING_KEY = bytes((110,)) + bytes(80)
 
 # The reason codes that plain transactions can end with. A test holds them against the one table
@@ -140,6 +141,8 @@ def _check_authority(tables: Tables, account: bytes, signers: list[bytes], opera
         if i < len(signers) and signers[i] == key:
             weight += key_weight
     if weight < threshold:
+        if tables.widths[TABLE_SHARED] == 81 and tables.get(TABLE_SHARED, SUB_ACCOUNT_KIND + account + bytes(48)):
+            raise Undecided  # Its broker signs.
         raise _Refused(REASON_UNAUTHORISED, operation)
 
 

@@ -1120,6 +1120,13 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("text", 1, 48),
         )),
     ),
+    149: (  # open_sub_account
+        (7, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+        )),
+    ),
     152: (  # correct_value
         (7, 0, (
             ("bytes", 32, 32),

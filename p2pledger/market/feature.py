@@ -15,6 +15,7 @@ from typing import Any, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
 from p2pledger.engine.ledger.books import Books, Readable, Row, RowT
 from p2pledger.engine.ledger.rule import BlockContext, Rule
 from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.holdings.buckets import Spot
 from p2pledger.market.holdings.due import DueKind
@@ -397,7 +398,7 @@ class Catalogue:
 
     def must_sign(self, books: Books, operation: Operation) -> Iterator[bytes]:
         """Yield the accounts that must sign an operation, according to the rule of its feature."""
-        return self.rules[type(operation)].must_sign(books, operation)
+        return (signer_of(books, each) for each in self.rules[type(operation)].must_sign(books, operation))
 
     def encumbrancer_of(self, books: Books, spot: Spot) -> Encumbrancer | None:
         """Return the kind of object that holds the units of a spot, or None for free units.

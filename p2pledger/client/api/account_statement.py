@@ -35,12 +35,15 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.history import BlockEntries, DealingKind, Moment
 from p2pledger.primitives.responses.obligations import ObligationLine
+from p2pledger.primitives.responses.shares import ShareHistory, ShareVersion
 from p2pledger.primitives.responses.views import PositionLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day
 
 __all__ = ["AccountStatement", "Balance", "Line", "account_statement"]
 
+SHARE_BUCKET: Final = "share"
+"""The bucket under which a customer's statement lists its share of an omnibus account."""
 _CAUSE_LABELS: Final = {
     "owner": "payment",
     "settlement": "settlement",
@@ -235,6 +238,9 @@ async def account_statement(
                 await _fetch_balances(past, accounts, asset, openings),
                 await _fetch_balances(past, accounts, asset, closings),
             )
+            for span in spans:
+                async for share in _fetch_shares(past, subject, span):
+                    lines.add_share(share, before, after)
             owed = await _fetch_obligations(past, accounts, asset, closings)
         balances = []
         for place in sorted({*before, *lines.net_movements, *after}):
@@ -324,6 +330,23 @@ class _LineWriter:
         ):
             if isinstance(event, Moved):
                 self._add_movement(account, event)
+
+    def add_share(
+        self, share: ShareVersion, opening: dict[_BalanceKey, Decimal], closing: dict[_BalanceKey, Decimal]
+    ) -> None:
+        """Add the next version of a share, as its opening balance or as the net change in a block."""
+        if share.asset not in self._assets:
+            return
+        asset, decimals = self._assets[share.asset]
+        place, amount = (share.account, asset, SHARE_BUCKET), Decimal(share.amount).scaleb(-decimals)
+        if self._is_listed(share.asset, share.height):
+            change, words = amount - closing.get(place, 0), ("allocation", "", "", "")
+            why = "allocation", "", "", "", ""
+            self._file.execute(_INSERT_LINE_SQL, (*place, share.height, share.time_ms, *words, str(change), b"", *why))
+            self.net_movements[place] += change
+        else:
+            opening[place] = amount
+        closing[place] = amount
 
     def _account_name(self, account: bytes) -> str:
         return self._name_of(account) or account.hex()
@@ -419,6 +442,23 @@ async def _fetch_balances(
                     amount = Decimal(part.amount).scaleb(-line.decimals)
                     held[line.account, asset_text(line.asset), part.bucket] += amount
     return held
+
+
+async def _fetch_shares(past: Earlier, customer: bytes, span: BlockRange) -> AsyncIterator[ShareVersion]:
+    """Yield the versions of a party's shares in omnibus accounts, in the registers and the period of ``span``."""
+    arguments, after = (customer, span.opening.height, span.closing.height), b""
+    while True:
+        try:
+            page = (await past.view(ShareHistory, "share_history", *arguments, after)).statement
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_view":  # Nodes of earlier releases do not have it.
+                raise
+            return
+        for line in page.lines:
+            if line.asset[12:] in span.registers:
+                yield line
+        if not (after := page.next):
+            return
 
 
 async def _fetch_obligations(

@@ -11,13 +11,14 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.prefixes import ambiguous_prefix_error, is_full_id, is_prefix
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:  # The command line loads a client only when it needs one.
+    from p2pledger.client.api.client import Client
     from p2pledger.client.api.queries import Queries
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.identifiers import IdentifierLine
@@ -135,13 +136,18 @@ async def _find_prefix_matches(client: Queries, kind: str, digits: str) -> tuple
 
 
 async def names_with_accounts(client: Queries, names: Names, given: object) -> Names:
-    """Return ``names`` extended to resolve the account prefixes in ``given``: a text, or lists and tables of texts."""
+    """Return ``names`` extended to resolve the account prefixes and sub-accounts in a text, or in nested texts."""
     if not (prefixes := _account_prefixes(given)):
         return names
     from p2pledger.engine.rpc.connection import RequestFailed
 
     found = {}
     for digits in set(prefixes) - names.prefixes.keys():
+        if "/" in digits:
+            from p2pledger.client.api.sub_accounts import find_sub_accounts
+
+            found[digits.lower()] = await find_sub_accounts(cast("Client", client), digits)
+            continue
         try:
             found[digits] = tuple(line.id for line in (await client.identifiers("account", digits)).statement.lines)
         except RequestFailed as refusal:
@@ -159,7 +165,10 @@ def _account_prefix_pattern() -> re.Pattern[str]:
 
 def _account_prefixes(given: object) -> list[str]:
     if isinstance(given, str):
-        return _account_prefix_pattern().findall(given.lower())
+        prefixes = _account_prefix_pattern().findall(given.lower())
+        if "/" in given:  # BROKER/CUSTOMER, alone or in a list of legs
+            prefixes += [each.strip() for each in {given, *re.split("[,;]", given)} if each.count("/") == 1]
+        return prefixes
     items = given if isinstance(given, list | tuple) else given.values() if isinstance(given, Mapping) else ()
     return [digits for item in items if item for digits in _account_prefixes(item)]
 

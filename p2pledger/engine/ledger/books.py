@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from types import MappingProxyType
-from typing import Any, ClassVar, Final, Protocol, Self, TypeVar
+from typing import Any, ClassVar, Final, Protocol, Self, TypeVar, cast
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
@@ -295,6 +295,21 @@ class Books:
     def written_keys(self) -> Iterator[tuple[Table, bytes]]:
         """Yield the table and key of each row that these books have written or deleted."""
         return ((table, key) for table, journal in self._journal.items() for key in journal)
+
+    @property
+    def state(self) -> Readable:
+        """The state as these books found it, without their own writes."""
+        return self._state
+
+    def keys_changed(self, parent: core.Version, table: Table) -> list[bytes]:
+        """Return the keys of a table that a block has changed so far. These books must read that block's branch."""
+        present, keys = cast("core.Branch", self._state).savepoint(), list[bytes]()
+        try:
+            while page := present.changes(parent, table, keys[-1] if keys else None):
+                keys += [key for key, _, _ in page]
+        finally:
+            present.release()
+        return keys
 
     def rows_written(self) -> int:
         return sum(map(len, self._journal.values()))

@@ -13,7 +13,7 @@ from p2pledger.engine.ledger.books import Books, decode_row
 from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Table
 from p2pledger.market.conditions.debts import Collection, Payable, collection_id
 from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of
 
 _ORDERED: Final = int(AccountFlag.ORDERED)
 _INDEBTED: Final = int(AccountFlag.INDEBTED)
@@ -53,7 +53,7 @@ def is_concerned(books: Books, flags: int, asset: bytes, *accounts: bytes) -> bo
 
 
 def _is_ordered(books: Books, asset: bytes, account: bytes) -> bool:
-    subjects = {account, holder_of(books, account)}
+    subjects = {account, beneficial_owner_of(books, account)}
     return any(any(books.rows(OrderOver, subject + named)) for subject in subjects for named in (asset, EVERY_ASSET))
 
 

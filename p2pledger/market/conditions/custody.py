@@ -23,7 +23,15 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import NOBODY, Table, TableRow, register_of
 from p2pledger.market.conditions.membership import acting_for
-from p2pledger.market.conditions.parties import Owner, has_role, holder_of, sub_account_of
+from p2pledger.market.conditions.parties import (
+    Owner,
+    beneficial_owner_of,
+    customer_of,
+    has_role,
+    holder_of,
+    sub_account_of,
+    sub_accounts_in,
+)
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.parties import AccountKind, Role
 from p2pledger.primitives.reasons import Reason
@@ -140,6 +148,8 @@ def entitled_to(books: Books, account: bytes, asset: bytes | None = None) -> Ite
     """
     chain = chain_of(books, account)
     yield chain[0][1].owner if chain else holder_of(books, account), "owners see what is theirs"
+    if customer := customer_of(books, account):
+        yield customer, "owners see what is theirs"
     for _, row in chain:
         yield acting_for(books, row.custodian), "custodians see what is held through them"
     register = None if asset is None else books.register(register_of(asset))
@@ -164,18 +174,22 @@ def entitlement(books: Books, asker: bytes, account: bytes, asset: bytes | None 
 def look_through(
     books: Books, asker: bytes, account: bytes, asset: bytes, today: Books | None = None
 ) -> tuple[tuple[bytes, int], ...]:
-    """Return (party, amount) for each owner of an account's units, the house first, without zero amounts.
+    """Return (party, amount) for each owner of an account and its sub-accounts, the house first, without zeros.
 
     A beneficiary gets only its own share. Other askers that are not entitled are refused with ``not_permitted``. If
     ``books`` are those of an earlier height, the books ``today`` decide who is entitled.
     """
-    house = holder_of(books, account)
+    house = beneficial_owner_of(books, account)
     total = books.holding(asset, account).total
     if entitlement(today or books, asker, account, asset):
         own = total - allocated(books, account, asset)
-        return (*(((house, own),) if own else ()), *beneficiaries_of(books, account, asset))
+        shares = dict(beneficiaries_of(books, account, asset))
+        for customer, each in sub_accounts_in(books, account):
+            if units := books.holding(asset, each).total:
+                shares[customer] = shares.get(customer, 0) + units
+        return (*(((house, own),) if own else ()), *sorted(shares.items()))
     party = holder_of(books, asker)
-    share = allocated(books, account, asset, party)
+    share = customer_units(books, account, asset, party)
     if not share or party == NOBODY:
         raise Refused(Reason.NOT_PERMITTED, rule=LOOK_THROUGH)
     return ((party, share),)

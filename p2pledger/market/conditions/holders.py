@@ -47,7 +47,7 @@ from p2pledger.market.conditions.claims import HolderRules, rule_name
 from p2pledger.market.conditions.corporate_actions import holders_behind
 from p2pledger.market.conditions.custody import beneficiaries_of, is_omnibus
 from p2pledger.market.conditions.instruments import circulating, instrument_of
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -57,6 +57,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import pooled_asset
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.instruments import PARTS_PER_MILLION
+from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
 
 __all__ = [
@@ -169,7 +170,7 @@ def change(books: Books, asset: bytes, holder: bytes, by: int, promised: int = 0
 
 def change_for(books: Books, asset: bytes, account: bytes, by: int, promised: int = 0, customer: bytes = b"") -> None:
     """Add to the total and promised units of the party that holds an account, or of ``customer`` in that account."""
-    row, house = books.account(account), holder_of(books, account)
+    row, house = books.account(account), beneficial_owner_of(books, account)
     if row is not None and row.flags & AccountFlag.MERGING.value:
         _merge(books, asset, account)
     if require_asset(books, asset).flags & AssetFlag.COUNTING.value:
@@ -286,15 +287,15 @@ def judge(
 def judge_receipt(books: Books, place: BlockContext, movement: Movement) -> None:
     """Refuse a movement whose receiver is ineligible for the asset, or would exceed a holder limit."""
     assert movement.target is not None, "what enters has a target"
-    giver = None if movement.source is None else holder_of(books, movement.source)
-    receipt = movement.asset, holder_of(books, movement.target), movement.amount, giver
+    giver = None if movement.source is None else beneficial_owner_of(books, movement.source)
+    receipt = movement.asset, beneficial_owner_of(books, movement.target), movement.amount, giver
     is_unbacked = not movement.is_backed and movement.source_spot.bucket in (Bucket.FREE, Bucket.SETTLING)
     judge(books, place, *receipt, is_outturn=movement.is_outturn, is_unbacked=is_unbacked)
 
 
 def require_entitled(books: Books, place: BlockContext, asset: bytes, deliverer: bytes, receiver: bytes) -> None:
     """Refuse with ``ineligible`` to deliver an asset's outturns to a party that may not hold the asset itself."""
-    if (holder := holder_of(books, receiver)) != holder_of(books, deliverer):
+    if (holder := beneficial_owner_of(books, receiver)) != beneficial_owner_of(books, deliverer):
         claims.judge(books, place, asset, holder)
 
 
@@ -341,6 +342,8 @@ class HolderGuard:
         assert movement.target is not None, "what enters has a target"
         if movement.operation == PortHolding.code:
             return  # The customer is the holder before and after.
+        if movement.operation == Allocate.code:
+            return  # The rule has checked the beneficiaries.
         if pooled_asset(movement.target):
             return  # The pool's keeper validates the owners of its notes.
         judge_receipt(books, place, movement)
@@ -372,7 +375,7 @@ def recount(books: Books, asset: bytes, most: int = U64_MAX) -> dict[bytes, int]
                 sums[party] = sums.get(party, 0) + share
                 house -= share
         if house:
-            owner = holder_of(books, account)
+            owner = beneficial_owner_of(books, account)
             sums[owner] = sums.get(owner, 0) + house
     return sums
 

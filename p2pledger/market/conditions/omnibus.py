@@ -1,8 +1,8 @@
 """Omnibus accounts: one holding for many customers, with each customer's share on the ledger.
 
 Shares cover *free* units only: their sum never exceeds the free balance. Locked, escrowed or promised units therefore
-belong to the house, and their fate cannot affect a customer. To lock or send a customer's units, allocate them to the
-house first, in the same transaction if necessary.
+belong to the house, and their fate cannot affect a customer. A customer's open business runs in its sub-account
+(``sub_accounts.py``).
 
 Only a regulatory order takes units without consent. If the remaining free units do not cover the shares, all
 beneficiaries lose pro rata, with odd units assigned by largest remainder: none has a better right to the pool than
@@ -30,7 +30,9 @@ from p2pledger.market.conditions.custody import (
     is_omnibus,
 )
 from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.parties import sub_account_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
@@ -113,12 +115,25 @@ def reallocate(books: Books, account: bytes, asset: bytes, source: bytes, target
             _change_share(books, account, asset, party, by)
 
 
-def credit_customer(books: Books, account: bytes, money: bytes, customer: bytes, amount: int) -> None:
-    """Add money that has just arrived in an omnibus account to a customer's share, less any part already seized."""
+def credit_customer(
+    books: Books, account: bytes, money: bytes, customer: bytes, amount: int, place: BlockContext | None = None
+) -> None:
+    """Add money that has just arrived in an omnibus account to a customer's share, less any part already seized.
+
+    Given ``place``, the share moves on to the customer's sub-account, if there is one.
+    """
     amount = min(amount, books.holding(money, account).free - allocated(books, account, money))
     if amount > 0 and is_omnibus(books, account):
         _defer_if_seizing(books, account, money)  # The new share must not bear an earlier loss.
         reallocate(books, account, money, b"", customer, amount)
+        if place is not None:
+            schedule_segregation(books, place, account, customer)
+
+
+def schedule_segregation(books: Books, place: BlockContext, account: bytes, customer: bytes) -> None:
+    """Have a customer's shares moved to its sub-account, if any, in the next block: the index lists them by then."""
+    if own := sub_account_of(books, account, customer):
+        schedule(books, place.time_ms + 1, DueKind.SEGREGATE_SHARES, own)
 
 
 def in_proportion(shares: Mapping[bytes, int], loss: int) -> dict[bytes, int]:

@@ -30,6 +30,7 @@ from p2pledger.market.conditions.orders import (
     attachments_of,
     change_over,
     name_of,
+    name_over,
     over_key,
     takes_of,
     taking,
@@ -65,7 +66,7 @@ class OrderGuard:
         # An instruction settles in full or not at all, so one held unit stops it.
         left = amount_in(books, movement.asset, source, spot) - sum(item.amount for item in held)
         if spot.bucket is Bucket.SETTLING or movement.amount > left:
-            raise Refused(Reason.ORDER_STOPS, rule=name_of(held[-1].order))
+            raise Refused(Reason.ORDER_STOPS, rule=name_over(books, source, held[-1].order))
 
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
         """Accept all incoming units: an account under a regulatory order may still be paid."""
@@ -81,7 +82,8 @@ class OrderGuard:
         if movement.target is not None and movement.cause is not Cause.ORDER and movement.target_spot == FREE_SPOT:
             if movement.source_spot.bucket is Bucket.SETTLING and movement.target != movement.source:
                 _hold_proceeds(books, place, movement, movement.target)
-            yield from _catch_credit(books, place, movement.asset, movement.target, amount)
+            if not (movement.is_for_customer and place.has(Gate.CUSTOMERS_ARE_OWNERS)):
+                yield from _catch_credit(books, place, movement.asset, movement.target, amount)
 
 
 def require_not_frozen_for_all(books: Books, place: BlockContext, asset: bytes) -> None:
@@ -97,10 +99,10 @@ def require_no_waiting_order(books: Books, place: BlockContext, asset: bytes, ac
     Otherwise the party with a right to the encumbered units could bypass the order.
     """
     for held in holds_on(books, place, asset, account, spot):
-        raise Refused(Reason.ORDER_STOPS, rule=name_of(held.order))
+        raise Refused(Reason.ORDER_STOPS, rule=name_over(books, account, held.order))
     for identifier, _, _, over in attachments_of(books, place, account, asset):
         if any(each.spot == spot for each in over.attached):
-            raise Refused(Reason.ORDER_STOPS, rule=name_of(identifier))
+            raise Refused(Reason.ORDER_STOPS, rule=name_over(books, account, identifier))
 
 
 def _lower_bases(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:

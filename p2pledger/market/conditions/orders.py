@@ -27,7 +27,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow, fields_of
 from p2pledger.market.conditions.late_seizures import Seized, note_seized
-from p2pledger.market.conditions.parties import MOST_ACCOUNTS, accounts_of, live_accounts_of, party_of
+from p2pledger.market.conditions.parties import (
+    MOST_ACCOUNTS,
+    accounts_of,
+    customer_of,
+    live_accounts_of,
+    party_of,
+    sub_accounts_of,
+)
 from p2pledger.market.conditions.pools import PoolFreeze
 from p2pledger.market.conditions.powers import Outcome
 from p2pledger.market.conditions.segregation import is_segregated
@@ -253,6 +260,11 @@ def name_of(order: bytes) -> str:
     return f"order {order.hex()[:8]}"
 
 
+def name_over(books: Books, account: bytes, order: bytes) -> str:
+    """Return an order's name in a refusal about an account. For a sub-account, its digits would reveal the customer."""
+    return "a regulatory order" if customer_of(books, account) else name_of(order)
+
+
 # Reading orders -------------------------------------------------------------------------------------------------------
 
 
@@ -265,7 +277,7 @@ def spots_of(books: Books, asset: bytes, account: bytes) -> list[tuple[Spot, int
 
 
 def accounts_under(books: Books, party: bytes) -> list[bytes]:
-    """Return a party's live accounts.
+    """Return a party's live accounts, and its sub-accounts.
 
     Refuse with ``order_too_wide`` if there are more than one regulatory order can cover.
     """
@@ -274,7 +286,7 @@ def accounts_under(books: Books, party: bytes) -> list[bytes]:
         accounts.append(account)
         if len(accounts) > MOST_ACCOUNTS:
             raise Refused(Reason.ORDER_TOO_WIDE)
-    return accounts
+    return [*accounts, *sub_accounts_of(books, party)]
 
 
 def rows_over(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[bytes, bytes, bytes, OrderOver]]:
@@ -282,7 +294,7 @@ def rows_over(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[byte
 
     Each item is (order identifier, subject, asset or ``EVERY_ASSET``, row).
     """
-    party = party_of(books, account)
+    party = customer_of(books, account) or party_of(books, account)
     for subject in dict.fromkeys((account, NOBODY if party is None else party, NOBODY)):
         for named in (asset, EVERY_ASSET):
             for key, row in books.rows(OrderOver, subject + named):
@@ -404,7 +416,7 @@ def _refresh_all(books: Books, subject: bytes, asset: bytes) -> None:
         set_asset_flag(books, asset, AssetFlag.ORDERED, reached)
         return
     is_reached = _reaches_party(books, subject)
-    for account in list(accounts_of(books, subject)):
+    for account in [*accounts_of(books, subject), *sub_accounts_of(books, subject)]:
         set_account_flag(books, account, AccountFlag.ORDERED, is_reached or _reaches_account(books, account))
 
 
@@ -418,7 +430,7 @@ def _reaches_party(books: Books, party: bytes) -> bool:
 
 def refresh_account(books: Books, account: bytes) -> None:
     """Update an account's flag ORDERED from the orders over it and its party, after orders or its owner change."""
-    party = party_of(books, account)
+    party = customer_of(books, account) or party_of(books, account)
     reached = _reaches_account(books, account) or (party is not None and _reaches_party(books, party))
     set_account_flag(books, account, AccountFlag.ORDERED, reached)
 

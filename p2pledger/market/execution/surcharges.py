@@ -44,7 +44,7 @@ from p2pledger.market.conditions.concerns import (
     is_concerned,
 )
 from p2pledger.market.conditions.omnibus import Seizing
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import holder_of, sub_account_of
 from p2pledger.market.conditions.permissions import presumed_flags
 from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.conditions.rulebook import ArticleRow
@@ -103,7 +103,7 @@ def _of_operation(books: Books, place: BlockContext, operation: Operation) -> Gu
             return _of_holdings(books, place, operation.asset, operation.source, operation.target)
         case Lock() | Release():
             return _of_holdings(books, place, operation.asset, operation.account, operation.controller)
-        case Allocate() if _is_usual_allocation(books, operation):
+        case Allocate() if _is_usual_allocation(books, place, operation):
             found = _of_holdings(books, place, operation.asset, operation.account, holder_of(books, operation.account))
         case Cross() if not any(_is_reorganised(books, asset) for asset in (operation.asset, operation.target)):
             found = max(
@@ -132,14 +132,17 @@ def _of_holdings(books: Books, place: BlockContext, asset: bytes, *accounts: byt
     return max(_of_accounts(place, flags), Guarding.RULED if is_ruled else Guarding.UNGUARDED)
 
 
-def _is_usual_allocation(books: Books, operation: Allocate) -> bool:
+def _is_usual_allocation(books: Books, place: BlockContext, operation: Allocate) -> bool:
     """Return whether an allocation of omnibus shares is routine.
 
-    It is routine if no vote has changed who may allocate, and no seizure or regulatory order affects the shares.
+    It is routine if no vote has changed who may allocate, and no seizure, order or sub-account affects the shares.
     """
     if books.row(ArticleRow, ArticleRow.key(operation.article.name.encode())) is not None:
         return False
-    owners = filter(None, (operation.account, operation.source))
+    target = operation.target if place.has(Gate.CUSTOMERS_ARE_OWNERS) else b""
+    if any(sub_account_of(books, operation.account, each) for each in (operation.source, target)):
+        return False
+    owners = filter(None, (operation.account, operation.source, target))
     is_ordered = is_concerned(books, int(AccountFlag.ORDERED), operation.asset, *owners)
     return not is_ordered and not any(books.rows(Seizing, Seizing.prefix()))
 

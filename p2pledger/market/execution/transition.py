@@ -62,6 +62,8 @@ from p2pledger.market.agenda import run_due
 from p2pledger.market.catalogue import CATALOGUE, RULES
 from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.membership import require_may_sign
+from p2pledger.market.conditions.parties import signer_of
+from p2pledger.market.conditions.sub_accounts import require_customer_business
 from p2pledger.market.containment import (
     BULK_OPERATIONS,
     contain,
@@ -413,7 +415,8 @@ def _execute_one(
         return refused(reason, at, rule)
 
     # Rule 5: the fee that the payer has.
-    money = books.native_balance(transaction.fee_payer) if fee else 0
+    payer = signer_of(books, transaction.fee_payer) if fee else transaction.fee_payer
+    money = books.native_balance(payer) if fee else 0
     if money < fee:
         return refused(Reason.CANNOT_PAY_FEE)
     if gas := gas_limit_of(transaction.operations):
@@ -424,7 +427,7 @@ def _execute_one(
 
     # Rule 6: all or nothing, except the fee. Whatever the result, it is remembered until it expires.
     if fee:
-        books.put_native_balance(transaction.fee_payer, money - fee)
+        books.put_native_balance(payer, money - fee)
     budget_left = 0 if budget is None else budget.left
     try:
         reason, at, rule = _execute_operations(books, signed, place, budget)
@@ -441,7 +444,7 @@ def _execute_one(
         books = Books(state)
         books.report_entries += runs
         if fee:
-            books.put_native_balance(transaction.fee_payer, money - fee)
+            books.put_native_balance(payer, money - fee)
     elif once:
         use_key(books, place, signed, once)
     row = ReplayRow(place.height, int(reason), at, rule, tuple([stored(each, place) for each in runs]) if runs else ())
@@ -471,7 +474,8 @@ def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext
 def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
     """Check the signatures of the fee payer, and then of the accounts that each operation's rule requires."""
     try:
-        _require_authority(books, signed.transaction.fee_payer, signed.signers)
+        if _require_authority(books, payer := signed.transaction.fee_payer, signed.signers) != payer:
+            require_customer_business(books, place, payer, None, signed.transaction.operations)
     except Refused as refusal:
         return _refusal_at(WHOLE_TRANSACTION, refusal, place)
     by_draft: tuple[bytes, ...] = ()
@@ -479,8 +483,8 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
         try:
             for account in RULES[type(operation)].must_sign(books, operation):
                 require_may_sign(books, account, operation, signed.transaction.operations)
-                if account not in by_draft:
-                    _require_authority(books, account, signed.signers)
+                if _require_authority(books, account, signed.signers, by_draft) != account:
+                    require_customer_business(books, place, account, operation, signed.transaction.operations)
             if type(operation) is ExecuteDraft:
                 by_draft = signed_before(books, signed.transaction.operations, index, operation.draft)
         except Refused as refusal:
@@ -488,9 +492,13 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
     return Reason.OK, 0, ""
 
 
-def _require_authority(books: Books, account: bytes, signers: Sequence[bytes]) -> None:
-    if not require_account(books, account).policy.satisfied_by(signers):
+def _require_authority(books: Books, account: bytes, signers: Sequence[bytes], by_draft: Sequence[bytes] = ()) -> bytes:
+    """Return the account that has signed for this one: itself, or a sub-account's broker."""
+    if account in by_draft or require_account(books, account).policy.satisfied_by(signers):
+        return account
+    if (broker := signer_of(books, account)) == account:
         raise Refused(Reason.UNAUTHORISED)
+    return _require_authority(books, broker, signers, by_draft)
 
 
 def _execute_operations(

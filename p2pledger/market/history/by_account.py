@@ -70,6 +70,8 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
     tables, states = after.changed_tables(before), (after, before)
     parts = _parts(before, after, tables, header.height)
     found = {*marks.record_marks(retired), *marks.transaction_marks(outcome, batches, states)}
+    if Table.BENEFICIARIES in parts:
+        found |= marks.share_marks(parts[Table.BENEFICIARIES])
     executions: list[ExecutionEntry] = []
     if (rest := events_in_core(header, before, outcome, batches, parts)) is None:
         report = list(told(outcome, batches))

@@ -13,6 +13,7 @@ A mark is 8 bytes and a number. The index stores it with the height (``market/in
     ``record_mark``               0                   the record retired
     of another record's id        IN_TABLE + table    the record retired
     of a trading order's id       ENDED_ORDER         it ended
+    of a customer                 ENDED_SHARE         one of its shares in omnibus accounts fell to zero
 
 Different keys may share 8 bytes, so a reader checks each match against the rows.
 """
@@ -56,6 +57,7 @@ Change = tuple[bytes, bytes | None, bytes | None]
 IN_TABLE: Final = 0xFFFF00
 OWN_ROWS: Final = IN_TABLE + Table.INSTRUCTIONS
 ENDED_ORDER: Final = IN_TABLE + Table.ORDER_BOOKS
+ENDED_SHARE: Final = IN_TABLE + Table.BENEFICIARIES
 BOOKKEEPING: Final = frozenset(
     {
         Table.REPLAY, Table.ENGINE, Table.DUE, Table.MATCHING, Table.LOOKALIKES, Table.HOLDER_SUMS,
@@ -173,6 +175,11 @@ def order_marks(executions: Iterable[ExecutionEntry]) -> Iterator[Mark]:
             yield each.replaces[:8], ENDED_ORDER
         if not each.remaining:
             yield each.order[:8], ENDED_ORDER
+
+
+def share_marks(records: bytes) -> set[Mark]:
+    """Return a search key for each customer whose share these records of BENEFICIARIES delete."""
+    return {(key[48:56], ENDED_SHARE) for key, _, row in core.read_records(records) if row is None and any(key[48:])}
 
 
 def encode_retirement(version: core.Version, places: Sequence[Place]) -> bytes:

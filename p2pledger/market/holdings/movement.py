@@ -85,6 +85,7 @@ class Movement:
     ``is_owed`` is set when the ledger performs a repo or a contract, or collects a debt. ``is_outturn`` marks the
     delivery of the assets that have replaced the units of an earlier claim (``conditions/holders.py``). ``is_backed``
     means that this claim stems from units which had really changed hands, such as a repo's collateral.
+    ``is_for_customer`` marks units that become a customer's share of the target, so that no order catches them there.
     """
 
     asset: bytes
@@ -99,6 +100,7 @@ class Movement:
     is_owed: bool = field(default=False, compare=False, repr=False)
     is_outturn: bool = field(default=False, compare=False, repr=False)
     is_backed: bool = field(default=False, compare=False, repr=False)
+    is_for_customer: bool = field(default=False, compare=False, repr=False)
 
     @property
     def spot(self) -> Spot:

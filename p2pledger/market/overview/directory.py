@@ -9,7 +9,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Party, Table
 from p2pledger.market.catalogue import RULES
-from p2pledger.market.conditions.parties import Owner
+from p2pledger.market.conditions.parties import Owner, signer_of
 from p2pledger.market.holdings.due import Parked
 from p2pledger.market.reading.access import PAGE, Reading, operations_of, optional
 from p2pledger.market.reading.readers import is_closed, keepers_of, wants_closed
@@ -66,7 +66,7 @@ def signers(read: Reading, fields: Fields) -> Signers:
 
 def _must_sign(books: Books, operation: Operation) -> tuple[bytes, ...]:
     try:
-        return tuple(RULES[type(operation)].must_sign(books, operation))
+        return tuple(signer_of(books, each) for each in RULES[type(operation)].must_sign(books, operation))
     except Refused:
         return ()
     except InvalidInput as error:  # It would stop the node; other errors only fail the query.

@@ -25,7 +25,7 @@ from p2pledger.market.conditions.custody import (
 from p2pledger.market.conditions.held import UNREAD_SPOT, Held, holds_on
 from p2pledger.market.conditions.instruments import is_mirror
 from p2pledger.market.conditions.orders import orders_over
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import holder_of, sub_accounts_of
 from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
 from p2pledger.market.reading.access import PAGE, NoView, Reading
@@ -83,7 +83,8 @@ def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[Pos
             continue
         free = [] if not line.holding.free else [BucketLine("free", b"", "", line.holding.free)]
         encumbered, summed = _encumbered(read, line.asset, account)
-        held = holds_on(read.books, read.place, line.asset, account)
+        is_hidden = read.scope.hides_customer(account, line.asset)  # Regulatory orders name the customer.
+        held = [] if is_hidden else holds_on(read.books, read.place, line.asset, account)
         has_lines = True
         yield PositionLine(
             account,
@@ -91,7 +92,7 @@ def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[Pos
             read.decimals(line.asset),
             line.holding.total,
             (*free, *encumbered),
-            orders_over(read.books, line.asset, account),
+            () if is_hidden else orders_over(read.books, line.asset, account),
             tuple(map(_held_line, _merged(held, summed))),
         )
     if not has_lines:
@@ -152,11 +153,15 @@ def investor(read: Reading, fields: Fields) -> Investor:
             before = sums.get(asset, (0, 0, 0))
             sums[asset] = before[0] + free, before[1] + encumbered, before[2] + held
 
-    for line in queries.holdings_of_all(read.version, read.accounts(party)):
+    at_brokers = set(sub_accounts_of(read.books, party))
+    for line in queries.holdings_of_all(
+        read.version, list(dict.fromkeys([*read.accounts(party), *sorted(at_brokers)]))
+    ):
         account = line.account
         # Units that the party's omnibus account holds for customers are not its own.
         others = allocated(read.books, account, line.asset) if is_omnibus(read.books, account) else 0
-        add(line.asset, account, line.holding.free - others, line.holding.locked, 0)
+        held = line.holding.total if account in at_brokers else 0
+        add(line.asset, account, line.holding.free - others, line.holding.locked, held)
     for key, share in read.indexed(SHARES, {party}):
         add(key[32:48], key[:32], share.amount, 0, share.amount)
     if not seen_as and not is_himself:
@@ -188,7 +193,7 @@ def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
     except Refused as refusal:
         raise NoView("not_entitled", refusal.rule or str(refusal)) from None
     seen_as = entitlement(read.scope.books, reader, account, asset)
-    total = read.books.holding(asset, account).total if seen_as else sum(amount for _, amount in shares)
+    total = sum(amount for _, amount in shares)
     return Beneficiaries(
         account,
         asset,

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Final
 
 from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.conditions.parties import sub_accounts_in
 from p2pledger.market.feature import NotApplicable
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
@@ -20,12 +22,16 @@ _PAGE: Final = 5_000
 Pages are large because each one must compute all of the party's tasks anyway: whether a trade is short of units depends
 on the trades before it.
 """
+MAX_SUB_ACCOUNTS: Final = 256
+"""A broker's tasks include those of this many sub-accounts. It asks for the others one by one."""
 
 
 def tasks(read: Reading, fields: Fields) -> Tasks:
     """Return a party's pending tasks, earliest deadline first."""
     party = fields.binary("party", 32)
     accounts = set(read.accounts_for("the tasks of", party))
+    of_customers = (each for omnibus in sorted(accounts) for _, each in sub_accounts_in(read.books, omnibus))
+    accounts.update(filter(read.scope.looks_through, islice(of_customers, MAX_SUB_ACCOUNTS)))
     lines: list[TaskLine] = []
     for feature in FEATURES:
         if not isinstance(feature.tasks, NotApplicable):

@@ -13,7 +13,7 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of
+from p2pledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of, sub_accounts_of
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, Postponed
 from p2pledger.market.reading.indexes import COMPLETE, SUBJECT_BYTES, Index, progress_of, stored_entries
 from p2pledger.market.reading.readers import Reader
@@ -171,7 +171,10 @@ class Reading:
     def accounts(self, subject: bytes) -> list[bytes]:
         """Return the accounts of the party ``subject`` that the reader may know of; ``[subject]`` if it is no party."""
         self.require_account(subject)
-        return list(accounts_of(self.known, subject)) or [subject]
+        accounts = list(accounts_of(self.known, subject)) or [subject]
+        if own := list(filter(self.scope.looks_through, sub_accounts_of(self.books, subject))):
+            accounts[1:] = sorted([*accounts[1:], *own])
+        return accounts
 
     def accounts_for(self, what: str, subject: bytes) -> list[bytes]:
         """Return a party's accounts, or raise NotEntitled unless the reader may read each of them.

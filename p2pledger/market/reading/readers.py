@@ -50,7 +50,14 @@ from p2pledger.market.conditions.cross_ledger import Checkpoint, VoteRow
 from p2pledger.market.conditions.custody import SUPERVISORS, entitled_to, is_supervisor
 from p2pledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.market.conditions.membership import is_reader
-from p2pledger.market.conditions.parties import holder_of, party_named
+from p2pledger.market.conditions.parties import (
+    SubAccount,
+    SubAccountByCustomer,
+    SubAccountByOmnibus,
+    customer_of,
+    holder_of,
+    party_named,
+)
 from p2pledger.market.reading.redaction import Redacted
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import genesis_account_id
@@ -84,8 +91,15 @@ _PRIVATE: Final = frozenset({Table.BENEFICIARIES, Table.HOLDER_SUMS})
 Only entitled readers may learn an omnibus account's beneficiaries, and a party's total less its own accounts would
 reveal its shares in such accounts.
 """
+_PRIVATE_KINDS: Final = frozenset(row.kind for row in (SubAccount, SubAccountByCustomer, SubAccountByOmnibus))
+"""The kinds of rows in the table SHARED that are never served, because they name the customers of sub-accounts."""
 _MOST_REMEMBERED: Final = 65_536
 """The limit on access decisions that a ``Reader`` caches."""
+
+
+def is_private_row(table: int, key: bytes) -> bool:
+    """Return whether a row of a table that is otherwise served must stay hidden, even in an open network."""
+    return table == Table.SHARED and bool(key) and key[0] in _PRIVATE_KINDS
 
 
 def keepers_of(books: Books) -> tuple[bytes, ...]:
@@ -147,6 +161,20 @@ class Reader:
     def may_read_asset(self, asset: bytes) -> bool:
         """Return whether the reader may read all holdings of an asset."""
         return self.reads_all or any(map(self._signs_for, self._of_asset(asset)))
+
+    def looks_through(self, account: bytes, asset: bytes | None = None, customer: bytes = b"") -> bool:
+        """Return whether the reader may know the customers behind an account, or is that ``customer``.
+
+        An open network gives no such right.
+        """
+        entitled = (party for party, _ in entitled_to(self._books, account, asset))
+        if self.all_because == NODES or any(map(self._signs_for, filter(None, (customer, *entitled)))):
+            return True
+        return any(is_supervisor(self._books, party) for party in self.parties())
+
+    def hides_customer(self, account: bytes, asset: bytes | None = None) -> bool:
+        """Return whether an account is a sub-account whose customer the reader may not know."""
+        return customer_of(self._books, account) is not None and not self.looks_through(account, asset)
 
     def known(self, state: Readable, asset: bytes | None = None) -> Readable:
         """Return a state without the account owners that the reader may not know, for names and for filters by party.
@@ -217,6 +245,8 @@ class Reader:
 
         Each is given as (table, requested key, key of the row that the proof reveals).
         """
+        if any(is_private_row(table, key) for table, *keys in proofs for key in keys):
+            raise NotEntitled("this proof would reveal the customer of a sub-account")
         if self.reads_all:
             return
         holders = self.holders_in((table, key) for table, key, _ in proofs)

@@ -8,11 +8,12 @@ from typing import Final, NamedTuple, Protocol
 
 from p2pledger.engine.application import FinalState, NoAnswer, QueryEffort
 from p2pledger.engine.ledger import queries as ledger
-from p2pledger.engine.ledger.books import Readable
+from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table, asset_of
 from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answer_or_refuse
+from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.programs import trials
@@ -20,7 +21,7 @@ from p2pledger.market.features.settlement.credit.views import check_trades
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview import views
-from p2pledger.market.reading.readers import Reader
+from p2pledger.market.reading.readers import Reader, is_private_row
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import U64_MAX, Fields, encode
@@ -153,7 +154,8 @@ def _assets(state: State, fields: Fields, reader: Reader) -> answers.AssetsAnswe
 
 def _party(state: State, fields: Fields, reader: Reader) -> answers.PartyAnswer:
     account = fields.binary("account", 32)
-    row, party = ledger.account_of(state.final_version, account), ledger.party_of(state.final_version, account)
+    signer = signer_of(Books(state.final_version), account) if reader.may_read(account) else account
+    row, party = ledger.account_of(state.final_version, signer), ledger.party_of(state.final_version, account)
     if row is None:
         raise NoAnswer("unknown_account", f"there is no account {account.hex()}")
     name, roles = ("", ()) if party is None else (party.name, party.roles)
@@ -170,6 +172,9 @@ def _rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
         raise reader.refusal(f"the whole table {Table(table).name}")
     after, limit = _after(fields, KEY_WIDTHS[table]), fields.integer("limit", most=_PAGE)
     found = state.final_version.scan(table, after=after, limit=limit)
+    while hidden := next((key for key, _ in found if is_private_row(table, key)), None):
+        found, after = [line for line in found if line[0] < hidden], hidden[:1].ljust(len(hidden), b"\xff")
+        found += state.final_version.scan(table, after=after, limit=limit - len(found))
     return answers.RowsAnswer(state.final_height, tuple(found))
 
 

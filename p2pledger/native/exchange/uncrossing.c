@@ -128,7 +128,7 @@ static int screen(struct p2l_book *book, struct p2l_uncrossing *work, struct p2l
     const uint8_t *party;
     if (p2l_has_expired(book, order->expires_ms))
         return p2l_book_finish(book, order, TRADING_EXPIRED, P2L_REASON_OK, "");
-    if (!p2l_holder_of(journal->state, order->account, &party))
+    if (!p2l_beneficial_owner_of(journal->state, order->account, &party))
         return 0;
     p2l_book_key(key, EXCHANGE_INTEREST, order->book, party);
     if (!p2l_numbers_read(journal->state, key, interest, FIELDS))

@@ -1333,6 +1333,14 @@ static const struct field FIELDS_142_0[] = {
 };
 static const struct schema SCHEMAS_142[] = {{FIELDS_142_0, 6, 2, 0}, {NULL, 0, 0, 0}};
 
+/* open_sub_account */
+static const struct field FIELDS_149_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_149[] = {{FIELDS_149_0, 7, 3, 0}, {NULL, 0, 0, 0}};
+
 /* correct_value */
 static const struct field FIELDS_152_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -2583,6 +2591,7 @@ static const struct schema *const SCHEMAS[] = {
     [140] = SCHEMAS_140,
     [141] = SCHEMAS_141,
     [142] = SCHEMAS_142,
+    [149] = SCHEMAS_149,
     [152] = SCHEMAS_152,
     [159] = SCHEMAS_159,
     [161] = SCHEMAS_161,

@@ -2,6 +2,7 @@
 
 #include "history/events.h"
 
+#include "market/conditions.h"
 #include "market/instructions.h"
 
 enum { MAX_LEGS = 16 };
@@ -40,6 +41,8 @@ static uint64_t party_bit(struct deal *deal, const struct p2l_state *state, cons
     int at = 0;
     if (party == NULL)
         return 0;
+    if (party != account && p2l_customer_of(state, account) != NULL)
+        party = account;
     while (at < deal->party_count && !is_same(deal->parties[at], party))
         at++;
     if (at == deal->party_count)

@@ -54,8 +54,8 @@ int p2l_asset_count(struct p2l_asset *asset, struct p2l_conditions *conditions, 
     const uint8_t *giver = NULL, *taker = NULL;
     if (!(asset->flags & ASSET_HOLDERS))
         return P2L_REASON_OK;
-    if (p2l_asset_rules(asset, conditions) == NULL || (source != NULL && !p2l_holder_of(state, source, &giver)) ||
-        (target != NULL && !p2l_holder_of(state, target, &taker)))
+    if (p2l_asset_rules(asset, conditions) == NULL || (source != NULL && !p2l_beneficial_owner_of(state, source, &giver)) ||
+        (target != NULL && !p2l_beneficial_owner_of(state, target, &taker)))
         return P2L_UNDECIDED;
     return p2l_holders_move(conditions, &asset->rules, books, state, giver, taker, amount, rule);
 }

@@ -41,7 +41,7 @@ static int is_ordered(const struct p2l_state *state, const uint8_t *asset, const
 {
     const uint8_t *party;
     if (p2l_state_width(state, ORDERS_OVER) != OVER_KEY || p2l_state_width(state, OWNERS) != 32 ||
-        !p2l_holder_of(state, account, &party))
+        !p2l_beneficial_owner_of(state, account, &party))
         return 1;
     return is_ordered_subject(state, account, asset) || (party != account && is_ordered_subject(state, party, asset));
 }

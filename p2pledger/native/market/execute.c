@@ -466,6 +466,30 @@ static int check_authority(const struct p2l_search *account, uint64_t allowed, c
     return weight >= policy.threshold ? P2L_REASON_OK : P2L_REASON_UNAUTHORISED;
 }
 
+/* Rule 4 for an account whose own keys have not signed. A sub-account's broker signs for it, and pays its fee from `payer_row`. */
+static int check_broker(struct execution *execution, const struct p2l_row *row, const uint8_t *account, uint32_t *payer_row)
+{
+    const uint8_t *signers = execution->columns->public_keys + 32 * (size_t)row->first_signature;
+    int is_frozen = 0, reason;
+    struct p2l_search broker = {.key = p2l_sub_account_broker(execution->state, account, &is_frozen)};
+    if (broker.key == NULL)
+        return P2L_REASON_UNAUTHORISED;
+    if (execution->conditions == NULL || !p2l_state_get(execution->state, ACCOUNTS, broker.key, &broker.value))
+        return UNDECIDED;
+    if ((reason = check_authority(&broker, UINT64_MAX, signers, row->signature_count)) != P2L_REASON_OK)
+        return reason;
+    if (is_frozen || (flags_of(&broker) & ACCOUNT_EXPELLED))
+        return !row->plain ? UNDECIDED : is_frozen ? P2L_REASON_ORDER_STOPS : P2L_REASON_EXPELLED;
+    if (row->call)
+        return UNDECIDED;
+    if (payer_row != NULL && execution->place->fee != 0) {
+        if (!p2l_books_reserve(&execution->books, 1))
+            return UNDECIDED;
+        *payer_row = p2l_books_find(&execution->books, execution->state, NATIVE, NULL, broker.key);
+    }
+    return P2L_REASON_OK;
+}
+
 /* What the guards say of a transfer or a lock, in the order of market/move.py. Its holders are counted, and rows may move. */
 static int check_guards(struct execution *execution, struct p2l_asset *asset, const struct operation *operation, uint64_t flags,
                         int is_concerned)
@@ -803,6 +827,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         reason = P2L_REASON_FEE_TOO_LOW;
     else /* Rule 4: the payer of the fee, then the debited side of every operation */
         reason = check_authority(&window->accounts[step->payer_at], allowed, signers, row->signature_count);
+    if (reason == P2L_REASON_UNAUTHORISED)
+        reason = check_broker(execution, row, window->accounts[step->payer_at].key, &step->payer_row);
     if (reason != P2L_REASON_OK)
         return refuse(code, reason, WHOLE_TRANSACTION, row, guarding);
     if (row->once_at != 0 && (reason = p2l_once_check(execution->state, columns, start + index, execution->place, rule)) != P2L_REASON_OK) {
@@ -820,6 +846,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         if (debited == checked)
             continue;
         reason = check_authority(&window->accounts[debited], allowed, signers, row->signature_count);
+        if (reason == P2L_REASON_UNAUTHORISED)
+            reason = check_broker(execution, row, window->accounts[debited].key, NULL);
         if (reason != P2L_REASON_OK)
             return refuse(code, reason, i, row, guarding);
         checked = debited;

@@ -70,7 +70,7 @@ int p2l_freeze_refusal(struct p2l_dealings *dealings, const uint8_t *asset, cons
     const uint8_t *party;
     uint64_t held;
     if (p2l_state_width(state, ORDERS_OVER) != OVER_KEY || p2l_state_width(state, ORDERS) != 32 ||
-        !p2l_holder_of(state, account, &party))
+        p2l_customer_of(state, account) != NULL /* its refusals name no order */ || !p2l_holder_of(state, account, &party))
         return P2L_UNDECIDED;
     count_rows(state, account, asset, &over); /* An order over everybody flags its asset. */
     if (memcmp(party, account, 32) != 0)

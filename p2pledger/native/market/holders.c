@@ -123,7 +123,7 @@ int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_hold
     const uint64_t room = UINT64_MAX - rules->circulating;
     struct p2l_books_row *sum, *counts;
     const uint8_t *holder;
-    if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
+    if (!p2l_beneficial_owner_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
         amount > room || sum->amounts[1] > room - amount)
         return 0;
     if (check_taker(conditions, rules, holder, STAYS, sum->amounts, counts->amounts, amount, NULL) != P2L_REASON_OK)
@@ -138,7 +138,7 @@ int p2l_holders_admit(struct p2l_conditions *conditions, const struct p2l_holder
     static const uint64_t UNKNOWN[2] = {0, 0};
     struct p2l_books_row *sum, *counts;
     const uint8_t *holder;
-    if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts))
+    if (!p2l_beneficial_owner_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts))
         return 0;
     /* An ask may want more than exists. Only a limit on shares adds the amount up. */
     if (rules->most_share_ppm != 0 && memcmp(holder, rules->issuer, 32) != 0 &&
@@ -168,7 +168,7 @@ int p2l_holders_withdraw(struct p2l_books *books, const struct p2l_state *state,
 {
     struct p2l_books_row *sum, *counts;
     const uint8_t *holder;
-    if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, asset, holder, &sum, &counts))
+    if (!p2l_beneficial_owner_of(state, target, &holder) || !read_sums(books, state, asset, holder, &sum, &counts))
         return 0;
     set_promised(books, sum, counts, sum->amounts[1] > amount ? sum->amounts[1] - amount : 0);
     return 1;

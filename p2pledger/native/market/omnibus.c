@@ -41,6 +41,40 @@ int p2l_allocation_find_house(const struct p2l_state *state, struct p2l_allocati
     return operation->house != NULL;
 }
 
+/* Whether a row over all assets of a subject holds its party's units, or with `is_account` those of that account. */
+static int has_freeze(const struct p2l_state *state, const uint8_t *subject, int is_account)
+{
+    uint8_t prefix[32 + 16] = {0};
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    memcpy(prefix, subject, 32);
+    p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, NULL);
+    while (p2l_cursor_next(&cursor, &key, &row)) {
+        struct p2l_reader reader = p2l_reader_over(row);
+        uint64_t holds, base, takes, all_hold;
+        if (!p2l_read_versioned(&reader, 7) || !p2l_read_uint(&reader, &holds) || !p2l_read_uint(&reader, &base) ||
+            !p2l_read_uint(&reader, &takes) || !p2l_read_uint(&reader, &all_hold) || all_hold != 0 || (is_account && holds != 0))
+            return 1;
+    }
+    return 0;
+}
+
+const uint8_t *p2l_sub_account_broker(const struct p2l_state *state, const uint8_t *account, int *is_frozen)
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    const uint8_t *broker, *custodian, *omnibus;
+    uint64_t tier, kind;
+    if (p2l_customer_of(state, account) == NULL || !p2l_state_get(state, OWNERS, account, &row))
+        return NULL;
+    reader = p2l_reader_over(row);
+    if (!p2l_read_versioned(&reader, 6) || !p2l_read_bytes(&reader, 32, &broker) || !p2l_read_bytes(&reader, 32, &custodian) ||
+        !p2l_read_uint(&reader, &tier) || !p2l_read_uint(&reader, &kind) || !p2l_read_bytes(&reader, 32, &omnibus))
+        return NULL;
+    *is_frozen = p2l_state_count(state, ORDERS_OVER) > 0 && (has_freeze(state, omnibus, 1) || has_freeze(state, broker, 0));
+    return broker;
+}
+
 /* Shares -------------------------------------------------------------------------------------------------------- */
 
 struct share {
@@ -109,6 +143,26 @@ static int is_house_or_party(const struct p2l_state *state, const uint8_t *party
 {
     struct p2l_span row;
     return party == NULL || (memcmp(party, NOBODY, 32) != 0 && p2l_state_get(state, PARTIES, party, &row));
+}
+
+static int has_sub_account(const struct p2l_state *state, const uint8_t *account, const uint8_t *customer)
+{
+    uint8_t key[PART_KEY] = {SUB_ACCOUNT_BY_CUSTOMER};
+    struct p2l_span row;
+    if (customer == NULL || p2l_state_width(state, SHARED) != sizeof key)
+        return 0;
+    memcpy(key + 1, customer, 32);
+    memcpy(key + 33, account, 32);
+    return p2l_state_get(state, SHARED, key, &row);
+}
+
+/* Whether units may move into or out of a sub-account. A regulatory order over the target can open one. */
+static int meets_sub_account(const struct p2l_state *state, const struct p2l_allocation *operation)
+{
+    return has_sub_account(state, operation->account, operation->source) ||
+           has_sub_account(state, operation->account, operation->target) ||
+           (operation->target != NULL && p2l_state_count(state, ORDERS_OVER) > 0 &&
+            p2l_search_concerns(state, ACCOUNT_ORDERED, operation->asset, operation->target));
 }
 
 /* Whether the source has the amount. */
@@ -183,6 +237,8 @@ int p2l_allocation_apply(struct p2l_dealings *dealings, const struct p2l_allocat
         return reason;
     if (!is_house_or_party(journal->state, source) || !is_house_or_party(journal->state, target))
         return P2L_REASON_UNKNOWN_PARTY;
+    if (dealings->rules_version >= GATE_CUSTOMERS_ARE_OWNERS && meets_sub_account(journal->state, operation))
+        return P2L_UNDECIDED;
     if ((reason = check_source(dealings, operation)) != P2L_REASON_OK)
         return reason;
     if (!is_unordered(journal->state, operation))

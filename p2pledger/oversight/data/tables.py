@@ -33,6 +33,7 @@ from p2pledger.market.serving.contents import concerns, named_together
 from p2pledger.oversight.data.business import BUCKETS, LAST_DAY, finished_trades, postings, trades
 from p2pledger.oversight.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row
 from p2pledger.oversight.data.cross_ledger import cross_ledger_legs
+from p2pledger.oversight.data.customers import customer_shares, sub_accounts
 from p2pledger.oversight.data.executions import executions
 from p2pledger.oversight.data.movements import merged
 from p2pledger.oversight.data.programs import program_events, program_runs, programs
@@ -430,6 +431,12 @@ _TRADE: Final = """
 _ALL: Final = (
     DataTable("holdings", "a holding after a block that changed it", f"{_HOLDING} change", _holdings),
     DataTable(
+        "customer_shares",
+        "a customer's share of an omnibus account after a block that changed it",
+        "asset account party customer_account customer amount change",
+        customer_shares,
+    ),
+    DataTable(
         "movements",
         "a transfer between accounts or buckets; postings has its business cause",
         """transaction_index transaction_id asset amount from_account from_party from_bucket from_held_for
@@ -529,6 +536,13 @@ _ALL: Final = (
     ),
     DataTable("parties", "a party", "account party roles lei country", _parties, is_history=False),
     DataTable("accounts", "a registered account", "account party tier account_kind", accounts, is_history=False),
+    DataTable(
+        "sub_accounts",
+        "a customer's sub-account; the party is its broker",
+        "account party customer_account customer omnibus_account",
+        sub_accounts,
+        is_history=False,
+    ),
     DataTable(
         "markets",
         "a market with terms of netting or rules for fails",

@@ -43,6 +43,7 @@ class BusinessCause(StrEnum):
     CANCELLATION = auto()
     OPTION_EXERCISE = auto()
     REGISTER_TRANSFER = auto()
+    ALLOCATION = auto()
     ACCOUNT_PORTING = auto()
     REGULATORY_ORDER = auto()
 

@@ -16,6 +16,7 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import (
     Account,
@@ -24,6 +25,7 @@ from p2pledger.primitives.schema.field_types import (
     Country,
     OperationCode,
     RegisterCode,
+    Salt,
     TimeMs,
     Topic,
 )
@@ -219,6 +221,31 @@ class Allocate(Operation):
 
 
 @dataclass(frozen=True, slots=True)
+class OpenSubAccount(Operation):
+    """Opens a customer's sub-account of an omnibus account. Signed by the account's owner.
+
+    Legs and trading orders name the customer by this account. Its identifier does not reveal the customer.
+    """
+
+    code: ClassVar[int] = 149
+    rules_version: ClassVar[int] = 7
+    article = Allocate.article
+    command = Command("account open-sub", "Open a sub-account, to trade for an omnibus customer.", after="allocate")
+    work = Work(30_000)
+
+    account: Account
+    """The omnibus account."""
+    salt: Salt
+    customer: Account
+    """The party that owns the sub-account's units."""
+
+    @property
+    def id(self) -> bytes:
+        """The sub-account."""
+        return object_id(self.code, self.account, self.salt)
+
+
+@dataclass(frozen=True, slots=True)
 class SetPermission(Operation):
     """Allows or denies operations within a scope. Allowing them to some denies them to all others. Signed by ``by``.
 
@@ -353,8 +380,9 @@ PARTY_OPERATIONS: Final = (
     TrustIssuer,
     IssueClaim,
     RevokeClaim,
+    OpenSubAccount,
 )
-"""The operations on parties, with codes 32 to 36 and 42 to 44. Codes 37 to 41 are operations on instruments."""
+"""The operations on parties, with codes 32 to 36, 42 to 44 and 149. Codes 37 to 41 are operations on instruments."""
 
 
 add_released_names(__name__)

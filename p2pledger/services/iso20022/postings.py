@@ -14,7 +14,7 @@ from decimal import Decimal
 from functools import reduce
 from typing import Any, Final
 
-from p2pledger.client.api.account_statement import BlockRange, account_statement, fetch_entries
+from p2pledger.client.api.account_statement import SHARE_BUCKET, BlockRange, account_statement, fetch_entries
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.events import Changed, Event, Moved, events_of
 from p2pledger.client.api.index import Earlier, open_historical
@@ -56,7 +56,7 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
         spans, balances = statement.spans, statement.balances
     opening, closing = (defaultdict[tuple[bytes, str], Decimal](Decimal) for _ in range(2))
     for balance in balances:
-        if is_security(asset_id(balance.asset)):
+        if is_security(asset_id(balance.asset)) and balance.bucket != SHARE_BUCKET:  # Shares have no postings.
             opening[balance.account, balance.asset] += balance.opening
             closing[balance.account, balance.asset] += balance.closing
     span_of = {register: span for span in spans for register in span.registers}

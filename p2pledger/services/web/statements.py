@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import trio
 
-from p2pledger.client.api.account_statement import Balance, Line, account_statement
+from p2pledger.client.api.account_statement import SHARE_BUCKET, Balance, Line, account_statement
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
@@ -45,24 +45,26 @@ async def statement(
 ) -> StatementAnswer:
     """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now."""
 
-    def readable(look: ReadContext) -> frozenset[bytes] | None:
-        """Return the party's accounts that the reader may see, or None for all. The node's own key sees them all."""
+    def readable(look: ReadContext) -> frozenset[bytes]:
+        """Return the party's accounts that the reader may see. The node's own key sees them all."""
         accounts = look.read.accounts_for("the statement of", who)
         if asset:
             look.asset(asset)
-        return None if look.scope.reads_all else frozenset(accounts)
+        return frozenset(accounts)
 
     def shows(*accounts: bytes) -> bool:
-        return allowed is None or not allowed.isdisjoint(accounts)
+        return not allowed.isdisjoint(accounts)
 
     allowed = await errand.look(readable)
     client = await errand.desk.client()
     with trio.move_on_after(ANSWER_S):
         making = account_statement(client, who, first, last, asset=asset_text(asset) if asset else "")
         async with errand.desk.long_work, making as made:
+            owed = tuple([each for each in made.obligations if shows(each.debtor, each.creditor)])
+            if pooled := {each.account for each in made.balances if each.bucket == SHARE_BUCKET}:
+                allowed |= await errand.look(lambda look: {x for x in pooled if look.scope.looks_through(x, None, who)})
             lines = tuple(islice((line for line in made.lines() if shows(line.account)), MOST_LINES + 1))
             balances = tuple([each for each in made.balances if shows(each.account)])
-            owed = tuple([each for each in made.obligations if shows(each.debtor, each.creditor)])
             if len(lines) + len(owed) <= MOST_LINES:
                 return StatementAnswer(all(each.is_reconciled for each in balances), balances, lines, owed)
     hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"

@@ -26,13 +26,16 @@ from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import register_code
 from tests.market import market_world
 from tests.market.features.corporate_actions.servicing import announced
+from tests.market.features.exchange import venue
 from tests.market.features.exchange.flow import Flow, HugeFlow, TroubledFlow
 from tests.market.features.exchange.venue import SSE, ask, listed
 from tests.market.features.netting.house import NET
+from tests.market.features.parties import customers
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account
 from tests.market.mixture import NAMES, SIGNERS, Mixture, funded
 from tests.market.trades.routes import BOB, bar, prepare
@@ -211,3 +214,21 @@ def test_an_order_that_draws_on_a_position(seen):
     world.do(CommitUnits(BOB, SSE, BOND, 10), "bob")
     world.do(ask("sse", 10, 1, account=BOB), "sse")
     assert seen[True, True] == 1
+
+
+@pytest.mark.parametrize("frozen", ["dave", "carol", "broker"])
+def test_sub_accounts(frozen, seen):
+    hers = customers.open_sub(world := venue.listed(customers.with_customer()))
+    world.do(ask := replace(venue.ask("broker", 5, 20), by=hers), "broker")
+    customers.order_over(world, account(frozen), Power.FREEZE, catches_later=True)
+    for operations in (
+        Transfer(hers, customers.BOB, BOND, 1),
+        replace(ask, salt=salt()),
+        venue.bid("bob", 1, 20),
+        customers.sale(hers, 1, 20),
+        Allocate(customers.BROKER, customers.CAROL, b"", BOND, 2),
+        Allocate(customers.BROKER, b"", customers.DAVE, BOND, 1),
+        venue.cancel(ask),
+    ):
+        world.block(world.signed(operations, "bob"), world.signed(operations, "bob", "broker"))
+    assert world.books.holding(BOND, hers).locked == (5 if frozen == "dave" else 0)

@@ -266,6 +266,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "party_orders": (ALICE, b""),
         "settled": (row.final.height, 0),
         "present_terms": (encode(IssueClaim(BOB, ALICE, "country").values()),),
+        "sub_accounts": (BROKER, ALICE),
         "contracts_named": ("LOAN-1",),
         "identifiers": ("repo", repo.id.hex()[:16]),
     }

@@ -54,7 +54,7 @@ SINGLE = {
     "one grant, certificate or sale, or the terms of one share": "grant_vesting share_certificate sale restrictions",
     "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
-    "at most ten matches": "contracts_named identifiers",
+    "at most ten matches": "contracts_named identifiers sub_accounts",
     "the operations in the question": "explain present_terms shortages signers",
     "the accounts in the question": "venue_standing",
 }

@@ -633,6 +633,10 @@ class Room:
             target = STRANGER
         return parties.Allocate(place, source, target, asset, self.pick((1, 10, 50, 600)))
 
+    def open_sub_account(self) -> Operation:
+        """Bob's share stays in the pool, unless a regulatory order moves it."""
+        return parties.OpenSubAccount(opened("pool"), self.salt(), account(self.pick(("carol", "dave", "alice"))))
+
     def set_permission(self) -> Operation:
         """For a short time: it would shut the market."""
         by = self.pick(("operator", "operator", "csdc", "alice"))

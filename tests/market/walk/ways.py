@@ -53,7 +53,7 @@ from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.money import Money
 from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import OrderRow
-from p2pledger.market.conditions.parties import accounts_of
+from p2pledger.market.conditions.parties import SubAccount, accounts_of, sub_account_of, sub_accounts_of
 from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.features.contracts.execution import ContractRow, MarginRow
 from p2pledger.market.features.escrow.rules import EscrowRow
@@ -263,9 +263,24 @@ class _Walked:
                     self._claims_passed(item.reference)
                 case DueKind.PAYMENT_RETRY:
                     self._queues(self.row(Payment, item.reference).source_asset)
+        self._shares_segregated()
         for act in self.acts:
             self._act(act.operation)
         return self.found
+
+    def _shares_segregated(self) -> None:
+        """A customer's share may move into its sub-account."""
+        for row_key, row in self.after.rows(SubAccount):
+            for asset in {spot[0] for spot in self.spots if spot[1] == row.omnibus}:
+                self._segregated(
+                    row.omnibus, asset, row_key[1:33], allocated(self.before, row.omnibus, asset, row.customer)
+                )
+
+    def _segregated(self, omnibus: bytes, asset: bytes, account: bytes | None, amount: int) -> None:
+        if account and amount:
+            self.found.leave(asset, omnibus, FREE, amount)
+            self.found.enter(asset, account, FREE, amount, b"")
+            self.found.gains.add((asset, account))
 
     def _act(self, act: Operation) -> None:
         ways = self.found
@@ -276,9 +291,16 @@ class _Walked:
                 ways.gains.add((act.asset, act.target))
             case Allocate():
                 self.allocations[act.account, act.asset, act.target] += act.amount
+                source, target = (sub_account_of(self.after, act.account, each) for each in (act.source, act.target))
+                self._segregated(act.account, act.asset, target, act.amount)
+                if source:
+                    ways.leave(act.asset, source, FREE, act.amount)
+                    ways.gains.add((act.asset, act.account))
             case PortHolding():
                 place = act.account, act.asset, act.customer
                 ways.leave(act.asset, act.account, FREE, allocated(self.before, *place) + self.allocations[place])
+                if own := sub_account_of(self.before, act.account, act.customer):
+                    ways.leave(act.asset, own, FREE, self.before.holding(act.asset, own).free)
                 ways.gains.add((act.asset, act.target))
             case LockUnits():
                 ways.set_aside(act.asset, act.account, LOCKED, act.amount, act.controller)
@@ -542,6 +564,7 @@ class _Walked:
         """All of a bucket in its scope that its power takes from: never what settles; of what is locked, and of
         escrows, a clawback takes nothing. What was set aside in the same block counts as well."""
         accounts = {order.account} if order.account else set(accounts_of(self.before, order.party))
+        accounts.update(sub_accounts_of(self.after, order.party) if order.party and not order.account else ())
         is_forced = order.power is Power.FORCED_TRANSFER
         for (asset, account, bucket, reference), amount in (Counter(self.spots) + self.found.into).items():
             if account not in accounts or order.asset not in (b"", asset) or bucket in (SETTLING, PAID_IN, PLEDGED):

@@ -1116,6 +1116,14 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Closes the current RSCoin period, if there is one, and opens the next with the audited notes."""
+    def open_sub_account(
+        self, /, *,
+        account: str | bytes,
+        salt: str | bytes | None = None,
+        customer: str | bytes,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Opens a customer's sub-account of an omnibus account. Signed by the account's owner."""
     def order(
         self, /, *,
         authority: str | bytes,

@@ -30,7 +30,7 @@ from p2pledger.market.conditions.corporate_actions import (
     put_action,
 )
 from p2pledger.market.conditions.instruments import split_factor
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Retention
 from p2pledger.market.features.ballots.rows import (
@@ -122,7 +122,7 @@ def count_voters(books: Books, place: BlockContext, reference: bytes) -> int:
     for key, entitled in page:
         voter = Voter(key[33:65], entitled.customer)
         units = min(own_units(entitled) * ratio.numerator // ratio.denominator, U64_MAX)
-        if not units or holder_of(books, voter.holder) == issuer:
+        if not units or beneficial_owner_of(books, voter.holder) == issuer:
             books.put(Entitled, key, None)
             continue
         if ratio != 1:

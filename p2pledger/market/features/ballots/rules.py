@@ -14,7 +14,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import PendingVote
 from p2pledger.market.conditions.custody import is_omnibus
 from p2pledger.market.conditions.instruments import is_mirror, outstanding
-from p2pledger.market.conditions.parties import holder_of, same_party
+from p2pledger.market.conditions.parties import customer_of, holder_of, same_party
 from p2pledger.market.conditions.pools import require_unpooled
 from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.features.ballots import lifecycle
@@ -170,11 +170,12 @@ def _acts_for(books: Books, by: bytes, account: bytes) -> bool:
 
 
 def _capacity(books: Books, identifier: bytes, by: bytes, voter: Voter) -> Capacity:
-    if _acts_for(books, by, voter.holder):
+    customer = customer_of(books, voter.holder)
+    if _acts_for(books, by, customer or voter.holder):
         return Capacity.HOLDER
     if _acts_for(books, by, proxy_of(books, identifier, voter)):
         return Capacity.PROXY
-    if _acts_for(books, by, voter.omnibus):
+    if _acts_for(books, by, voter.holder if customer else voter.omnibus):
         return Capacity.CUSTODIAN
     raise Refused(Reason.NOT_PERMITTED, "only the holder, its proxy or its omnibus account votes")
 
@@ -269,7 +270,7 @@ class AppointProxyRule:
 
     def execute(self, books: Books, operation: AppointProxy, place: BlockContext) -> None:
         identifier, (_, voter) = operation.vote, _require_open(books, place, operation)
-        if not _acts_for(books, operation.by, voter.holder):
+        if not _acts_for(books, operation.by, customer_of(books, voter.holder) or voter.holder):
             raise Refused(Reason.NOT_PERMITTED, "only the holder appoints its proxy")
         if not any(shares_of(books, identifier, tally, voter) for tally in tallies_of(books, identifier)):
             raise Refused(Reason.NO_VOTES)

@@ -139,6 +139,8 @@ def _signs_for(read: Reading, account: bytes) -> bool:
 
 def _may_read(read: Reading, voter: Voter, asset: bytes, proxy: bytes) -> bool:
     books = read.scope.books
+    if read.scope.hides_customer(voter.account, asset):
+        return _signs_for(read, proxy)
     if not voter.customer:
         return bool(read.scope.may_read(voter.account, asset) or (proxy and read.scope.may_read(proxy)))
     entitled = [voter.customer, proxy, voter.account, *(each for each, _ in entitled_to(books, voter.account, asset))]

@@ -11,7 +11,7 @@ from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import OrderRow
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Booking, Position, pay_credits
@@ -89,7 +89,7 @@ def _elect(books: Books, place: BlockContext, change: Change, operation: Elect, 
             )
             require_movable(books, place, credit, has_prior_right=has_prior_right)
         else:
-            holders.judge(books, place, asset, holder_of(books, account), amount, holder_of(books, terms.by))
+            holders.judge(books, place, asset, beneficial_owner_of(books, account), amount, holder_of(books, terms.by))
         holders.promise(books, asset, account, amount)  # Later elections and transfers must leave room for it.
     row = Election(terms.id, account, operation.option, units, paid)
     spot = election_spot(row)

@@ -47,7 +47,8 @@ def pay_out(
     if not payment:
         return row
     spot = Spot(Bucket.PAID_IN, identifier)
-    move(books, place, Movement(terms.money, terms.by, spot, account, FREE_SPOT, payment, Cause.SETTLEMENT, 0))
+    route = terms.by, spot, account, FREE_SPOT
+    move(books, place, Movement(terms.money, *route, payment, Cause.SETTLEMENT, 0, is_for_customer=bool(customer)))
     if customer:
-        credit_customer(books, account, terms.money, customer, payment)
+        credit_customer(books, account, terms.money, customer, payment, place)
     return replace(row, paid=row.paid + payment)

@@ -158,7 +158,9 @@ def delivery(change: Change, position: Position, new: int, credit: Credit) -> Mo
     """
     purpose = Purpose(Booking(change.terms, position.units, new, credit), change.id)
     route = change.terms.by, Spot(Bucket.PAID_IN, change.id), position.account, position.spot
-    return Movement(credit.asset, *route, credit.amount, Cause.SETTLEMENT, 0, purpose)
+    return Movement(
+        credit.asset, *route, credit.amount, Cause.SETTLEMENT, 0, purpose, is_for_customer=bool(position.customer)
+    )
 
 
 def pay_credits(
@@ -171,7 +173,7 @@ def pay_credits(
         if credit.amount:
             force(books, place, delivery(change, position, credits[0].amount, credit))
             if position.customer:
-                credit_customer(books, position.account, credit.asset, position.customer, credit.amount)
+                credit_customer(books, position.account, credit.asset, position.customer, credit.amount, place)
 
 
 def _funded_part(books: Books, place: BlockContext, change: Change, position: Position, credit: Credit) -> Credit:
@@ -215,7 +217,7 @@ def _pass_back(books: Books, place: BlockContext, change: Change, seized: Seized
     """
     asset, source, holder = credit.asset, seized.target, seized.account
     if seized.customer:
-        credit_customer(books, holder, asset, seized.customer, credit.amount)
+        credit_customer(books, holder, asset, seized.customer, credit.amount, place)
         return
     if paid := min(credit.amount, disposable(books, place, asset, source)):
         purpose = Purpose(Booking(change.terms, seized.units, seized.units, credit), change.id)

@@ -28,7 +28,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import holders
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.features.exchange.auction_price import offset, price_of
 from p2pledger.market.features.exchange.checks import asset_being_counted, require_may_fill, require_tradable
 from p2pledger.market.features.exchange.matching import OrderBook, Resting
@@ -163,7 +163,7 @@ def _screen(book: OrderBook, work: Uncrossing, resting: Resting) -> Uncrossing |
     if book.expire(resting):
         return None
     books, order, newcomers = book.books, resting.order, work.newcomers
-    party, is_bid = holder_of(books, order.account), order.side is Side.BUY
+    party, is_bid = beneficial_owner_of(books, order.account), order.side is Side.BUY
     interest = books.row(Interest, Interest.key(book.id, party))
     if interest is None or interest.round != work.round:
         interest = Interest(work.round)

@@ -19,7 +19,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.markets import member_of, next_cycle_ms
 from p2pledger.market.conditions.orders import orders_over
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.conditions.reorganisations import closed_before, converting_among
 from p2pledger.market.features.netting.cover import Prices, order_on_cover
 from p2pledger.market.features.netting.cycles import (
@@ -234,7 +234,7 @@ def _promise(books: Books, place: BlockContext, trade: Trade) -> bool:
     legs, outturns = trade.legs, outturn_assets(books, *trade)
     for index, leg in enumerate(legs):
         if require_asset(books, leg.asset).flags & _COUNTED:
-            holder = holder_of(books, leg.taker)
+            holder = beneficial_owner_of(books, leg.taker)
             try:
                 # Nobody needs to have these units. A sum that stopped at 2^64 would lose other promises with them.
                 require_no_overflow(

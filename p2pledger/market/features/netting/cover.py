@@ -21,7 +21,7 @@ from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.markets import MarketRow, Member
 from p2pledger.market.conditions.omnibus import in_proportion
 from p2pledger.market.conditions.orders import OrderRow, attachments_of
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.reorganisations import changes_since, converting_assets, scope_of
 from p2pledger.market.conditions.valuation import Valuation
@@ -241,7 +241,7 @@ def _may_hold(
     books: Books, place: BlockContext, market: MarketRow, asset: bytes, debtor: bytes, creditor: bytes, units: int
 ) -> bool:
     if place.has(Gate.COVER_OBEYS_HOLDER_RULES):
-        giver, holder = holder_of(books, debtor), holder_of(books, creditor)
+        giver, holder = beneficial_owner_of(books, debtor), beneficial_owner_of(books, creditor)
         is_outturn = books.row(CoverOutturn, CoverOutturn.key(market.id, asset)) is not None
         try:
             holders.judge(books, place, asset, holder, units, giver, is_outturn=is_outturn)

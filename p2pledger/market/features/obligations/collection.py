@@ -67,14 +67,20 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
     route, purpose = (source, spot, row.creditor, FREE_SPOT), Purpose(row, identifier)
     terms = row.asset, *route, amount, Cause.OWNER, operation, purpose
     is_backed = row.cause is not DebtCause.CONTRACT
-    payment = Movement(*terms, is_owed=not operation, is_outturn=row.is_outturn, is_backed=is_backed)
+    payment = Movement(
+        *terms,
+        is_owed=not operation,
+        is_outturn=row.is_outturn,
+        is_backed=is_backed,
+        is_for_customer=bool(row.customer),
+    )
     if row.cause is DebtCause.HELD:  # Paid-in money must not bypass a freeze of all holders.
         require_movable(books, place, payment, has_prior_right=True)
     move(books, place, payment)
     if asset := pooled_asset(row.creditor):  # Only a corporate action can leave a pool unpaid.
         _add_arrears(books, place, asset, identifier, row, amount)
     if row.customer:
-        credit_customer(books, row.creditor, row.asset, row.customer, amount)
+        credit_customer(books, row.creditor, row.asset, row.customer, amount, place)
     # The debt guard does not wake the creditor's queue after a collection. A full payment cannot be repeated.
     if amount == row.amount:
         wake(books, place, row.creditor, row.asset)

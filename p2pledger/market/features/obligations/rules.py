@@ -43,7 +43,7 @@ def _require_unordered(books: Books, place: BlockContext, row: Obligation) -> No
         for identifier in orders.orders_over(books, row.asset, account):
             order = books.row(orders.OrderRow, identifier)
             if order is not None and order.stands_at(place.time_ms):
-                raise Refused(Reason.ORDER_STOPS, rule=orders.name_of(identifier))
+                raise Refused(Reason.ORDER_STOPS, rule=orders.name_over(books, account, identifier))
 
 
 class PayObligationRule:

@@ -6,6 +6,7 @@ from typing import Final
 
 from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.conditions.parties import customer_of
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
@@ -21,6 +22,8 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
             block.memo[key] = _order_of(block, order)
         order, identifier = block.memo[key]
     detail = "" if order is None else order.power.name.lower().replace("_", " ")
+    if movement.source and customer_of(block.after, movement.source):
+        identifier = b""  # The order names the customer.
     return Explanation(BusinessCause.REGULATORY_ORDER, "", detail, identifier)
 
 

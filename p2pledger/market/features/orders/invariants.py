@@ -9,7 +9,7 @@ from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import NOBODY, Account, AccountFlag, Asset, AssetFlag, Table
 from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver, OrderRow, OrderStatus, name_of
-from p2pledger.market.conditions.parties import PartyAccount, finished_prefix, holder_of, party_of
+from p2pledger.market.conditions.parties import PartyAccount, beneficial_owner_of, finished_prefix, holder_of
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.primitives.market.buckets import Bucket
 
@@ -57,7 +57,7 @@ def check_orders(version: Readable) -> list[str]:
     wide = {key[:32] for key, row in over.items() if row.reaches_all}
     everybody = {key[32:48] for key, row in over.items() if key[:32] == NOBODY}
     for account, data in rows(version, Table.ACCOUNTS):
-        reached = account in own or party_of(books, account) in wide
+        reached = account in own or beneficial_owner_of(books, account) in wide
         if bool(Account.decode(data).flags & AccountFlag.ORDERED) != reached and not _is_listed_apart(books, account):
             findings.append(f"account {account.hex()} is {'not ' if reached else ''}flagged")
     for asset, data in rows(version, Table.ASSETS):

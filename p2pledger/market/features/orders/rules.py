@@ -30,7 +30,7 @@ from p2pledger.market.conditions.orders import (
     end_order,
     name_of,
 )
-from p2pledger.market.conditions.parties import accounts_of, has_role, party_of
+from p2pledger.market.conditions.parties import accounts_of, beneficial_owner_of, has_role, party_of
 from p2pledger.market.conditions.pools import cover_notes, require_no_pool_account
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.reorganisations import (
@@ -47,6 +47,7 @@ from p2pledger.market.features.orders.deferral import DeferredOrder, take_parts
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.seizure import holdings_in, seize, subject_of
 from p2pledger.market.features.orders.sums import begin_summing
+from p2pledger.market.features.parties.sub_accounts import segregate_for_order
 from p2pledger.market.holdings.due import DueKind, schedule, schedule_resumption
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
 from p2pledger.primitives.chain.versions import Gate
@@ -129,6 +130,9 @@ class OrderRule:
         if order.power is Power.RELEASE:
             _lift(books, place, identifier, order)
             return
+        stops_shares = order.power is Power.FREEZE and order.catches_later
+        if order.party and not (order.account or stops_shares) and place.has(Gate.CUSTOMERS_ARE_OWNERS):
+            segregate_for_order(books, place, order.party, order.asset)
         _enter(books, identifier, order)
         may_wait = (order.party or order.account) and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
         if may_wait and converting_assets(books):
@@ -310,7 +314,7 @@ def _require_scope(books: Books, operation: Order) -> None:
         require_account(books, operation.target)
         if operation.target == operation.account:
             raise Refused(Reason.BAD_ORDER, rule="the target is in the scope")
-        if not operation.account and party_of(books, operation.target) == operation.party:
+        if not operation.account and beneficial_owner_of(books, operation.target) == operation.party:
             raise Refused(Reason.BAD_ORDER, rule="the target is in the scope")
 
 
@@ -438,7 +442,7 @@ class AppealRule:
 
 def _concerns(books: Books, order: OrderRow, party: bytes) -> bool:
     if order.account:
-        return party in (order.account, party_of(books, order.account))
+        return party in (order.account, party_of(books, order.account), beneficial_owner_of(books, order.account))
     if order.party:
         return party == order.party or party_of(books, party) == order.party
     if not order.asset:

@@ -16,7 +16,7 @@ An encumbrance that gives no one a right, such as a standing offer, is withdrawn
 feature declares its encumbrances and how they yield (``market/feature.py``).
 
 Two orders never attach to the same encumbered units. An order over a party skips the accounts that it holds for others
-(``conditions/segregation.py``).
+(``conditions/segregation.py``), and its customers' shares.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ from p2pledger.market.conditions.orders import (
     over_key,
     taking,
 )
-from p2pledger.market.conditions.parties import finished_programs_of, holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, finished_programs_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.programs import partition_program_accounts
 from p2pledger.market.conditions.segregation import is_segregated
@@ -208,6 +208,8 @@ def _reach(
     if outcome is Outcome.REFUSED:
         raise Refused(Reason.OUT_OF_REACH, rule=f"{spot.bucket.name.lower()} x {order.power.name.lower()}")
     if spot == FREE_SPOT:
+        if not order.account and place.has(Gate.CUSTOMERS_ARE_OWNERS):
+            amount = min(amount, catchable(books, place, asset, account))
         loss = amount - catchable(books, place, asset, account)
         if loss > 0 and place.has(Gate.PAGED_SEIZURES):  # The house's units do not suffice.
             require_no_seizure(books, account, asset)
@@ -254,9 +256,9 @@ def _receivers(
     """
     yield account, asset
     if TABLE[spot.bucket, order.power] is Outcome.ATTACHES_TO_PROCEEDS and prior.takers is not None:
-        holder = holder_of(books, account)
+        holder = beneficial_owner_of(books, account)
         for taker in sorted({*prior.takers(books, spot.reference)} - {account}):
-            if holder_of(books, taker) == holder:
+            if beneficial_owner_of(books, taker) == holder:
                 yield taker, EVERY_ASSET
 
 

@@ -19,12 +19,19 @@ from p2pledger.market.conditions.parties import (
 from p2pledger.market.conditions.permissions import Flagging, Permission
 from p2pledger.market.feature import (
     Feature,
+    MovementCauses,
     NotApplicable,
+    View,
 )
-from p2pledger.market.features.parties import claims, indexes, omnibus, permissions, registration
+from p2pledger.market.features.parties import claims, indexes, omnibus, permissions, registration, sub_accounts, views
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.causes import Explanation
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.market.parties import OpenSubAccount
+from p2pledger.primitives.schema.fields import Account
 
-_NO_UNITS: Final = NotApplicable("it records who parties are and what they may do, and moves no units")
+_NO_UNITS: Final = NotApplicable("it records who parties are and what they may do, and promises no units")
 
 PARTIES: Final = Feature(
     name="parties",
@@ -32,14 +39,24 @@ PARTIES: Final = Feature(
         *(Party, Owner, PartyAccount, Lookalike, Beneficiary, Permission, Claim, Trusted, Flagging, Merging),
         *(SubAccount, SubAccountByCustomer, SubAccountByOmnibus),
     ),
-    rules={**registration.RULES, **omnibus.RULES, **permissions.RULES, **claims.RULES},
-    scheduled_tasks={DueKind.FLAG_ASSETS: permissions.flag_assets, DueKind.MERGE_HOLDER: registration.merge_holder},
-    views=(),
+    rules={
+        **registration.RULES,
+        **omnibus.RULES,
+        **permissions.RULES,
+        **claims.RULES,
+        OpenSubAccount: sub_accounts.OpenSubAccountRule(),
+    },
+    scheduled_tasks={
+        DueKind.FLAG_ASSETS: permissions.flag_assets,
+        DueKind.MERGE_HOLDER: registration.merge_holder,
+        DueKind.SEGREGATE_SHARES: sub_accounts.segregate_shares,
+    },
+    views=(View("sub_accounts", views.sub_accounts, (Account("broker"), Account("customer")), Tells.OWN),),
     indexes=(indexes.SHARES,),
     invariants=(),
     encumbrancers=_NO_UNITS,
     tasks=NotApplicable("its operations take effect at once"),
-    statement=_NO_UNITS,
+    statement=(MovementCauses(lambda *_: Explanation(BusinessCause.ALLOCATION)),),
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("parties, their accounts and their claims are standing data"),

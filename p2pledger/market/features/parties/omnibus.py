@@ -9,14 +9,20 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_amount, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Party
-from p2pledger.market.conditions import holders, instruments, permissions
+from p2pledger.market.conditions import holders, instruments, orders, permissions
 from p2pledger.market.conditions.custody import (
     allocated,
     is_omnibus,
 )
-from p2pledger.market.conditions.omnibus import HOUSE_RULE, reallocate, require_unordered
-from p2pledger.market.conditions.parties import Owner, holder_of
+from p2pledger.market.conditions.omnibus import HOUSE_RULE, reallocate, require_no_seizure, require_unordered
+from p2pledger.market.conditions.parties import Owner, holder_of, sub_account_of
 from p2pledger.market.conditions.restrictions import require_unrestricted
+from p2pledger.market.conditions.sub_accounts import is_omnibus_frozen
+from p2pledger.market.features.parties.sub_accounts import ensure_sub_account, segregate_if_free
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -30,7 +36,8 @@ class AllocateRule:
     needs       an omnibus account; an active asset; beneficiaries that are parties; enough units in the source's share,
                 or for the house enough free, unallocated units; no regulatory order over the source, and enough units
                 outside any order over the account; a target that may hold the asset
-    changes     the shares, and the holder totals of an asset with holder rules; no units move
+    changes     the shares, and the holder totals of an asset with holder rules; units move only into or out of a
+                customer's sub-account, which is opened if a regulatory order counts the target's later credits
     refuses     (bad_custody), zero_amount, same_account, unknown_asset, not_permitted, unknown_party, inactive,
                 transfer_restricted, insufficient_allocation, order_stops, ineligible, holder_limit
     """
@@ -55,16 +62,42 @@ class AllocateRule:
                 raise Refused(Reason.UNKNOWN_PARTY)
         instruments.judge(books, asset)
         require_unrestricted(books, asset, "reallocation")
-        if source:
+        if debited := sub_account_of(books, account, source):
+            segregate_if_free(books, place, account, asset, source)
+            present = books.holding(asset, debited).free
+        elif source:
             present = allocated(books, account, asset, source)
         else:
             present = books.holding(asset, account).free - allocated(books, account, asset)
         if present < amount:
             raise Refused(Reason.INSUFFICIENT_ALLOCATION, rule="share" if source else HOUSE_RULE)
-        require_unordered(books, place, account, asset, source, amount)
+        if debited:
+            if is_omnibus_frozen(books, account):
+                raise Refused(Reason.ORDER_STOPS, "the omnibus account is frozen")
+            require_no_seizure(books, account, asset)
+        else:
+            require_unordered(books, place, account, asset, source, amount)
         if holders.is_counted(books, asset):
             holders.judge(books, place, asset, target or house, amount, source or house)
-        reallocate(books, account, asset, source, target, amount)
+        if target and place.has(Gate.CUSTOMERS_ARE_OWNERS) and _counts_credits(books, asset, target):
+            ensure_sub_account(books, place, account, target)
+        credited = sub_account_of(books, account, target)
+        if not (debited or credited):
+            reallocate(books, account, asset, source, target, amount)
+            return
+        if source and not debited:
+            reallocate(books, account, asset, source, b"", amount)
+        is_pooled = bool(target) and not credited
+        route = debited or account, FREE_SPOT, credited or account, FREE_SPOT
+        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code, is_for_customer=is_pooled))
+        if is_pooled:
+            reallocate(books, account, asset, b"", target, amount)
+
+
+def _counts_credits(books: Books, asset: bytes, party: bytes) -> bool:
+    """Return whether a regulatory order seizes a party's later credits of an asset, or holds a quantity of them."""
+    rows = orders.rows_over(books, asset, party)
+    return any(row.all_take or 0 < row.all_hold < orders.EVERYTHING for *_, row in rows)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType({Allocate: AllocateRule()})

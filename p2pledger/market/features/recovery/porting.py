@@ -13,8 +13,9 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.custody import allocated, is_omnibus
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.conditions.omnibus import credit_customer, reallocate, require_unordered
-from p2pledger.market.conditions.parties import Owner, holder_of
+from p2pledger.market.conditions.parties import Owner, beneficial_owner_of, holder_of, sub_account_of
 from p2pledger.market.conditions.restrictions import is_restricted
+from p2pledger.market.conditions.sub_accounts import require_no_sub_account
 from p2pledger.market.features.parties.registration import require_fitting
 from p2pledger.market.features.recovery.rules import hand_over
 from p2pledger.market.holdings.buckets import FREE_SPOT
@@ -49,6 +50,7 @@ class PortAccountRule:
         row = books.row(Owner, account)
         if row is None or not is_expelled(books, row.custodian):
             raise Refused(Reason.BAD_CUSTODY, "its custodian is not expelled")
+        require_no_sub_account(books, account)
         permissions.require(books, place, custodian, RegisterAccount.code)
         require_fitting(books, RegisterAccount(account, row.owner, custodian, row.tier, row.kind, operation.upper))
         books.put(Owner, account, replace(row, custodian=custodian, upper=operation.upper or NOBODY))
@@ -56,7 +58,7 @@ class PortAccountRule:
 
 
 class PortHoldingRule:
-    """Moves all of a customer's share of one asset out of an omnibus account.
+    """Moves all of a customer's share of one asset out of an omnibus account, with its sub-account's free units.
 
     who may     a customer of an expelled member; any customer, to take a restricted share into its own account
     signed by   customer, then the owner of the target
@@ -72,25 +74,31 @@ class PortHoldingRule:
 
     def execute(self, books: Books, operation: PortHolding, place: BlockContext) -> None:
         account, customer, asset, target = operation.account, operation.customer, operation.asset, operation.target
-        is_own = holder_of(books, target) == customer
+        is_own = beneficial_owner_of(books, target) == customer
         may_leave = is_expelled(books, account) or (is_own and is_restricted(books, asset))
         if not is_omnibus(books, account) or not may_leave:
             raise Refused(Reason.BAD_CUSTODY, "no omnibus account of an expelled member")
-        if target == account or not (is_own or is_omnibus(books, target)):
+        sub_account = sub_account_of(books, account, customer)
+        if target in (account, sub_account) or not (is_own or is_omnibus(books, target)):
             raise Refused(Reason.BAD_CUSTODY, "the target is not the customer's, nor an omnibus account")
-        share = allocated(books, account, asset, customer)
+        pooled = allocated(books, account, asset, customer)
+        share = pooled + (books.holding(asset, sub_account).free if sub_account else 0)
         if not share:
             raise Refused(Reason.INSUFFICIENT_ALLOCATION, "share")
         if not is_own:
             permissions.require(books, place, target, Allocate.code, asset=asset, amount=share)
-        require_unordered(books, place, account, asset, customer, share)
-        reallocate(books, account, asset, customer, b"", share)
+        require_unordered(books, place, account, asset, customer, pooled)
+        if pooled:
+            reallocate(books, account, asset, customer, b"", pooled)
         before = books.holding(asset, target).free
-        move(books, place, Movement(asset, account, FREE_SPOT, target, FREE_SPOT, share, Cause.OWNER, operation.code))
+        for source, amount in ((account, pooled), (sub_account, share - pooled)):
+            if amount:
+                route = source, FREE_SPOT, target, FREE_SPOT
+                move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code))
         if not is_own:
             if books.holding(asset, target).free < before + share:
                 raise Refused(Reason.ORDER_STOPS, "an order would take them from the new custodian")
-            credit_customer(books, target, asset, customer, share)
+            credit_customer(books, target, asset, customer, share, place)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -29,6 +29,7 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import RecoveredRow
 from p2pledger.market.conditions.parties import has_role, holder_of, party_named
 from p2pledger.market.conditions.programs import require_no_program
+from p2pledger.market.conditions.sub_accounts import require_no_sub_account
 from p2pledger.market.features.governance.seats import voter_of
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.primitives.deferred import dataclass
@@ -265,6 +266,7 @@ def hand_over(books: Books, place: BlockContext, account: bytes, policy: Policy)
     signed this change.
     """
     require_no_program(books, account)
+    require_no_sub_account(books, account)
     if holder_of(books, account) != account:
         _drop_change(books, account)
         books.put(GuardiansRow, GuardiansRow.key(account), None)
@@ -288,6 +290,7 @@ def _start(
 ) -> None:
     account, effective_ms = operation.account, place.time_ms + lock_hours * _HOUR_MS
     require_no_program(books, account)
+    require_no_sub_account(books, account)
     earlier = books.row(RecoveryRow, RecoveryRow.key(account))
     number, suspended = (1, ()) if earlier is None else (earlier.number + 1, earlier.suspended)
     if earlier is not None:

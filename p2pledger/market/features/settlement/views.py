@@ -114,7 +114,7 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
     )  # fmt: skip
     orders = {
         order: None for leg in legs for account in (leg.giver, leg.taker)
-        for order in orders_over(read.books, leg.asset, account)
+        for order in orders_over(read.books, leg.asset, account) if not read.scope.hides_customer(account, leg.asset)
     }  # fmt: skip
     return InstructionStatement(
         _line(identifier, row, standing.code(row.by)),

@@ -14,7 +14,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
-from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, RoleNumber, Tier
+from p2pledger.primitives.market.parties import AccountKind, Allocate, OpenSubAccount, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from p2pledger.primitives.policies import Policy
@@ -215,3 +215,12 @@ def test_it_replaces_no_keys_as_a_guardian():
 
 def test_what_winds_down_are_operations():
     assert OPERATIONS_BY_NAME.keys() >= WIND_DOWN
+
+
+def test_a_customer_takes_the_units_of_its_sub_account(custody):
+    custody.do(opening := OpenSubAccount(POOL, bytes(16), CAROL), "broker")
+    enact(custody, to.ExpelMember(BROKER))
+    custody.refuse("expelled", Transfer(opening.id, BROKER, BOND, 1), "bob", "broker")
+    assert custody.judged(replace(LEAVING, account=opening.id), "dealer", "broker")[0] != "ok"
+    custody.do(PortHolding(POOL, CAROL, BOND, CAROL), "carol")
+    assert custody.free("carol", BOND) == 100

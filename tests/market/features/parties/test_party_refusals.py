@@ -31,6 +31,7 @@ from p2pledger.primitives.market.parties import (
     DropPermission,
     Effect,
     IssueClaim,
+    OpenSubAccount,
     RegisterAccount,
     RegisterParty,
     RevokeClaim,
@@ -215,7 +216,7 @@ ELSEWHERE = {
 
 
 def test_every_refusal_that_a_rule_names_is_tried_in_its_order() -> None:
-    ours = [*PARTY_OPERATIONS, *INSTRUMENT_OPERATIONS]
+    ours = {*PARTY_OPERATIONS, *INSTRUMENT_OPERATIONS} - {OpenSubAccount}  # test_sub_accounts.py has its refusals.
     named = {
         kind for module in (claims, holder_rules, listing, omnibus, permissions, registration) for kind in module.RULES
     }

@@ -43,6 +43,7 @@ from p2pledger.primitives.market.parties import (
     DropPermission,
     Effect,
     IssueClaim,
+    OpenSubAccount,
     RegisterAccount,
     RegisterParty,
     RevokeClaim,
@@ -58,6 +59,8 @@ from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account, f
 NOWHERE = asset_id("US5949181045@CSDC")
 STRANGER = bytes(31) + b"x"
 LEIS = ("", "5493001KJTIIGC8Y1R12", "7LTWFZYICNSX8D621K86", "506700GE1G29325QX363", "5493001KJTIIGC8Y1R13")
+KINDS = [kind for kind in (*PARTY_OPERATIONS, *INSTRUMENT_OPERATIONS) if kind is not OpenSubAccount]
+"""Sub-accounts have their own random business in test_sub_accounts.py."""
 OPENED = tuple(f"account-{number}" for number in range(8))
 PEOPLE = ("alice", "bob", "carol", "dave")
 KEEPERS = ("csdc", "ccdc", "broker", "icbc")
@@ -105,7 +108,7 @@ class Walker:
 
     def drawn(self) -> tuple[Operation, list[bytes]]:
         """An operation, and who must sign it."""
-        chance, kinds = self.chance, (*PARTY_OPERATIONS, *INSTRUMENT_OPERATIONS)
+        chance, kinds = self.chance, KINDS
         kind: type[Operation] = chance.choice(
             (*kinds, Transfer, Transfer, Lock, Release, Issue, Redeem, Allocate, Allocate)
         )
@@ -254,7 +257,7 @@ def test_a_walk_meets_every_operation_and_every_refusal() -> None:
     walker = Walker(seed=40)
     walker.walk()
     wanted = set()
-    for kind in (*PARTY_OPERATIONS, *INSTRUMENT_OPERATIONS):
+    for kind in KINDS:
         text = re.search(r"refuses +(.+?)\n\n", f"{RULES[kind].__doc__}\n\n", re.DOTALL)
         assert text is not None
         words = re.sub(r"\(.+?\)", "", text[1], flags=re.DOTALL)

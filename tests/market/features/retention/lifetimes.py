@@ -11,7 +11,8 @@ STANDING = {
     "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Native Issued Stake Staked Period Attested "
     "DecisionRow Ranked Ranking StakeTotal",
     "orders": "BucketSum Summed MarketStop",
-    "parties": "Party Owner PartyAccount Lookalike Beneficiary Permission Claim Trusted",
+    "parties": "Party Owner PartyAccount SubAccount SubAccountByCustomer SubAccountByOmnibus "
+    "Lookalike Beneficiary Permission Claim Trusted",
     "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow",
     "recovery": "GuardiansRow RecoveryRow RecoveredRow",
     "instruments": "InstrumentRow FaceValueRow Accreditation Venue HolderRules HolderSum",

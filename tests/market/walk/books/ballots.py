@@ -9,7 +9,7 @@ from p2pledger.market.conditions.corporate_actions import redeeming_action, requ
 from p2pledger.market.conditions.custody import Beneficiary, is_omnibus
 from p2pledger.market.conditions.instruments import is_mirror
 from p2pledger.market.conditions.omnibus import Seizing
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, customer_of, holder_of
 from p2pledger.market.conditions.reorganisations import Involved, timed_changes
 from p2pledger.market.features.ballots.rows import VoteRow, VoteStatus, tallies_of
 from p2pledger.market.features.netting.cycles import CycleRow, Phase
@@ -51,6 +51,8 @@ class Ballots:
         holder = act.holder or act.by
         voter = (act.omnibus, holder) if act.omnibus else (holder, b"")
         agents = {"holder": holder, "proxy": vote.proxies.get(voter), "custodian": act.omnibus}
+        if customer := customer_of(books, holder):
+            agents |= {"holder": customer, "custodian": holder}
         role = next((role for role, who in agents.items() if who and act.by in (who, holder_of(books, who))), None)
         if role is None or (isinstance(act, AppointProxy) and role != "holder"):
             yield "an outsider has voted, or appointed a proxy"
@@ -106,7 +108,9 @@ def _votes_in(books, vote, rules_version):
                 shares[b""] = holding.total - shares.pop(NOBODY, 0)
                 for customer, units in shares.items():
                     own = _restated(books, units, asset, named, vote.record_ms) if rules_version >= 6 else units
-                    votes[named[:12], at, customer] += own * weight * (holder_of(books, customer or at) != issuer)
+                    votes[named[:12], at, customer] += (
+                        own * weight * (beneficial_owner_of(books, customer or at) != issuer)
+                    )
     return votes
 
 

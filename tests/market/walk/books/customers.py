@@ -13,6 +13,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.conditions.parties import SubAccount
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Cause
@@ -54,6 +55,7 @@ class Customers:
 
     def task(self, task: Task) -> Iterator[str]:
         got, owed = _changes(task.changed(Beneficiary)), Counter()
+        got.update(_into_sub_accounts(task.after, task.movements))
         for row, change in task.debts:
             owed[row.creditor, row.asset, row.customer] += change if row.customer else 0
             if row.customer and change < 0 and (terms := redemption(task.before, row.asset)):  # It is owed in money.
@@ -97,6 +99,7 @@ class Customers:
             else:
                 self.announced.pop(key[1:33], None)
         unexplained = _changes(block.changed(Beneficiary))
+        unexplained.update(_into_sub_accounts(block.after, block.movements))
         unexplained.subtract(self.expected)
         self.expected.clear()
         for act in block.operations:
@@ -112,6 +115,16 @@ class Customers:
                 if any(isinstance(each, Allocate | PayObligation) for each in block.operations):
                     return
         yield from _findings(unexplained, block.before, block.movements)
+
+
+def _into_sub_accounts(books: Books, movements) -> Counter[Share]:
+    """Return the units that allocations have moved into each sub-account. They are still the customer's."""
+    moved = Counter()
+    for each in movements:
+        for account, sign in ((each.source, -1), (each.target, 1)) if each.operation == Allocate.code else ():
+            if row := books.row(SubAccount, SubAccount.key(account)):
+                moved[row.omnibus, each.asset, row.customer] += sign * each.amount
+    return moved
 
 
 def _share(key: bytes) -> Share:

@@ -1,0 +1,44 @@
+"""The history of a customer's shares in omnibus accounts. No units move when they change, so they have no events."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain, islice
+
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.features.parties.indexes import SHARES
+from p2pledger.market.history.marks import ENDED_SHARE
+from p2pledger.market.index.reader import IndexReader
+from p2pledger.market.reading.access import PAGE, Reading, optional
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.shares import ShareHistory, ShareVersion
+
+
+def share_history(index: IndexReader, newest: Reading, fields: Fields) -> ShareHistory:
+    """Return a page of a customer's shares between two heights, in the accounts that the reader may look through."""
+    customer, first, last = fields.binary("customer", 32), fields.integer("first"), fields.integer("last")
+    after, last = optional(fields, "after", 56), min(last, newest.place.height)
+    keys = {key for key, _ in newest.indexed(SHARES, {customer})}
+    for _, height, number in index.marks(customer[:8]):
+        if number == ENDED_SHARE and height > first:
+            keys.update(
+                key for _, key, _ in index.rows_between(Table.BENEFICIARIES, height, height) if key[48:] == customer
+            )
+
+    def versions(key: bytes) -> Iterator[ShareVersion]:
+        is_resumed = key[:48] == after[:48]
+        start = min(last, int.from_bytes(after[48:]) if is_resumed else first)
+        opening = None if is_resumed else index.row(Table.BENEFICIARIES, key, start)
+        changes = index.rows_between(Table.BENEFICIARIES, start + 1, last, key)
+        for height, _, row in chain([(start, key, opening)] if opening else (), changes):
+            amount = Beneficiary.decode(row).amount if row else 0
+            yield ShareVersion(key[:32], key[32:48], height, index.time_at(height) or 0, amount)
+
+    shown = (
+        key for key in sorted(keys) if key > after[:48] and newest.scope.looks_through(key[:32], key[32:48], customer)
+    )
+    lines = tuple(islice(chain.from_iterable(map(versions, shown)), PAGE))
+    return ShareHistory(
+        lines, lines[-1].account + lines[-1].asset + lines[-1].height.to_bytes(8) if len(lines) == PAGE else b""
+    )
