@@ -27,7 +27,15 @@ from setuptools.command.build_py import build_py
 
 CORE_SOURCE = "p2pledger/_core.pyx"
 NATIVE = "p2pledger/native"
-MANUAL = ("*.md", "docs/**/*.md", "examples/*.py", "deploy/*.service", "deploy/alerts.yaml", "deploy/dashboard.json")
+MANUAL = (
+    "*.md",
+    "docs/**/*.md",
+    "examples/*.py",
+    "examples/service/*.*",
+    "deploy/*.service",
+    "deploy/alerts.yaml",
+    "deploy/dashboard.json",
+)
 """The pages, and the files that they tell a user to run or install."""
 
 require_core = os.environ.get("P2PLEDGER_REQUIRE_CORE", "0") not in ("", "0")

@@ -41,6 +41,9 @@ def undeclared(found: dict[str, list[str]], extras: Iterable[str]) -> dict[str, 
 def test_the_package_and_its_examples_import_only_declared_packages():
     assert undeclared(importers("p2pledger", "examples"), EXTRAS.keys() - {"test", "dev"}) == {
         "pytest": ["p2pledger/pytest_plugin.py"],  # Only pytest loads it.
+        "fastapi": ["examples/service/payments_fastapi.py"],  # The guide says to install these.
+        "pydantic": ["examples/service/payments_fastapi.py"],
+        "flask": ["examples/service/payments_flask.py"],
         "pymerkle": ["p2pledger/lab/bench/core.py"],  # A benchmark compares with it if it is installed.
     }
 
