@@ -3,6 +3,7 @@
 #include "market/omnibus.h"
 
 #include "market/concerns.h"
+#include "market/trade_checks.h"
 
 enum { SHARE_KEY = 80, PART_KEY = 81 };
 
@@ -237,6 +238,12 @@ int p2l_allocation_apply(struct p2l_dealings *dealings, const struct p2l_allocat
         return reason;
     if (!is_house_or_party(journal->state, source) || !is_house_or_party(journal->state, target))
         return P2L_REASON_UNKNOWN_PARTY;
+    for (int i = 0; i < 2 && p2l_has_bars(dealings); i++) {
+        const uint8_t *customer = i == 0 ? source : target;
+        if (customer != NULL && !p2l_customer_is_permitted(dealings->conditions, ALLOCATE, customer, operation->asset, amount,
+                                                           asset->kind != KIND_SECURITY))
+            return P2L_UNDECIDED;
+    }
     if (dealings->rules_version >= GATE_CUSTOMERS_ARE_OWNERS && meets_sub_account(journal->state, operation))
         return P2L_UNDECIDED;
     if ((reason = check_source(dealings, operation)) != P2L_REASON_OK)

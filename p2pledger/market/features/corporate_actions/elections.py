@@ -13,6 +13,7 @@ from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
 from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Trade, TradeLeg, check_trade
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Booking, Position, pay_credits
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
@@ -92,6 +93,9 @@ def _elect(books: Books, place: BlockContext, change: Change, operation: Elect, 
             holders.judge(books, place, asset, beneficial_owner_of(books, account), amount, holder_of(books, terms.by))
         holders.promise(books, asset, account, amount)  # Later elections and transfers must leave room for it.
     row = Election(terms.id, account, operation.option, units, paid)
+    legs = [TradeLeg(account, UNKNOWN_COUNTERPARTY, *each) for each in _deposits(terms, row)]
+    legs += [TradeLeg(UNKNOWN_COUNTERPARTY, account, *each) for each in outturn.items()]
+    check_trade(books, place, Trade(legs, {account: operation.code}))
     spot = election_spot(row)
     for asset, amount in _deposits(terms, row):
         route, purpose = (account, FREE_SPOT, account, spot), Purpose(row, terms.id)

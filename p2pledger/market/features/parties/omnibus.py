@@ -60,6 +60,8 @@ class AllocateRule:
         for party in (source, target):
             if party and (party == NOBODY or books.row(Party, party) is None):
                 raise Refused(Reason.UNKNOWN_PARTY)
+        for customer in filter(None, (source, target)) if place.has(Gate.TRADES_CHECKED_ALIKE) else ():
+            permissions.require_side(books, place, customer, operation.code, asset, amount, is_customer=True)
         instruments.judge(books, asset)
         require_unrestricted(books, asset, "reallocation")
         if debited := sub_account_of(books, account, source):

@@ -46,7 +46,7 @@ DELETED_WHEN_FINISHED = {
     "recovery": "GuardiansChange",
     "drafts": "DraftRow AccountDraft OpenDrafts",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
-    "settlement": "Statement Search MarketClaim LateLeg FormerLeg UseRow Debt Waiting Watch",
+    "settlement": "Statement Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch",
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate",
     "board": "PostingRow Listed PostingOf Negotiation",
