@@ -13,6 +13,7 @@ charge that the seller bears is negative. A stated net amount is paid as it is; 
 from __future__ import annotations
 
 from decimal import Context, Decimal, localcontext
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 EXACT: Final = Context(prec=400)
@@ -162,6 +163,7 @@ class TradeAmounts(NamedTuple):
         return text
 
 
+@lru_cache(maxsize=64)
 def price_rounding(decimals: int) -> Decimal:
     """Return the rounding of a price with these decimals. Trailing zeros get lost, so two are assumed at least."""
     return Decimal(5).scaleb(-1 - max(decimals, 2))

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _PROGRESS_EVERY_S: Final = 1.0
 _MAX_DRAFTS_SHOWN: Final = 20
 _MAX_TOTALS_SHOWN: Final = 20
+_MAX_UNKNOWN_SHOWN: Final = 40
 
 
 @command
@@ -246,6 +247,10 @@ def _print(report: Report) -> None:
             _print_sheet(sheet)
         else:
             _print_unseen(sheet, print if report.is_dry_run else say)
+    for kind, values in report.unknown.items() if report.is_dry_run else ():
+        more = len(values[_MAX_UNKNOWN_SHOWN:])
+        shown = "; ".join(values[:_MAX_UNKNOWN_SHOWN]) + f"; {more:,} more in --json" * bool(more)
+        print(escape_invisible(f"not known as {kind}: {shown}"))
     if not report.is_valid:
         sys.stdout.flush()
         say(f"{counted(report.problem_count, 'problem')}; nothing was sent")

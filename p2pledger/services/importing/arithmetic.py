@@ -96,9 +96,8 @@ def convert_face_amount(amounts: TradeAmounts) -> str:
 
 def resolve_legs(row: StatedAmounts, format: Format, face_value: Decimal | None = None, decimals: int = 2) -> Legs:
     """Return the legs of a row, or raise ``BadCell``. ``decimals`` are those of its currency."""
-    notations = list(_notations(row, format, face_value))
     failures: list[tuple[TradeAmounts, Mismatch | UnknownFaceValue]] = []
-    for notation in notations:
+    for notation in _notations(row, format, face_value):
         for reading in _readings(row, notation, format, decimals):
             try:
                 reading.check()
@@ -115,13 +114,16 @@ def resolve_legs(row: StatedAmounts, format: Format, face_value: Decimal | None 
             raise BadCell(*NO_FACE_VALUE)
         return _legs(row, format, reading, reading.net.value, decimals, NO_FACE_VALUE if format.check_amounts else None)
     doubt: Doubt | None = (explained := _explain(row, failure))
-    if reading.net is None and (format.check_amounts or isinstance(failure, ForeignCurrency)):
+    if reading.net is None and format.check_amounts:
         raise BadCell(*explained)
     if not format.check_amounts:
         doubt = None
     if row.amount_type not in (NET, GROSS) and (reading.charges or reading.accrued_interest):
         doubt = doubt or _undecided_charges(row)
-    return _legs(row, format, reading, reading.payment(), decimals, doubt)
+    try:
+        return _legs(row, format, reading, reading.payment(), decimals, doubt)
+    except ForeignCurrency as error:
+        raise BadCell(*_explain(row, error)) from None
 
 
 def _choose_gross_or_net(row: StatedAmounts, format: Format, as_net: TradeAmounts, decimals: int) -> Legs:
@@ -222,7 +224,7 @@ def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decima
             interests.append(
                 Amount(size * Decimal(row.accrued_interest[0]), "", size * price_rounding(row.accrued_interest[2]))
             )
-        costs = [*_signed_charges(charges, row.side, format)]
+        costs = [*_signed_charges(charges, row.side, format)] if charges else [()]
         for further in [ignored, *([each] for each in ignored)] if ignored else ():
             costs += [(*costs[0], *each) for each in _signed_charges(further, "", format)]
         for each_rate, each_interest, each_costs in product(rates, interests, costs):

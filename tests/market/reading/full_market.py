@@ -24,6 +24,7 @@ from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.confidential import EnterPool
 from p2pledger.primitives.market.contracts import AgreeContract, PublishValue
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
+from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
@@ -147,6 +148,7 @@ def market():
             [SetVenue(account("csdc"), BOND, SSE, True), terms, AdmitTrader(SSE, account(other), True)], "sse", "csdc"
         )
     world.do([replace(venue.ask("alice", 1, 100), book=terms.id) for _ in OTHERS], "alice")
+    world.do([SetFaceValue(account("csdc"), asset, 10**8) for asset in (BOND, SHARE)], "csdc")
     world.do([PublishValue(ALICE, name, day, "1") for name in "AB" for day in (1, 2)], "alice")
     offerings = with_offerings(world, *OTHERS)
     company = add_company(world)
@@ -171,6 +173,7 @@ def market():
         **offerings,
         **company,
         **programs,
+        "face_values()": {"asset": b""},
         "notes()": {"asset": CASH}, "note": bytes(32),
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft", "escrow"), bytes(32)),

@@ -50,6 +50,7 @@ def blotter(folder, headers, *rows, **format):
         ("Qty,Fee,Gross Amount", "Sell,10,2,1000", PAID, ("10", "998")),
         ("Qty,Fee,Gross Amount", "Sell,10,-2,1000", PAID, "a charge is negative"),
         ("Qty,Fee,Gross Amount", "Sell,10,2,1", PAID, "make it negative"),
+        ("Qty,Price,Fee (USD),Gross Amount", "Sell,10,9,2,1000", PAID | {"check_amounts": False}, "shown in USD"),
         ("Qty,Fee (USD),Gross Amount", "Sell,10,2,1000", PAID, "shown in USD"),
         ("Qty,Fee,Gross Amount", "Buy,10,2,1000", {"columns": {"Gross Amount": "amount"}}, "may change the payment"),
         ("Qty,Fee,Montant", "Buy,10,2,1000", {"columns": {"Montant": "amount"}}, "may change the payment"),
