@@ -192,7 +192,7 @@ def rows_below(lines: Iterable[str], header: int, separator: str) -> Iterator[tu
             return
         except ValueError as error:
             raise BadRow(begins, str(error)) from None
-        if any(cell.strip() for cell in row):
+        if any(map(str.strip, row)):
             yield begins, row
 
 

@@ -43,6 +43,7 @@ _SYNTAX_CHARACTERS: Final = " \"'=,:[]{}.#"
 _SNIFF_BYTES: Final = 4_096
 """The number of bytes that are examined to detect UTF-16 without a byte-order mark."""
 _SAVE_AS_UTF8_HINT: Final = "Save it again as UTF-8 text; a spreadsheet calls that 'CSV UTF-8'"
+_UNUSUAL_SPACE: Final = re.compile(f"[{''.join(map(chr, _SPACE_TRANSLATION))}]")
 
 
 def decode_text(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None) -> str:
@@ -85,7 +86,7 @@ def detect_encoding(
 
 def normalise_spaces(text: str) -> str:
     """Replace non-breaking spaces by plain ones."""
-    return text if text.isascii() else text.translate(_SPACE_TRANSLATION)
+    return text if text.isascii() or not _UNUSUAL_SPACE.search(text) else text.translate(_SPACE_TRANSLATION)
 
 
 def _error_location(where: str, before: str) -> str:
