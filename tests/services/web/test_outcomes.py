@@ -125,6 +125,13 @@ def test_a_stream_that_is_opened_after_an_outcome_begins_after_it(cluster: Clust
         assert int(first[4:].partition(b"-")[0]) >= done["height"]
 
 
+def test_an_outcome_is_found_by_its_idempotency_key(cluster: Cluster, web: Web) -> None:
+    done = cluster.ledger("broker-1").transfer("broker-1", "broker-2", CNY, "0.01", once="INV-1").check()
+    [line] = web.get("once?account=broker-1&key=INV-1", P2PLedger_Min_Height=str(done.height))["lines"]
+    assert (line["transaction"], line["height"]) == (done.id.hex(), done.height)
+    assert web.get("once?account=broker-2&key=INV-1")["lines"] == []
+
+
 def test_a_read_waits_for_the_height_that_it_names(cluster: Cluster, web: Web) -> None:
     ledger = cluster.ledger("broker-1")
     for _ in range(3):
