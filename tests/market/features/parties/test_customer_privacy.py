@@ -8,7 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import SubAccount
+from p2pledger.market.features.orders.reports import accounts_concerned
+from p2pledger.market.history.causes import causes_of
 from p2pledger.market.overview import views
 from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.market.serving.queries import answer_about
@@ -19,6 +22,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.forms import ListOf
+from tests.market.authority import by_authority
 from tests.market.closing import close
 from tests.market.features.ballots import ballots
 from tests.market.features.corporate_actions import servicing
@@ -109,3 +113,12 @@ def test_the_rows_that_name_the_customer_are_not_served(market):
     assert not any(CAROL in key + row and market.hers in key + row for key, row in rows)
     with pytest.raises(NotEntitled):
         scope.require_proofs([(Table.SHARED, bytes(81), SubAccount.key(market.hers))])
+
+
+def test_a_sub_accounts_events_do_not_name_the_order_over_its_customer():
+    hers = open_sub(world := with_customer())
+    before, seizure = world.version, by_authority(party=CAROL, power=Power.CLAWBACK, asset=BOND, target=BOB)
+    outcome = world.outcome([world.signed(seizure, "regulator", "court")])
+    causes = causes_of(before, world.version, ((0, item) for item in outcome.told[0]))
+    assert causes[hers] == [("regulatory_order", "", "clawback", b"", None)]
+    assert hers not in accounts_concerned(world.books, seizure.id, world.row(OrderRow, seizure.id))
