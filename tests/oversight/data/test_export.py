@@ -58,7 +58,16 @@ def test_all_formats_have_the_same_rows_and_the_types_that_dry_prints(run: Comma
         assert others == [parquet, parquet], table["name"]
         stamps = {(row["network_id"], row["schema_version"]) for row in parquet.to_pylist()}
         is_empty = table["name"].startswith(
-            ("obligations", "executions", "program", "cross_ledger", "markets", "links")
+            (
+                "obligations",
+                "executions",
+                "program",
+                "cross_ledger",
+                "markets",
+                "links",
+                "customer_shares",
+                "sub_accounts",
+            )
         )
         assert stamps == (set() if is_empty else {(network, SCHEMA_VERSION)})
 

@@ -51,7 +51,7 @@ PARTIES: Final = Feature(
         DueKind.MERGE_HOLDER: registration.merge_holder,
         DueKind.SEGREGATE_SHARES: sub_accounts.segregate_shares,
     },
-    views=(View("sub_accounts", views.sub_accounts, (Account("broker"), Account("customer")), Tells.OWN),),
+    views=(View("sub_accounts", views.sub_accounts, (Account("account"), Account("party")), Tells.OWN),),
     indexes=(indexes.SHARES,),
     invariants=(),
     encumbrancers=_NO_UNITS,

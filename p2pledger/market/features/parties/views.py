@@ -12,7 +12,7 @@ from p2pledger.primitives.responses.identifiers import MAX_MATCHES, IdentifierLi
 
 def sub_accounts(read: Reading, fields: Fields) -> Identifiers:
     """A customer's sub-account of an omnibus account, or those at a broker, if the reader may look through them."""
-    broker, customer = fields.binary("broker", 32), fields.binary("customer", 32)
+    broker, customer = fields.binary("account", 32), fields.binary("party", 32)
     named = sub_account_of(read.books, broker, customer)
     found = (
         [named] if named else [x for x in sub_accounts_of(read.books, customer) if holder_of(read.books, x) == broker]
