@@ -51,4 +51,5 @@ def test_accounts_decimals_and_salts_are_not_cached():
     second = parse_both_ways("transfer", fields, Names({"alice": BOB, "bob": ALICE}, {CASH: 4}))
     assert (first.source, first.amount, second.source, second.amount) == (ALICE, 150, BOB, 15_000)
     opening = {"opener": "alice", "policy": f"1 of {'cd' * 32}"}
-    assert len({try_parse_operation("open", opening, NAMES, print).salt for _ in range(3)}) == 3
+    for salt in (SALT, bytes(16)):
+        assert try_parse_operation("open", opening, NAMES, print, salt).salt == salt

@@ -53,7 +53,7 @@ class BulkCalls(LedgerBase):
 
         async def prepare_item(at: int, ready: PreparedCall | None = None) -> None:
             try:
-                name, fields, once = unpacked.pop(at, None) or _unpack_item(given[at])
+                name, fields, once = unpacked.pop(at) if at in unpacked else _unpack_item(given[at])
                 intent = prepared[at] = await self._prepare_intent(
                     [(name, fields)], once, timeout_s, keys, prepared=ready
                 )

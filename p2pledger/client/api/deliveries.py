@@ -42,7 +42,7 @@ from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
 from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
-from p2pledger.engine.rpc.staleness import allow_stale, allow_stale_while_preparing
+from p2pledger.engine.rpc.staleness import IgnoreStaleness, allow_stale_while_preparing
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
@@ -314,23 +314,28 @@ class ReliableSubmitter(Submissions):
 
     async def execute_intents(self, intents: Sequence[TransactionIntent], timeout_s: float) -> None:
         """Sign and submit independent transactions, and set their outcomes. An error leaves the unknown ones unset."""
-        keypairs = {keypair.public_key: keypair for intent in intents for keypair in intent.keypairs}.values()
-        for keypair in keypairs:
-            if not keypair.is_external:  # The time at a prompt does not count against the timeout.
-                keypair.unlock()
-        keys, released = {intent.once for intent in intents if intent.once}, trio.Event()
+        keys: list[str] = []
+        has_external = False
+        for intent in intents:
+            if intent.once:
+                keys.append(intent.once)
+            for keypair in intent.keypairs:
+                if keypair.is_external:
+                    has_external = True
+                else:  # The time at a prompt does not count against the timeout.
+                    keypair.unlock()
         signed: dict[int, OutboxEntry] = {}
         with trio.move_on_after(timeout_s):
-            while busy := keys & self._claimed_idempotency_keys.keys():
-                await self._claimed_idempotency_keys[busy.pop()].wait()
-            self._claimed_idempotency_keys.update(dict.fromkeys(keys, released))
+            if keys:
+                while busy := self._claimed_idempotency_keys.keys() & keys:
+                    await self._claimed_idempotency_keys[busy.pop()].wait()
+                self._claimed_idempotency_keys.update(dict.fromkeys(keys, trio.Event()))
             try:
                 await self._execute_intents(intents, signed)
                 return
             finally:
-                for key in keys:
-                    del self._claimed_idempotency_keys[key]
-                released.set()
+                for key in set(keys):
+                    self._claimed_idempotency_keys.pop(key).set()
                 for at, kept in signed.items():
                     intents[at].set_outcome(intents[at].outcome or kept.outcome)
                     self._sent_once.discard(kept.id)
@@ -346,7 +351,7 @@ class ReliableSubmitter(Submissions):
             )
             raise late
         if any(intent.outcome is None for intent in intents):
-            who = "the signer or the node" if any(keypair.is_external for keypair in keypairs) else "the node"
+            who = "the signer or the node" if has_external else "the node"
             why = self.delay_reason or f"{who} does not answer"
             raise TimedOut(f"nothing was signed or sent within {timeout_s:g} s", why=why, hint="Try again")
 
@@ -403,9 +408,8 @@ class ReliableSubmitter(Submissions):
                 body = attach_key(
                     body, *call, is_strict=self._is_once_strict, signers=len(intent.keypairs), max_bytes=limit
                 )
-            found[at] = OutboxEntry.from_decoded(
-                body.id, await _sign_body(body, intent.keypairs), operations, once, intent.digest
-            )
+            identifier, data = await _sign_body(body, intent.keypairs)
+            found[at] = OutboxEntry.from_decoded(identifier, data, operations, once, intent.digest)
             found[at].request, found[at].is_enforced = intent.request, body.once is not None
             new.append(found[at])
             if once:
@@ -416,8 +420,8 @@ class ReliableSubmitter(Submissions):
         signed.update(found)
         for kept in new:
             kept.is_sent, self._unsent[kept.signed] = False, kept
+            self._sent_once.add(kept.id)
         track((kept, intents[at].item) for at, kept in found.items())
-        self._sent_once.update(kept.id for kept in new)
 
     def require_unused_key(self, once: str, digest: bytes, request: bytes = b"") -> None:
         """Raise InvalidInput ``name_reused`` if this idempotency key was signed for other operations."""
@@ -483,9 +487,14 @@ class ReliableSubmitter(Submissions):
         ``found`` receives them as they arrive.
         """
         times_restored, found = self.times_restored, {} if found is None else found
-        transactions = {kept.id: kept.signed for kept in given if kept.outcome is None}
-        found.update({kept.id: kept.outcome for kept in given if kept.outcome is not None})
-        is_first, is_deferred, is_urgent = True, False, all(kept.is_urgent for kept in given)
+        transactions: dict[bytes, bytes] = {}
+        is_first, is_deferred, is_urgent = True, False, True
+        for kept in given:
+            is_urgent &= kept.is_urgent
+            if kept.outcome is None:
+                transactions[kept.id] = kept.signed
+            else:
+                found[kept.id] = kept.outcome
         keyed = [*filter(self._outbox.is_enforced, transactions)]
         try:
             while left := {key: data for key, data in transactions.items() if key not in found}:
@@ -493,7 +502,7 @@ class ReliableSubmitter(Submissions):
                     await self._deferral_window.wait()
                 self._require_unrestored(times_restored)
                 try:
-                    with allow_stale():  # An outcome is final, however old the state that shows it.
+                    with IgnoreStaleness():  # An outcome is final, however old the state that shows it.
                         if is_deferred:
                             await self._resubmit_deferred(left, found)
                         elif await self._submit_and_collect(left, found, is_first=is_first, is_urgent=is_urgent):
@@ -502,7 +511,7 @@ class ReliableSubmitter(Submissions):
                     await self.reconnect()
                 self._sent_once.difference_update(left)
                 is_first = False
-            if refused := [(transactions[key], found[key]) for key in keyed if not found[key].ok]:
+            if keyed and (refused := [(transactions[key], found[key]) for key in keyed if not found[key].ok]):
                 found.update(await self._resolve_repeats(refused))
             keyed = []
         finally:
@@ -633,17 +642,23 @@ class ReliableSubmitter(Submissions):
         if moves_before != self._failover_count:
             return 0  # The node that has some of them was left.
         told: dict[bytes, Outcome] = {}
-        await self._wait_or_fail_over(
-            partial(self._wait_for_outcomes, told_later, told), to_submit=True, timeout_s=_OUTCOME_TIMEOUT_S
-        )
+        self._collect_outcomes(told_later, told)
+        if told_later:
+            await self._wait_or_fail_over(
+                partial(self._wait_for_outcomes, told_later, told), to_submit=True, timeout_s=_OUTCOME_TIMEOUT_S
+            )
+        deferred = 0
         for identifier, outcome in told.items():
-            if outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
+            if outcome.ok:
+                found[identifier] = outcome
+            elif outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
+                deferred += 1
                 self._outcomes.pop(identifier, None)
             else:
                 found[identifier] = await classify_refusal(
                     self, outcome, transactions[identifier], self._outcome_search
                 )
-        return sum(outcome.code == Reason.BLOCK_FULL for outcome in told.values())
+        return deferred
 
 
 def idempotency_conflict_error(once: str) -> InvalidInput:
@@ -657,10 +672,11 @@ def _decode_body(signed: bytes) -> Transaction:
     return SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction
 
 
-async def _sign_body(body: Transaction, keypairs: Sequence[Keypair]) -> bytes:
-    if any(keypair.is_external for keypair in keypairs):  # Other tasks go on meanwhile.
-        return await trio.to_thread.run_sync(body.sign, keypairs, abandon_on_cancel=True)
-    return body.sign(keypairs)
+async def _sign_body(body: Transaction, keypairs: Sequence[Keypair]) -> tuple[bytes, bytes]:
+    for keypair in keypairs:
+        if keypair.is_external:  # Other tasks go on meanwhile.
+            return await trio.to_thread.run_sync(body.sign_with_id, keypairs, abandon_on_cancel=True)
+    return body.sign_with_id(keypairs)
 
 
 add_released_names(__name__)

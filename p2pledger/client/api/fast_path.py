@@ -10,6 +10,7 @@ other than a book. It declines a whole group if the node is not current. ``Ledge
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field
 from functools import lru_cache
@@ -243,7 +244,7 @@ def _build(call: PlainCall, names: Names, lookups: Lookups) -> PreparedCall | No
                     return None
                 units = parse_amount(str(fields["quantity"]), book.security_decimals, "")
                 fields = {**fields, "book": book.book, "quantity": str(units)}
-            if not (operation := try_parse_operation(name, fields, names, prepared.notes.append)):
+            if not (operation := try_parse_operation(name, fields, names, prepared.notes.append, os.urandom(16))):
                 return None
             prepared.operations.append(operation)
     except Exception:  # The general path raises it again, for this caller alone.

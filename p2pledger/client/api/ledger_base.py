@@ -406,12 +406,12 @@ class LedgerBase:
         return {account: name for account in accounts if (name := cache.first_name_of(account))}
 
     async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
-        plan, say = lookup_plan(name), self._log_units_warning
-        operation = try_parse_operation(name, plain, names, say) if plan.is_self_contained else None
+        plan, say, salt = lookup_plan(name), self._log_units_warning, os.urandom(16)
+        operation = try_parse_operation(name, plain, names, say, salt) if plan.is_self_contained else None
         if operation is None:
             plain, names = await expand_references(self.client, names, name, plain)
-            operation = try_parse_operation(name, plain, names, say) or parse_operation(
-                name, plain, replace(names, say=say), os.urandom(16)
+            operation = try_parse_operation(name, plain, names, say, salt) or parse_operation(
+                name, plain, replace(names, say=say), salt
             )
         if plan.name in AMENDING_OPERATIONS:
             return await with_current_terms(self.client, operation, plain)
@@ -578,9 +578,9 @@ def normalise_value(name: str, value: Any) -> Any:
         return str(value)
     if isinstance(value, Decimal):
         return f"{value:f}"
-    if isinstance(value, Mapping):
+    if type(value) is dict or (type(value) is not list and isinstance(value, Mapping)):
         return {key: x if type(x) is str else normalise_value(f"{name}.{key}", x) for key, x in value.items()}
-    if isinstance(value, Sequence):
+    if type(value) is list or isinstance(value, Sequence):
         return [normalise_value(name, inner) for inner in value]
     if isinstance(value, float):
         why, hint = "a float is not exact", "Use a string or a Decimal"

@@ -253,13 +253,14 @@ class Outbox:
     async def store(self, transactions: Iterable[OutboxEntry]) -> None:
         """Store transactions before they are sent. With a file, they are durable when this returns."""
         new = [kept for kept in transactions if kept.id not in self._by_id]
-        self._stores_in_progress += 1
-        try:
-            await self._write(
-                [(_TRANSACTION_ENTRY, kept.name, kept.request, kept.signed) for kept in new], durable=True
-            )
-        finally:
-            self._stores_in_progress -= 1
+        if self._file >= 0:
+            self._stores_in_progress += 1
+            try:
+                await self._write(
+                    [(_TRANSACTION_ENTRY, kept.name, kept.request, kept.signed) for kept in new], durable=True
+                )
+            finally:
+                self._stores_in_progress -= 1
         for kept in new:
             self._add(kept)
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import field, fields
 from decimal import Decimal
+from functools import cached_property
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar, Unpack, cast
 
@@ -22,12 +23,16 @@ from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
+from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.frozen_records import cache_per_class, generate_constructor
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.queries import MAX_BATCHED_QUERIES, ViewAnswer
 from p2pledger.primitives.responses.trading import MAX_LEVELS, BookDepth, BookLine, TradingOrderLine
 from p2pledger.primitives.text.display import to_json_value
 
@@ -424,12 +429,31 @@ class TradingCalls(LedgerBase):
         return await self._with_order(outcome, bytes.fromhex(outcome.made))
 
     async def _with_order(self, outcome: Outcome, identifier: bytes) -> OrderOutcome:
-        line = await try_fetch_order(self.client, identifier) if outcome.ok and identifier else None
-        if line is None:
-            return OrderOutcome(*_outcome_values(outcome), is_repeat=outcome.is_repeat)
-        accounts = line.account, line.venue
-        if (names := self._resolver.all_names or self._resolver.founder_names(accounts)) is None:
-            with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
-                names = await self._resolver.names_of(accounts)
-        values: Any = (*_outcome_values(outcome), to_trading_order(line, names or Names()))
+        order = None
+        if outcome.ok and identifier:
+            with suppress(P2PLedgerError):
+                [order] = await self._order_reader.run([identifier], 0)
+            if order is None and (line := await try_fetch_order(self.client, identifier)):
+                [order] = await self._convert_orders([line])
+        values: tuple[Any, ...] = (*_outcome_values(outcome), order)
         return OrderOutcome(*values, is_repeat=outcome.is_repeat)
+
+    @cached_property
+    def _order_reader(self) -> Batcher[bytes, TradingOrder | None]:
+        return Batcher(self.client, self._read_orders, max_items=MAX_BATCHED_QUERIES, max_in_flight=16)
+
+    async def _read_orders(self, identifiers: list[bytes]) -> list[TradingOrder | None]:
+        """Read the orders of concurrent calls together. A call that gets None asks again alone."""
+        answers, queries = [], [("view", ("trading_order", (each,))) for each in identifiers]
+        with allow_stale() as marks:
+            with trio.move_on_after(SILENCE_TIMEOUT_S):
+                answers = await self.client.read_shared(ViewAnswer, queries)
+            lines = [unpack(TradingOrderLine, each.statement) for each in answers if isinstance(each, ViewAnswer)]
+            orders = {order.id: order for order in await self._convert_orders(lines)}
+        return [None if marks else orders.get(each.hex()) for each in identifiers]
+
+    async def _convert_orders(self, lines: list[TradingOrderLine]) -> list[TradingOrder]:
+        if (names := self._resolver.all_names) is None:
+            with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
+                names = await self._resolver.names_of([*{one for line in lines for one in (line.account, line.venue)}])
+        return [to_trading_order(line, names or Names()) for line in lines]

@@ -23,11 +23,24 @@ MAX_BYTES: Final = 65_536
 
 
 class _Call(Generic[_Item, _Result]):
+    """A waiting task. Parking it directly is cheaper than a ``trio.Event``."""
+
+    __slots__ = ("is_waiting", "items", "results", "size_bytes", "task")
+
     def __init__(self, items: Sequence[_Item], size_bytes: int) -> None:
         self.items, self.size_bytes = items, size_bytes
-        self.done = trio.Event()
-        self.is_abandoned = False
+        self.task, self.is_waiting = trio.lowlevel.current_task(), True
         self.results: Sequence[_Result] | Exception | None = None
+
+    def abort(self, _: object) -> trio.lowlevel.Abort:
+        self.is_waiting = False
+        return trio.lowlevel.Abort.SUCCEEDED
+
+    @trio.lowlevel.enable_ki_protection
+    def wake(self) -> None:
+        if self.is_waiting:
+            self.is_waiting = False
+            trio.lowlevel.reschedule(self.task)
 
 
 class Batcher(Generic[_Item, _Result]):
@@ -55,17 +68,17 @@ class Batcher(Generic[_Item, _Result]):
         self._connection.check_loop()
         while len(self._queue) >= MAX_QUEUED:
             await self._queue_waiters.park()
-        await trio.lowlevel.checkpoint_if_cancelled()
         if self._sender_count < self._max_in_flight and len(self._queue) % self._max_items == 0:
+            await trio.lowlevel.checkpoint_if_cancelled()
             if not self._connection.start_task(self._send_queued):
                 return await self._send(list(items))
             self._sender_count += 1
         call: _Call[_Item, _Result] = _Call(items, size_bytes)
         self._queue.append(call)
         try:
-            await call.done.wait()
+            await trio.lowlevel.wait_task_rescheduled(call.abort)
         finally:
-            call.is_abandoned = True
+            call.is_waiting = False
         if call.results is None:
             raise self._connection.connection_lost_error()
         if isinstance(call.results, Exception):
@@ -77,7 +90,7 @@ class Batcher(Generic[_Item, _Result]):
         count = size_bytes = 0
         while self._queue:
             call = self._queue[0]
-            if not call.is_abandoned:
+            if call.is_waiting:
                 count, size_bytes = count + len(call.items), size_bytes + call.size_bytes
                 if calls and (count > self._max_items or size_bytes > MAX_BYTES):
                     break
@@ -99,10 +112,10 @@ class Batcher(Generic[_Item, _Result]):
                     for call in calls:
                         call.results, at = results[at : at + len(call.items)], at + len(call.items)
                 for call in calls:
-                    call.done.set()
+                    call.wake()
         finally:  # Calls are left only if the connection is closing.
             self._sender_count -= 1
             for call in (*calls, *self._queue):
-                call.done.set()
+                call.wake()
             self._queue.clear()
             self._queue_waiters.unpark_all()

@@ -54,6 +54,22 @@ def allow_stale(on_mark: Callable[[Staleness], None] | None = None) -> Iterator[
         _stale_handler.reset(token)
 
 
+class IgnoreStaleness:
+    """A cheaper ``allow_stale`` block, which keeps no marks."""
+
+    __slots__ = ("_token",)
+
+    def __enter__(self) -> None:
+        self._token = _stale_handler.set(_ignore_mark)
+
+    def __exit__(self, *_: object) -> None:
+        _stale_handler.reset(self._token)
+
+
+def _ignore_mark(mark: Staleness) -> None:
+    pass
+
+
 def is_stale_allowed() -> bool:
     return _stale_handler.get() is not None
 

@@ -10,7 +10,6 @@ are written as text. The caller then uses ``parse_operation``.
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache, partial
@@ -65,13 +64,10 @@ _Parser: TypeAlias = Callable[[PlainValue, _Context, bytes], Any]
 
 
 def try_parse_operation(
-    name: str, fields: Mapping[str, PlainValue], names: Names, say: NoteCallback, salt: bytes = b""
+    name: str, fields: Mapping[str, PlainValue], names: Names, say: NoteCallback, salt: bytes
 ) -> Operation | None:
-    """Return the result of ``parse_operation``, or None to decline. ``say`` gets the notes.
-
-    The default salt is random.
-    """
-    if names.whole_units:
+    """Return the result of ``parse_operation``, or None to decline. ``say`` gets the notes."""
+    if names.whole_units or len(salt) != forms.Salt.width:
         return None
     context = _Context(names, salt)
     try:
@@ -117,7 +113,7 @@ def _record_parser(form: SchemaFields, kind: type[Any] | None) -> _Parser:
         omitted, salts, steps = layout(tuple(plain))
         values = omitted.copy()
         for name in salts:
-            values[name] = context.salt = context.salt or os.urandom(16)
+            values[name] = context.salt
         for name, parse_field, find_asset in steps:
             values[name] = parse_field(plain[name], context, (find_asset and find_asset(values)) or around)
         record = construct(values) if construct else tuple([values[name] for name in order])
@@ -133,7 +129,7 @@ def _asset_finder(form: SchemaFields, field: Field) -> Callable[[dict[str, Any]]
     if not any(isinstance(part, forms.Amount) for part, _ in forms.walk_fields((field,))):
         return None
     assets = [part.name for part in form if isinstance(part, forms.AssetName)]
-    if len(assets) > 1 or getattr(field, "of", ""):
+    if len(assets) > 1 or (isinstance(field, forms.Amount) and field.of):
         return partial(asset_of_amount, form, field)
     return itemgetter(*assets) if assets else None
 

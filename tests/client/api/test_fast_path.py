@@ -76,3 +76,16 @@ async def test_a_bulk_call_reads_each_name_once_and_keeps_none_for_the_next():
         second = await register(other, "Alice")
         await ledger.each_of([transfer_call("Alice")] * 2)
         assert [await bonds(ledger, who) for who in (first, second)] == [300, 2]
+
+
+async def test_concurrent_orders_each_get_their_own_order_back():
+    async with Cluster(["VENUE-A"], seed=7, index=False, processes=False) as cluster:
+        ledger, buyers = await cluster.ledger(), ["Alice", "broker-1"] * 20
+        await register(ledger, "Alice")
+        await open_book(ledger)
+        (await ledger.transfer("broker-1", "Alice", CASH, 1_000)).check()
+        calls = [ledger.buy(who, "BOND@VENUE-A", at + 1, price="1.00") for at, who in enumerate(buyers)]
+        refused, *outcomes = await gather(ledger.buy("Alice", "BOND@VENUE-A", 10**6, price="1.00"), *calls)
+        assert (refused.ok, refused.order) == (False, None)
+        assert [(each.order.quantity - 1, each.order.account) for each in outcomes] == list(enumerate(buyers))
+        assert outcomes[0].order == await ledger.trading_order(outcomes[0].made)
