@@ -354,10 +354,14 @@ with sync.Cluster(1, seed=7) as cluster:
 A call makes two round trips: one read, and the submission. The read fetches the signers' present keys, the fee, and
 each name that is not in the genesis. These are never cached: a name may have passed to another party, and a transaction
 that was refused for its keys or its fee can still settle later. A name that is new to the ledger object, or an
-operation that refers to a record, may take further reads. Concurrent calls share all these requests.
+operation that refers to a record, may take further reads. Concurrent calls share all these requests, and
+`each_of` reads each name, book and key once.
+
+Calls take the least CPU time with whole names or identifiers, books as `SYMBOL@VENUE`, and lists and records as Python
+lists and dicts. `python benchmarks/bench_library.py --rows cpu` measures it.
 
 A call looks up only the parties that it names or returns, and a draft's `names` need not have others.
-The whole directory is read by `names()`, for a node's name, and to explain an unknown or invalid value.
+The whole directory is read by `names()`, and to suggest the nearest name for an unknown one.
 
 ### Overload
 

@@ -9,14 +9,14 @@ import re
 from tests.source.modules import PACKAGE, modules, parsed
 
 DOWNLOADS = re.compile(
-    r"(.*\.)?(fetch_all_names|fetch_accounts_by_name|load_all|_read_names)|(.*client|past|asked)\.directory"
+    r"(.*\.)?(fetch_all_names|fetch_accounts_by_name|load_all|_read_names|_load_parties)|(.*client|past|asked)\.directory"
 )
 ALLOWED = {
     "client/api/ledger_base.py": {
         "names": "returns all parties",
         "_read_names": "implements names()",
         "fetch_all_names": "implements names()",
-        "__init__": "the resolver's fallback, for hints, nodes' names, and unquoted names with separators",
+        "__init__": "the resolver's fallback, which suggests the nearest name for an unknown one",
     },
     "client/api/party_cache.py": {
         "fetch_accounts_by_name": "the download itself",
@@ -29,14 +29,25 @@ ALLOWED = {
     "client/access/remote.py": {"fetch_names": "a lookup would reveal the parties of a confidential command"},
     "cli/holdings/directory.py": {"*": "lists all parties"},
     "services/importing/market.py": {"*": "checks a whole register against all names and LEIs"},
-    "services/venues/plan.py": {"*": "checks new members against all names and LEIs, as an import does"},
-    "services/iso20022/entering.py": {"open": "matches transliterated names, which no table has as keys"},
-    "services/iso20022/identifiers.py": {"parties_by_lei": "a map for all later messages, read once"},
-    "services/fix/gateway/market.py": {
-        "open": "reports name any counterparty without waiting for a node",
-        "_fresh_names": "one round has many unknown names",
-    },
+    "services/venues/market.py": {"account": "suggests the nearest name for an unknown one"},
+    "services/fix/gateway/market.py": {"_fresh_names": "one round has many unknown names"},
 }
+ITERATING = {
+    "primitives/notation/values.py:parse_scalar": "suggests the nearest name for an unknown one",
+    "client/access/consortium.py:account": "suggests the nearest name for an unknown one",
+    "cluster/risks.py:_unfunded": "checks all members before a network's first fee",
+}
+"""A command's names download all parties when their ``accounts`` are iterated."""
+OWN_NAMES = (
+    "client/access/on_demand_names.py",
+    "client/api/events.py",
+    "client/api/resolver.py",
+    "services/fix/gateway/market.py",
+    "services/importing/market.py",
+    "services/iso20022/identifiers.py",
+    "services/venues/",
+)
+"""These build their own names, and never get those of a command."""
 DEVELOPMENT = ("lab/", "services/relay/clusters.py")
 """Demos and benchmarks, which set up their own networks."""
 
@@ -60,3 +71,29 @@ def test_only_the_listed_functions_download_all_parties():
             is_whole_file = "*" in ALLOWED.get(name, ())
             found |= {(name, "*" if is_whole_file else each) for each in downloading_functions(parsed(path))}
     assert found == {(name, function) for name, functions in ALLOWED.items() for function in functions}
+
+
+def iterating_functions(node, function=""):
+    """Yield the functions that use ``names.accounts`` for more than a single name or a truth value."""
+    match node:
+        case ast.Subscript(value=harmless) | ast.Attribute(harmless, "get") | ast.UnaryOp(ast.Not(), harmless):
+            pass
+        case ast.Compare(ops=[ast.In() | ast.NotIn()], comparators=[harmless]):
+            pass
+        case _:
+            harmless = None
+    for child in ast.iter_child_nodes(node):
+        is_accounts = isinstance(child, ast.Attribute) and child.attr == "accounts"
+        if is_accounts and child is not harmless and "names" in ast.unparse(child.value):
+            yield function
+        is_function = isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef)
+        yield from iterating_functions(child, function or (child.name if is_function else ""))
+
+
+def test_only_the_listed_functions_iterate_over_all_names():
+    found = set()
+    for path in modules(PACKAGE):
+        name = path.relative_to(PACKAGE).as_posix()
+        if not name.startswith(DEVELOPMENT + OWN_NAMES) and ".accounts" in path.read_text():
+            found |= {f"{name}:{function}" for function in iterating_functions(parsed(path))}
+    assert found == ITERATING.keys()

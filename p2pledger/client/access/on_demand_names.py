@@ -8,6 +8,7 @@ parties.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from copy import copy, deepcopy
 from dataclasses import field, fields, is_dataclass, replace
 from typing import Final, TypeAlias
 
@@ -17,6 +18,7 @@ from p2pledger.client.api.party_cache import PartyCache
 from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
 
 _BlockingQuery: TypeAlias = Callable[[Callable[[Client], Awaitable[None]]], None]
@@ -75,6 +77,19 @@ class _OnDemandNames(Names):
             self.accounts.load(text)
             return replace(self, accounts=self.accounts.cache.accounts).find_account(text)
         return Names.find_account(self, text)
+
+    def names_within(self, text: str) -> Iterable[str]:
+        parts = possible_names(text)
+        return self.accounts if parts is None else load_parties(self, parts)
+
+    def with_party(self, name: str, account: bytes) -> Names:
+        if not isinstance(self.accounts, _Accounts):
+            return Names.with_party(self, name, account)
+        self.accounts.load(name)
+        accounts = copy(self.accounts)
+        cache = accounts.cache = deepcopy(accounts.cache)
+        cache.accounts.setdefault(name, account)
+        return replace(self, accounts=accounts, imitated=cache.imitated)
 
     def party_name(self, account: bytes) -> str | None:
         if not isinstance(self.accounts, _Accounts):

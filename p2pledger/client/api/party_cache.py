@@ -11,11 +11,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import field, replace
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.references import names_with_accounts
 from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
 from p2pledger.primitives.chain.genesis import Genesis
@@ -25,12 +26,17 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import RowsAnswer
+from p2pledger.primitives.schema.forms import reader_of
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.responses.directory import DirectoryLine
 
 _T = TypeVar("_T")
 _PARTIES_TABLE: Final = 6
 _LOOKALIKES_TABLE: Final = 22
 _PARTY_NAME_KIND: Final = 2
 """The code for a party's name in the ledger's table of registered names."""
+_LEI_KIND: Final = 3
 _FEW_PARTIES: Final = 64
 """Fewer parties than this fit one small response."""
 _MAX_PASSES: Final = 8
@@ -121,6 +127,9 @@ class DisplayNames(Names):
             return Names.find_account(self, text)
         return replace(self.present, prefixes=self.prefixes).find_account(text)
 
+    def names_within(self, text: str) -> Iterable[str]:
+        return self.accounts if self.present is None else self.present.names_within(text)
+
     def party_name(self, account: bytes) -> str | None:
         if self.cache.lacks(account):
             self.missed.add(account)
@@ -174,17 +183,36 @@ async def fetch_accounts_by_name(client: Client) -> dict[str, bytes]:
     return accounts
 
 
-async def fetch_accounts_named(client: Client, texts: Sequence[str]) -> dict[str, bytes]:
+async def fetch_accounts_named(client: Client, texts: Sequence[str], kind: int = _PARTY_NAME_KIND) -> dict[str, bytes]:
     """Return the accounts of the parties whose names look like these texts, by their exact names."""
     if not texts:
         return {}
     from p2pledger.primitives.market.lookalikes import name_keys
 
-    keys, found = [key for text in texts for key in name_keys(_PARTY_NAME_KIND, text)], {}
+    keys, found = [key for text in texts for key in name_keys(kind, text)], {}
     for row in (await fetch_rows(client, _LOOKALIKES_TABLE, keys)).values():
         fields = Fields(decode(row, limit_bytes=len(row), what="name"), what="name", count=5, version=1)
         _, name, account = fields.integer("kind"), fields.text("text"), fields.binary("owner", 32)
         found[name] = account
+    return found
+
+
+async def fetch_parties(
+    client: Client, keys: Sequence[str | bytes], leis: Iterable[str] = ()
+) -> dict[bytes, DirectoryLine]:
+    """Return the parties with these accounts, and those whose names or LEIs look like these."""
+    from p2pledger.primitives.responses.directory import DirectoryLine
+
+    texts = [key.strip() for key in keys if isinstance(key, str)]
+    accounts = {key for key in keys if isinstance(key, bytes)}
+    accounts.update(bytes.fromhex(x) if is_full_id(x) else genesis_account_id(x) for x in texts if x.isprintable())
+    accounts.update((await fetch_accounts_named(client, texts)).values())
+    accounts.update((await fetch_accounts_named(client, [*filter(None, leis)], _LEI_KIND)).values())
+    found = {}
+    for account, row in (await fetch_rows(client, _PARTIES_TABLE, sorted(accounts))).items():
+        values = decode(row, limit_bytes=len(row), what="party")
+        line = (account, *values[1:5], account) if type(values) is tuple else values
+        found[account] = reader_of(DirectoryLine)(Fields(line, what="party", count=6))
     return found
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -107,7 +107,7 @@ def _parse_changes(around: Mapping[str, Any], names: Names) -> list[bytes]:
         except InvalidInput as error:
             raise _add_error_location(f"change {number}", error) from None
         if isinstance(change, AdmitMember):  # Later changes may name it.
-            names = replace(names, accounts={change.name: genesis_account_id(change.name), **names.accounts})
+            names = names.with_party(change.name, genesis_account_id(change.name))
         changes.append(change.encode())
     return changes
 

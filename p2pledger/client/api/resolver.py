@@ -8,6 +8,7 @@
     the keys of an account            by every call           a refused transaction settles if its keys return
 
 A call reads its names, keys and fee in one request. For that it guesses its signers by what their names last meant.
+Concurrent calls, and the items of a bulk call, share these reads (``fast_path.py``).
 
 ``party_cache.py`` has the lookups. Everything is forgotten when a session ends or a snapshot is restored.
 """
@@ -15,7 +16,7 @@ A call reads its names, keys and fee in one request. For that it guesses its sig
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import field, replace
 from typing import Final, TypeVar
 
@@ -31,22 +32,23 @@ from p2pledger.engine.rpc.staleness import accept_stale, allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import PartyAnswer
 
 _T = TypeVar("_T")
 _MAX_CACHED: Final = 65_536
 _STALE_PAUSE_S: Final = 0.25
-_CODES_NEEDING_DIRECTORY: Final = ("unknown_account", "unknown_node", "bad_field")
-"""Errors that the names of all parties and nodes may resolve or explain."""
+_CODES_NEEDING_NODES: Final = ("unknown_account", "unknown_node", "bad_field")
+"""Errors that the names of nodes may resolve."""
 
 
 class _NeedsLookup(Exception):
     """Raised when the text in ``args`` must be looked up before it can be resolved."""
 
 
-class _NeedsDirectory(Exception):
-    """Raised if resolving a text, or suggesting a name, needs the whole directory."""
+class _NeedsMore(Exception):
+    """Raised if the lookups so far cannot resolve a text. A thorough lookup follows, and then the whole directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +62,8 @@ class _PartialNames(Names):
     fixed: Mapping[str, bytes] = field(kw_only=True)
     """The founders' accounts by name, except for names that look like an identifier or a node."""
     asked: Collection[str] = field(default=(), kw_only=True)
+    unknown: set[str] | None = field(default=None, kw_only=True)
+    """After a thorough lookup, which includes nodes and members' first names: the texts that have named nobody."""
 
     def find_account(self, text: str) -> bytes | None:
         if text in self.fixed:
@@ -67,8 +71,17 @@ class _PartialNames(Names):
         if text not in self.asked:
             raise _NeedsLookup(text)
         if (account := Names.find_account(self, text)) is None:
-            raise _NeedsDirectory
+            if self.unknown is None:
+                raise _NeedsMore
+            self.unknown.add(text)
         return account
+
+    def names_within(self, text: str) -> Iterable[str]:
+        if (parts := possible_names(text)) is None:
+            raise _NeedsMore
+        if missing := parts.difference(self.asked, self.fixed):
+            raise _NeedsLookup(*missing)
+        return self.accounts
 
 
 class Resolver:
@@ -164,7 +177,7 @@ class Resolver:
         found = {text: names.fixed.get(text) for text in texts}
         wanted = [x for x in texts if not (found[x] or _is_node(x) or is_prefix(x.strip())) and x.isprintable()]
         if wanted:
-            with suppress(_NeedsDirectory):
+            with suppress(_NeedsMore):
                 names = await self._look_up_names(names, wanted, to_sign=False)
                 found |= {text: Names.find_account(names, text) for text in wanted}
         return found
@@ -189,23 +202,30 @@ class Resolver:
         base, wanted = self._base_names, set(texts)
         is_fresh = base is None
         names = base = base or await self._ensure_loaded()
-        try:
-            while True:
-                if missing := [text for text in wanted if text not in names.fixed and text not in names.asked]:
+        is_thorough = False
+        while True:
+            try:
+                missing = [text for text in wanted if text not in names.fixed and text not in names.asked]
+                if is_thorough:
+                    names = await self._look_up_thoroughly(names, wanted, to_sign)
+                elif missing:
                     names = await self._look_up_names(names, missing, to_sign)
-                try:
-                    return await work(names)
-                except _NeedsLookup as lacking:
-                    wanted.update(lacking.args)
-                except InvalidInput as error:
-                    if not is_fresh:  # An asset or a key file may be new.
-                        names, is_fresh = await self.load(), True
-                    elif error.code in _CODES_NEEDING_DIRECTORY:
-                        break
-                    else:
-                        raise
-        except _NeedsDirectory:
-            pass
+                return await work(names)
+            except _NeedsLookup as lacking:
+                wanted.update(lacking.args)
+            except _NeedsMore:
+                if is_thorough:
+                    break
+                is_thorough = True
+            except InvalidInput as error:
+                if names.unknown:  # The directory suggests the nearest name.
+                    break
+                if not is_fresh:  # An asset or a key file may be new.
+                    names, is_fresh = await self.load(), True
+                elif error.code in _CODES_NEEDING_NODES and not is_thorough:
+                    is_thorough = True
+                else:
+                    raise
         return await (self._with_current_directory(work) if to_sign else work(await self._directory()))
 
     async def _with_current_directory(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
@@ -235,7 +255,7 @@ class Resolver:
 
     async def _look_up_names(self, names: _PartialNames, texts: Sequence[str], to_sign: bool) -> _PartialNames:
         if any(map(_is_node, texts)):
-            raise _NeedsDirectory
+            raise _NeedsMore
         digits = {text: bytes.fromhex(text.strip()) for text in texts if is_full_id(text.strip())}
         existing = self._existing_accounts.intersection(digits.values())
         if unknown := [account for account in digits.values() if account not in existing]:
@@ -254,6 +274,18 @@ class Resolver:
             self.forget_displayed()
         return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})
 
+    async def _look_up_thoroughly(self, names: _PartialNames, texts: set[str], to_sign: bool) -> _PartialNames:
+        cache = PartyCache(self._client.genesis)
+        with allow_stale() if to_sign else nullcontext(()) as marks:
+            await cache.load_nodes(self._client)
+            await cache.look_up(self._client, texts)
+        if marks:
+            raise _NeedsMore
+        accounts = cache.to_names({}).accounts
+        return replace(
+            names, accounts=accounts, nodes=cache.nodes, imitated=cache.imitated, asked={*texts}, unknown=set()
+        )
+
     async def _fetch_current_accounts(self, texts: Sequence[str]) -> dict[str, bytes]:
         """Like ``_fetch_accounts``, but wait until a current node answers."""
         while True:
@@ -268,7 +300,7 @@ class Resolver:
         try:
             return await fetch_accounts_named(self._client, texts)
         except RequestFailed:
-            raise _NeedsDirectory from None
+            raise _NeedsMore from None
 
     async def _fetch_parties(self, accounts: Sequence[bytes]) -> dict[bytes, PartyAnswer | RequestFailed]:
         replies = await self._client.read_shared(PartyAnswer, [("party", (account,)) for account in accounts])
@@ -277,10 +309,6 @@ class Resolver:
         found = dict(zip(accounts, replies, strict=True))
         self._existing_accounts.update(account for account, reply in found.items() if isinstance(reply, PartyAnswer))
         return found
-
-    def founder_names(self, accounts: Iterable[bytes]) -> Names | None:
-        """Like ``names_of``, if these accounts are founders and so need no lookup."""
-        return self._base_names if self._founder_accounts.issuperset(accounts) else None
 
     async def names_of(self, accounts: Sequence[bytes]) -> Names:
         """Return a resolver that can display these accounts."""

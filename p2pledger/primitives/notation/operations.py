@@ -224,9 +224,9 @@ def _parse_with_quote_fallback(field: Field, plain: PlainValue, names: Names, sa
         if not isinstance(field, ListOf | Record | Row):
             raise
         if isinstance(plain, str):
-            again: PlainValue = quote_names(plain, names.accounts)
+            again: PlainValue = quote_names(plain, names.names_within(plain))
         elif isinstance(plain, list) and isinstance(field, ListOf) and isinstance(field.item, Record | Row):
-            again = [quote_names(item, names.accounts) if isinstance(item, str) else item for item in plain]
+            again = [quote_names(item, names.names_within(item)) if isinstance(item, str) else item for item in plain]
         else:
             raise
         if again == plain:
@@ -261,7 +261,7 @@ def _parse_json_field(name: str, text: str) -> PlainValue:
 def list_items(field: ListOf, plain: PlainValue, names: Names) -> Sequence[PlainValue]:
     """Return the items of a list as they are written. A party's name may contain the separator."""
     is_split = isinstance(plain, str) and not plain.lstrip().startswith("[")
-    return _split_items(field, quote_names(plain, names.accounts) if is_split else plain)
+    return _split_items(field, quote_names(plain, names.names_within(plain)) if is_split else plain)
 
 
 def merge_lists(field: ListOf, texts: Sequence[str]) -> PlainValue:

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from itertools import combinations
 from typing import Final
 
+_MAX_CUTS: Final = 32
 _QUOTED_PATTERN: Final = r'"(?:[^"]|"")*"'
 _FIELD_START_PATTERN: Final = r"(?:^|(?<=[,;=]))\s*"
 _FIELD_END_PATTERN: Final = r"\s*(?=[,;]|$)"
@@ -32,6 +34,15 @@ def split(text: str, separator: str) -> list[str]:
     """Split at a comma or a semicolon outside quotes. The parts are stripped, and keep their quotes."""
     cuts = [token.start() for token in _TOKEN_PATTERN.finditer(text) if token["separator"] == separator]
     return [text[start + 1 : end].strip() for start, end in zip([-1, *cuts], [*cuts, len(text)], strict=True)]
+
+
+def possible_names(text: str) -> set[str] | None:
+    """Return the parts of a text that ``quote_names`` would quote if they were names, or None if there are too many."""
+    cuts = [-1, *[found.start() for found in re.finditer("[,;=]", text)], len(text)]
+    if len(cuts) > _MAX_CUTS:
+        return None
+    parts = {text[start + 1 : end].strip() for start, end in combinations(cuts, 2)}
+    return set(filter(_NEEDS_QUOTES_PATTERN.search, parts))
 
 
 def quote_names(text: str, names: Iterable[str]) -> str:

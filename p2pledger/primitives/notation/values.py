@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import Any, Final
 
@@ -170,6 +170,14 @@ class Names:
     def parties_at(self, prefix: bytes) -> list[bytes]:
         """Return the parties whose accounts begin with these bytes, such as an address in a program."""
         return sorted({account for account in self.accounts.values() if account.startswith(prefix)})
+
+    def names_within(self, text: str) -> Iterable[str]:
+        """Return names of parties, including all those with separators that occur in the text of a list or record."""
+        return self.accounts
+
+    def with_party(self, name: str, account: bytes) -> Names:
+        """Return a resolver that also knows a future party, unless its name is taken."""
+        return dataclasses.replace(self, accounts={name: account, **self.accounts})
 
     def find_account(self, text: str) -> bytes | None:
         """Return the account that a text names, or None.

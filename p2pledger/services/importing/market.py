@@ -77,10 +77,7 @@ class Market:
 
     async def load(self) -> None:
         client, after = self.client, b""
-        self._names = await fetch_all_names(client)
-        self._accounts = dict(self._names.accounts)
-        directory = (await fetch_all_pages(client.directory)).statement
-        self.parties.update((line.account, line) for line in directory.lines if line.name)
+        await self._load_parties()
         while lines := (await client.assets(after=after, limit=_PAGE)).lines:
             for line in lines:
                 self.add_asset(line)
@@ -111,6 +108,12 @@ class Market:
         own = [await self.read_policy(one) for one in dict.fromkeys(named) if one is not None and one in self.parties]
         own = list(filter(self.keys_of, own))
         self.own = sorted(own, key=lambda one: ("depository" not in self.parties[one].roles, one not in founders))
+
+    async def _load_parties(self) -> None:
+        self._names = await fetch_all_names(self.client)
+        self._accounts = dict(self._names.accounts)
+        directory = (await fetch_all_pages(self.client.directory)).statement
+        self.parties.update((line.account, line) for line in directory.lines if line.name)
 
     def add_party(self, line: DirectoryLine, keypair: Keypair | None) -> None:
         """Make a new party known to the rows that follow."""

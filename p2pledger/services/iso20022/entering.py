@@ -20,8 +20,9 @@ from typing import Final
 
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.ledger import Ledger, find_payer_and_keys
-from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.ledger import find_payer_and_keys
+from p2pledger.client.api.names import all_decimals, rows_of_kind
+from p2pledger.client.api.party_cache import PartyCache, fetch_parties
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import resolve_instruction
 from p2pledger.client.api.signing import policy_keys
@@ -43,7 +44,7 @@ from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.amounts import check_amounts
-from p2pledger.services.iso20022.identifiers import Identifiers, parties_by_lei
+from p2pledger.services.iso20022.identifiers import Identifiers, spellings_of
 from p2pledger.services.iso20022.inbox import Inbox, Message
 from p2pledger.services.iso20022.incoming import (
     Cancellation,
@@ -56,7 +57,7 @@ from p2pledger.services.iso20022.incoming import (
     read_request,
     without_effect,
 )
-from p2pledger.services.iso20022.settings import Settings
+from p2pledger.services.iso20022.settings import Settings, normalised
 
 __all__ = ["Gateway", "Processed", "find_instruction", "instruction_id", "parts_of"]
 
@@ -126,18 +127,23 @@ class Gateway:
     names: Names
     calendars: TableReader
     rules_version: int
+    parties: PartyCache | None = field(default=None, kw_only=True, repr=False, compare=False)
+    """The cache behind ``names``, which grows with each message. None if ``names`` has all parties."""
     _leis: dict[str, list[bytes]] = field(default_factory=dict, init=False, repr=False, compare=False)
-    """Accounts by LEI, read when the first message has one."""
+    """Accounts by LEI, for the parties of the messages that had one."""
 
     @classmethod
     async def open(cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair]) -> Gateway:
-        """Create a gateway with the ledger's present names, assets and calendars."""
+        """Create a gateway with the ledger's present assets and calendars. Parties are read when first named."""
         tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
         standing = await read_standing(client)
-        names = await Ledger(client, ()).names()
+        parties = PartyCache(client.genesis)
+        await parties.load_if_few(client)
+        await parties.load_nodes(client)
+        names = Names(parties.accounts, await all_decimals(client), nodes=parties.nodes, imitated=parties.imitated)
         tables[Table.GOVERNANCE] = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
         settings = await settings.with_ledger_face_values(client)
-        return cls(client, inbox, settings, keys, names, TableReader(tables), standing.in_force)
+        return cls(client, inbox, settings, keys, names, TableReader(tables), standing.in_force, parties=parties)
 
     async def process(self, number: int) -> Processed:
         """Enter a message of the inbox, or record why it failed.
@@ -150,6 +156,7 @@ class Gateway:
         try:
             envelope = Envelope.open(self.inbox.body(number))
             tx_id, named = identity_of(envelope.document)
+            await self._look_up([named, message.sender])
             with suppress(Rejected):
                 account = self._identifiers.account(named, "SAFE")
             envelope.check(self.settings.schemas)
@@ -184,6 +191,21 @@ class Gateway:
     @property
     def _identifiers(self) -> Identifiers:
         return Identifiers(self.settings, self.names, self._leis)
+
+    async def _look_up(self, texts: Sequence[str], aliases: Sequence[tuple[str, str, str]] = ()) -> None:
+        """Read the parties that these identifiers of a message may mean."""
+        spellings = [name for text in texts if text for name in spellings_of(self.settings, text, aliases)]
+        keys: list[str | bytes] = [*spellings]
+        leis = [x for x in (*texts, *(lei for _, _, lei in aliases)) if re.fullmatch("[A-Z0-9]{18}[0-9]{2}", x)]
+        if leis:
+            founders = [
+                x.account for x in self.client.genesis.members if normalised(x.name) in map(normalised, spellings)
+            ]
+            found = await fetch_parties(self.client, [*spellings, *founders], leis)
+            self._leis.update({line.lei: [account] for account, line in found.items() if line.lei})
+            keys += found
+        if self.parties:
+            await self.parties.look_up(self.client, keys)
 
     async def _has_sent(self, message: Message, request: Request, account: bytes) -> bool:
         """Return whether the same instruction was entered earlier, under other settings or another release.
@@ -284,9 +306,8 @@ class Gateway:
         return True
 
     async def _instruct(self, request: Request) -> Instruct:
-        texts = request.account, request.counterparty, *(lei for _, _, lei in request.aliases)
-        if not self._leis and any(re.fullmatch("[A-Z0-9]{18}[0-9]{2}", each) for each in texts):
-            self._leis.update(await parties_by_lei(self.client))
+        texts = request.account, request.counterparty, request.cash_account, request.counterparty_cash_account
+        await self._look_up(texts, request.aliases)
         own = self._identifiers.account(request.account, "SAFE")
         other = self._identifiers.account(request.counterparty, "ICAG", request.aliases)
         legs = self._identifiers.legs(request, own, other)
@@ -315,6 +336,7 @@ class Gateway:
 
     async def _cancel(self, message: Message, request: Cancellation) -> tuple[bytes, bool]:
         """Return the instruction of a cancellation request, and whether the request is new."""
+        await self._look_up([request.account])
         account = self._identifiers.account(request.account, "SAFE")
         # The signer comes first, so that a refusal tells a stranger nothing about the instruction.
         own = Cancel(instruction_id(account, request.tx_id), account)

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
 
-from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.queries import Queries
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import asset_text, match_known_name
@@ -16,16 +14,15 @@ from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import Names
 from p2pledger.services.face_values import SET_FACE_VALUE_HINT, face_value_of
 from p2pledger.services.iso20022.incoming import Cancellation, Rejected, Request
-from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings, translated
+from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings, normalised, translated
 from p2pledger.services.trade_amounts import Amount, TradeAmounts, UnknownFaceValue
 
 
-async def parties_by_lei(client: Queries) -> dict[str, list[bytes]]:
-    found: dict[str, list[bytes]] = {}
-    for line in (await fetch_all_pages(client.directory)).statement.lines:
-        if line.lei and line.account == line.owner:
-            found.setdefault(line.lei, []).append(line.account)
-    return found
+def spellings_of(settings: Settings, text: str, aliases: Sequence[tuple[str, str, str]] = ()) -> set[str]:
+    """Return the names to look up for ``Identifiers.account``. A lookup ignores case and spaces itself."""
+    table, compact = settings.accounts, normalised(text)
+    mapped = [table.get(f"{issuer}/{text}") for name, issuer, _ in aliases if name == text]
+    return set(filter(None, [text, compact, f"{compact}XXX" * (len(compact) == 8), translated(table, text), *mapped]))
 
 
 @dataclass(frozen=True, slots=True)

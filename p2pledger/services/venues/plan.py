@@ -17,7 +17,6 @@ from typing import Final, TypeAlias
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.ledger import fetch_all_names
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
@@ -41,6 +40,7 @@ from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile
+from p2pledger.services.venues.market import VenueMarket
 from p2pledger.services.venues.steps import Kind, Status, Step, StepLine
 from p2pledger.services.venues.terms import book_change, book_of, calendar_change, calendar_of
 
@@ -63,7 +63,7 @@ class Plan:
     Call ``make`` first. Every step that changes the ledger starts as READY, whether or not its key is local.
     """
 
-    def __init__(self, file: VenueFile, market: Market, *, prune: bool = False) -> None:
+    def __init__(self, file: VenueFile, market: VenueMarket, *, prune: bool = False) -> None:
         self._file, self._market, self._client, self._prune = file, market, market.client, prune
         self.steps: list[Step] = []
         self.problems = list(file.problems)
@@ -75,16 +75,22 @@ class Plan:
         self._enabled: dict[bytes, set[bytes]] = {}
         self._makes: dict[_Made, int] = {}
         self._bad_calendars: set[str] = set()
-        self._skeletons = {market.skeleton(line.name): line.name for line in market.parties.values()}
-        self._leis = {line.lei: line.name for line in market.parties.values()}
+        self._skeletons: dict[str, str] = {}
+        self._leis: dict[str, str] = {}
 
     async def make(self, venues: Iterable[VenueEntry]) -> Plan:
         """Plan the steps for these venues.
 
         If they are only some of the file's venues, calendars that their books do not use are left out.
         """
-        venues = list(venues)
-        self._names = replace(await fetch_all_names(self._client), whole_units=True)
+        venues, market = list(venues), self._market
+        named = [name for each in venues for name in (each.name, each.sponsor, *each.members, *each.accounts)]
+        named += [by for fields in self._file.calendars.values() if isinstance(by := fields.get("by"), str)]
+        owners = [*market.keepers.values(), *(calendar.owner for calendar in market.calendars.values())]
+        await market.look_up([*named, *owners], [each.lei for each in venues])
+        self._skeletons = {market.skeleton(line.name): line.name for line in market.parties.values()}
+        self._leis = {line.lei: line.name for line in market.parties.values()}
+        self._names = replace(market.names, whole_units=True)
         _, self._tables = await table_rows(self._client, _TABLES)
         for key, row in self._tables[Table.VENUES].items():
             if Venue.decode(row).on:
@@ -298,7 +304,9 @@ class Plan:
         for party in dict.fromkeys(wanted):
             change, admission = "" if party in admitted else absent, AdmitTrader(venue, party, True)
             self._add(entry.name, Kind.MEMBER, market.name(party), change, admission, venue, needs=[party])
-        for party in sorted(admitted.difference(wanted)):
+        if extra := sorted(admitted.difference(wanted)):
+            await market.look_up(extra)
+        for party in extra:
             ending = AdmitTrader(venue, party, False)
             self._add_extra(entry.name, Kind.MEMBER, market.name(party), "end the membership", ending, venue)
 

@@ -2,6 +2,7 @@
 
 import os
 import pickle
+import time
 from collections import Counter
 
 import pytest
@@ -17,8 +18,11 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import account_of_key, opened_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.services.fix.tags import Tag
+from p2pledger.services.iso20022.example import example
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.client.api.market_calls import BOND, CASH, local_cluster, register, send_transfer, transfer_call
+from tests.services.fix.gateway.market import VENUE, Site, opening, session
 
 pytestmark = pytest.mark.slow
 
@@ -92,6 +96,11 @@ async def test_lookups_agree_with_the_whole_directory(tmp_path, views, closed):
                 assert await trio.to_thread.run_sync(names.name_of, account) == expected
             for names in await resolvers(address):
                 assert await trio.to_thread.run_sync(names.parties_at, address) == whole.parties_at(address)
+        _, names = await resolvers("")
+        assert "Smith, Jones" in await trio.to_thread.run_sync(names.names_within, "ICBC, Smith, Jones")
+        extended = await trio.to_thread.run_sync(names.with_party, "New", b"n" * 32)
+        assert (extended.find_account("New"), names.find_account("New")) == (b"n" * 32, None)
+        assert await trio.to_thread.run_sync(extended.find_account, fund) == whole.find_account(fund)
         assert not views["directory"]
 
 
@@ -128,3 +137,43 @@ async def test_calls_and_commands_read_only_their_own_parties(tmp_path, views, p
         views.clear()
         await trio.to_thread.run_sync(RemoteNetwork(cluster.directory, hides_lookups=True).consortium.account, fund)
         assert views["directory"]
+
+
+async def test_services_read_only_their_own_parties(tmp_path, views, p2pledger):
+    async with Cluster([VENUE], seed=7, directory=tmp_path / "net", index=True, processes=False) as cluster:
+        ledger, fund, lei = await cluster.ledger(), await add_investors(cluster), "5493001KJTIIGC8Y1R12"
+        entry = {"party": fund, "name": fund, "lei": lei, "country": "CN", "roles": "investor"}
+        (await ledger.all_of([*opening(), ("register_party", {"sponsor": "CSDC", **entry})])).check()
+        account = (await ledger.operation("transfer", **transfer_call(fund)[1])).target
+
+        async def run(*words):
+            return await trio.to_thread.run_sync(p2pledger, *words, "-d", cluster.directory)
+
+        message = example(time.strftime("%F", time.gmtime()), delivers=True).decode()
+        for number, spelling in enumerate([fund, fund.upper().replace(" ", ""), lei]):
+            text = message.replace("SELL-1", f"SELL-{number}").replace("broker-2", spelling)
+            (path := tmp_path / "message.xml").write_text(text)
+            [line] = (await run("message", "in", path, "--json")).values["lines"]
+            entered = await ledger.client.instruction(bytes.fromhex(line["instruction"]))
+            assert entered.statement.line.counterparty == account
+
+        async def apply(text):
+            (path := tmp_path / "venues.toml").write_text(text)
+            done = await run("market", "venue", "apply", path)
+            return done.data + done.talk
+
+        assert fund in await apply(f'[venues.{VENUE}]\nmembers = ["{fund}"]')
+        assert fund in await apply(f"[venues.{VENUE}]"), "a member that the file lacks is shown by name"
+        assert f"confused with {fund}" in await apply(f'[venues."{fund.upper()}"]')
+        assert f"the LEI of {fund}" in await apply(f'[venues.New]\nsponsor = "CSDC"\ncountry = "CN"\nlei = "{lei}"')
+
+        site = Site(cluster.directory, tmp_path, ledger)
+        await site.list_book()
+        (await ledger.transfer("broker-2", fund, CASH, 100)).check()
+        await site.enter(fund, "buy", 1, "10")
+        async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+            one.order("A", "sell", 1, "10")
+            await one.report("A", "0", "0", 0, 1)
+            fill = await one.report("A", "F", "2", 1, 0)
+        assert fund in [party[Tag.PartyID] for party in fill.values[Tag.NoPartyIDs]]
+        assert not views["directory"]

@@ -47,11 +47,17 @@ async def test_every_spelling_resolves_as_with_the_full_directory():
             assert await bonds(ledger, alice) == 1
             guarded = await ledger.operation("set_recovery", account="Alice", guardians="Café, ICBC", threshold=1)
             assert set(guarded.guardians) == {names.accounts["Café"], names.accounts["ICBC"]}
+            for text in (node, f'"{node}"'):
+                assert (await ledger.operation("transfer", **transfer_call(text)[1])).target == names.find_account(text)
+            guarded = await ledger.operation(
+                "set_recovery", account="Alice", guardians="Smith, Jones, ICBC", threshold=1
+            )
+            assert names.accounts["Smith, Jones"] in guarded.guardians
+            staked = await ledger.operation("stake", account="Alice", amount=1, key=cluster.nodes[0])
+            assert staked.key == names.find_node(cluster.nodes[0])
+            with pytest.raises(InvalidInput, match="threshold"):
+                await ledger.operation("set_recovery", account="Alice", guardians="ICBC", threshold="one")
         assert not requests["directory"]
-        for text in (node, f'"{node}"'):
-            assert (await ledger.operation("transfer", **transfer_call(text)[1])).target == names.find_account(text)
-        guarded = await ledger.operation("set_recovery", account="Alice", guardians="Smith, Jones, ICBC", threshold=1)
-        assert names.accounts["Smith, Jones"] in guarded.guardians
         for lookalike in ("alice", "A1ice", "\N{CYRILLIC CAPITAL LETTER A}lice", "Alicia"):
             with pytest.raises(InvalidInput, match="Did you mean Alice") as unknown:
                 await send_transfer(ledger, lookalike)

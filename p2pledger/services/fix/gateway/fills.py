@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Final
 
@@ -83,7 +83,7 @@ def parties_in_44(parties: Iterable[Fields]) -> list[Fields]:
 
 
 class Fills:
-    """Describes the fills of one tenant. Only the first fill in a book waits for the ledger, to learn its calendar."""
+    """Describes the fills of one tenant. Only the first fill in a book, or with a party, waits for the ledger."""
 
     def __init__(self, market: Market) -> None:
         self._market = market
@@ -91,8 +91,12 @@ class Fills:
         self._last: tuple[Book | None, int, tuple[str, ...]] = None, 0, ()
         """The market and dates of the last fill, cached because all fills of one block in one book share them."""
 
-    async def learn(self, executions: Iterable[Execution]) -> None:
-        """Read the calendars that ``describe`` needs for these executions."""
+    async def learn(self, executions: Sequence[Execution]) -> None:
+        """Read the names and calendars that the reports of these executions need."""
+        with allow_stale():
+            await self._market.learn_names(
+                {one for x in executions for one in (x.account, x.counterparty, x.book.venue)}
+            )
         for book in [each.book for each in executions if each.trade and each.book not in self._calendars]:
             if book not in self._calendars:
                 self._calendars[book] = await self._calendar(book)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
@@ -14,9 +14,9 @@ import trio
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client, ConnectionLost
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
-from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.names import fetch_node_names, rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.party_cache import fetch_names
+from p2pledger.client.api.party_cache import PartyCache, fetch_names
 from p2pledger.client.api.signing import keys_for
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.errors import StorageFailed
@@ -61,6 +61,12 @@ def code_of(asset: bytes) -> str:
     return asset_text(asset).partition("@")[0]
 
 
+async def _fetch_some_names(client: Client, required: list[str], optional: list[str]) -> Names:
+    """Look up these names, and those of the nodes: a party's name takes precedence over a node's."""
+    names = await fetch_names(client, required, [*optional, *(await fetch_node_names(client)).values()])
+    return replace(names, prefixes={})
+
+
 class Market:
     """One tenant's view of the ledger. Look-ups raise ``Refusal``, or the client's errors while no node answers."""
 
@@ -93,7 +99,8 @@ class Market:
 
         Raises InvalidInput if the ledger lacks a name of the configuration, or the key cannot sign.
         """
-        market = cls(client, config, await fetch_all_names(client))
+        accounts = [name for each in config.sessions for name in each.accounts.values() if name != ALL]
+        market = cls(client, config, await _fetch_some_names(client, [config.party, config.venue, *accounts], []))
         market.is_venue = "venue" in (await client.party(market.party)).roles and market._venue in (b"", market.party)
         signers = [market.party]
         if market.is_venue:
@@ -132,14 +139,14 @@ class Market:
             if len(self._looked_up) == _MAX_LOOKUPS:
                 self._names = await fetch_all_names(self.client)
             else:
-                new, old = await fetch_names(self.client, (), [text]), self._names
+                new, old = await _fetch_some_names(self.client, [], [text]), self._names
                 found = set(new.accounts.values()) - {each.account for each in self.client.genesis.members}
                 accounts = {name: account for name, account in old.accounts.items() if account not in found}
                 self._names = replace(
                     new, accounts=accounts | dict(new.accounts), imitated={*old.imitated, *new.imitated}
                 )
             self._looked_up.add(text)
-            self._called = {account: name for name, account in self._names.accounts.items()}
+            self._called |= {account: name for name, account in self._names.accounts.items()}
             self._described, self._found = {}, {}
         return self._names
 
@@ -149,6 +156,13 @@ class Market:
         Account names are left out, so the stream shows accounts in hexadecimal.
         """
         return Names({}, await all_decimals(self.client) if fresh else self._names.decimals)
+
+    async def learn_names(self, accounts: Iterable[bytes]) -> None:
+        """Look up the accounts that ``name_of`` will be asked about, unless they are known."""
+        if unknown := {account for account in accounts if account and account not in self._called}:
+            cache = PartyCache(self.client.genesis)
+            await cache.look_up(self.client, unknown)
+            self._called |= {account: cache.name_of(account) or "" for account in unknown}
 
     def name_of(self, account: bytes) -> str:
         return self._called.get(account) or account.hex()
@@ -222,6 +236,7 @@ class Market:
         venue, symbol, isin = await self._venue_of(message), symbol_of(message), isin_of(message)
         if not symbol and not isin:
             raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} is missing")
+        await self.learn_names([venue])
         found = await self.listed(venue, symbol, isin)
         if not found:
             wanted = " with ISIN ".join(text[:64] for text in (symbol, isin) if text)
@@ -255,6 +270,7 @@ class Market:
                     raise Refusal(Cause.LIMIT, f"there are over {_MAX_FOUND} books: name a venue or a security")
                 page = (await self.client.books(venue=venue, after=page.next)).statement
             found += page.lines
+        await self.learn_names(line.venue for line in found)
         return [line for line in found if message.get(Tag.Currency) in ("", code_of(line.money))]
 
     async def _venue_of(self, message: Fields) -> bytes:
