@@ -10,9 +10,19 @@ from collections import Counter
 from enum import Enum
 
 from p2pledger.market.conditions.custody import beneficiaries_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, sub_accounts_in
 from p2pledger.market.features.obligations.rows import Obligation
 from tests.market.twins.market import ASSETS, CASH, ISSUER, PRICE_FEN
-from tests.market.twins.routes.hazards import HEIR, Coupon, CreditLine, Default, Dividend, Sanction
+from tests.market.twins.routes.hazards import (
+    HEIR,
+    Coupon,
+    CreditLine,
+    Default,
+    Dividend,
+    Inheritance,
+    Sanction,
+    Suspension,
+)
 from tests.market.twins.routes.route import (
     ABROAD,
     BROKERS,
@@ -33,7 +43,11 @@ class Legitimate(Enum):
         "Interest goes to the party that should hold the units on the record date, and so does any income under a "
         "forward. The price of a later delivery allows for that."
     )
-    CLOSE_OUT = "A default ends a forward, so the other side gets its gain in money instead of the delivery."
+    CLOSE_OUT = (
+        "A default ends a forward, so the other side gets its gain in money instead of the delivery. A forward needs "
+        "no funding, so it also binds a party whose units are frozen or seized."
+    )
+    EX_FORWARD = "A forward brings no claim, so it is refused if agreed ex-dividend and due by the record date."
     ENTRY = "Holder rules apply to units that enter a register, also if their owner brings them there to sell them."
     NO_SALE = "In a subscription the issuer sells, so the seller's position and her obstacles do not matter."
 
@@ -48,10 +62,12 @@ def values(sale):
     books, found = sale.books, Counter()
 
     def add(owner, asset, units):
-        found[_PARTIES[owner], _KINDS[asset]] += units * (FEN_PER_CENT if asset == DOLLARS else 1)
+        party = _PARTIES[beneficial_owner_of(books, owner)]
+        found[party, _KINDS[asset]] += units * (FEN_PER_CENT if asset == DOLLARS else 1)
 
+    sub_accounts = [each for broker in BROKERS.values() for _, each in sub_accounts_in(books, broker)]
     for asset in _KINDS:
-        for owner in _PARTIES:
+        for owner in (*_PARTIES, *sub_accounts):
             add(owner, asset, books.holding(asset, owner).total)
         for broker in BROKERS.values():
             for customer, units in beneficiaries_of(books, broker, asset):
@@ -69,12 +85,15 @@ def is_allowed(route, hazards, used):
     def excuse(hazard):
         if route.way == "subscription" and getattr(hazard, "side", "") == "seller":
             return Legitimate.NO_SALE
-        if isinstance(hazard, CreditLine) and route.way in ("plain trade", "offer", "order book", "subscription"):
+        if isinstance(hazard, CreditLine) and route.way not in ("instruction", "later instruction", "forward", "repo"):
             return Legitimate.NO_CREDIT
         return None
 
     if route.registers == 2 and Sanction("seller") in hazards:
         used.add(Legitimate.ENTRY)
+        return False
+    if route.way == "forward" and Dividend(route.settlement_day, ex_day=TRADE_DAY) in hazards:
+        used.add(Legitimate.EX_FORWARD)
         return False
     excuses = {excuse(each) for each in hazards if each.forbids}
     if None not in excuses:
@@ -86,16 +105,23 @@ def is_closed_out(route, hazards):
     return route.way == "forward" and any(isinstance(each, Default) for each in hazards)
 
 
-def as_spot_sale(sale, hazards, used):
-    """Return the values after an allowed sale, restated as if the seller had delivered on the trade date."""
+def restated_values(sale, hazards, used, *, is_allowed):
+    """Return the values as if the seller had delivered on the trade date, or had agreed to no forbidden sale."""
     route, found = sale.route, values(sale)
+    heirs = {each.side: "heir" for each in hazards if isinstance(each, Inheritance) and not each.forbids}
 
     def restate(difference, source, target, **amounts):
         used.add(difference)
         for kind, units in amounts.items():
-            found[source, kind] -= units
-            found[target, kind] += units
+            found[heirs.get(source, source), kind] -= units
+            found[heirs.get(target, target), kind] += units
 
+    if not is_allowed:
+        waits = any(isinstance(each, Suspension | Sanction) and each.forbids for each in hazards)  # Nobody's fault.
+        for each in hazards:
+            if isinstance(each, Default) and route.way == "forward" and not sale.refusal and not waits:
+                restate(Legitimate.CLOSE_OUT, "buyer", "seller", fen=sale.quantity * (each.price_fen - PRICE_FEN))
+        return found
     if route.way == "subscription":
         restate(Legitimate.NO_SALE, "seller", "issuer", shares=sale.quantity, fen=-sale.quantity * PRICE_FEN)
     for each in hazards:

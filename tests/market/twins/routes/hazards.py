@@ -15,7 +15,7 @@ from p2pledger.primitives.market.instruments import InstrumentStatus, SetHolderR
 from p2pledger.primitives.market.offerings import Subscribe
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.orders import Order, Power
-from p2pledger.primitives.market.parties import Effect, IssueClaim, RoleNumber, SetPermission, TrustIssuer
+from p2pledger.primitives.market.parties import Allocate, Effect, IssueClaim, RoleNumber, SetPermission, TrustIssuer
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
@@ -40,7 +40,7 @@ BEFORE, BETWEEN, AFTER = when(0, 9), when(TRADE_DAY, 11), when(7, 9)
 """Before the seller's step, between hers and the buyer's, and after every route has settled."""
 HEIR = account("court")
 _TRADING = Transfer, Instruct, Affirm, Settle, PlaceOffer, TakeOffer, EnterTradingOrder, AgreeContract, OpenRepo
-_TRADING_CODES = tuple(sorted(each.code for each in (*_TRADING, Subscribe)))
+_TRADING_CODES = tuple(sorted(each.code for each in (*_TRADING, Subscribe, Allocate)))
 
 
 @described
@@ -149,7 +149,7 @@ class TrustLimit(Limit):
     """Limits the holding of the account in which the owner receives."""
 
     def operations(self, sale):
-        in_shares, holder = self.side == "buyer", sale.route.account(self.side)
+        in_shares, holder = self.side == "buyer", sale.account(self.side)
         limit = self.held(sale, in_shares=in_shares) + self.room(sale, in_shares=in_shares)
         yield SetLimit(holder, holder, LimitKind.TRUST, SHARE if in_shares else sale.money, limit)
 
@@ -161,19 +161,29 @@ class CreditLine(Limit):
     def operations(self, sale):
         in_shares = self.side == "seller"
         terms = LimitKind.CREDIT, SHARE if in_shares else sale.money, self.room(sale, in_shares=in_shares)
-        yield SetLimit(account("icbc"), sale.route.account(self.side), *terms)
+        yield SetLimit(account("icbc"), sale.account(self.side), *terms)
 
 
 @described
-class Inheritance(Hazard):
-    """Everything that the owner has after the sale passes to an heir."""
-
-    side: str
-
-    at = when(8, 9)
+class Inheritance(Prohibition):
+    """Everything that the owner has passes to an heir."""
 
     def operations(self, sale):
         yield self.order(Power.FORCED_TRANSFER, party=OWNERS[self.side], target=HEIR)
+
+
+@described
+class BrokerSeizure(Hazard):
+    """A court seizes the broker's present and future units of the share, or of the money."""
+
+    side: str
+    in_shares: bool = False
+
+    at = BETWEEN
+
+    def operations(self, sale):
+        scope = {"party": BROKERS[self.side], "asset": SHARE if self.in_shares else sale.money}
+        yield self.order(Power.FORCED_TRANSFER, target=HEIR, catches_later=True, **scope)
 
 
 @described
@@ -211,7 +221,7 @@ class Default(Hazard):
 
     def inputs(self):
         price = PublishValue(PUBLISHER, asset_text(SHARE), date(TRADE_DAY + 1), str(self.price_fen / 100))
-        freeze = self.order(Power.FREEZE, party=OWNERS[self.side], expires_ms=when(FORWARD_DAY + 2))
+        freeze = self.order(Power.FREEZE, party=OWNERS[self.side], catches_later=True, expires_ms=when(FORWARD_DAY + 2))
         yield Input(when(TRADE_DAY + 1, 9), lambda sale: [price, freeze])
 
 

@@ -9,7 +9,7 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from tests.market.twins.deal import Printed, described
 from tests.market.twins.market import day_of
 from tests.market.twins.pair import Result
-from tests.market.twins.routes.differences import as_spot_sale, is_allowed, is_closed_out, values
+from tests.market.twins.routes.differences import is_allowed, is_closed_out, restated_values
 from tests.market.twins.routes.hazards import Hazard
 from tests.market.twins.routes.route import WAYS, Route
 from tests.market.twins.shrink import simpler
@@ -50,7 +50,7 @@ def play(pair, rules_version):
         if has_settled != (allowed and not is_closed_out(route, pair.hazards)):
             result.findings.append(f"{route}: {'allowed' if allowed else 'forbidden'}, but {sale.refusal or stage}")
         result.counts[route.way.capitalize(), stage] += 1
-        ends.append((allowed, as_spot_sale(sale, pair.hazards, used) if allowed else values(sale)))
+        ends.append((allowed, restated_values(sale, pair.hazards, used, is_allowed=allowed)))
     (is_first_allowed, first), (is_second_allowed, second) = ends
     if is_first_allowed == is_second_allowed:
         second.subtract(first)

@@ -9,8 +9,10 @@ from dataclasses import replace
 from functools import cache
 
 from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.parties import sub_account_of
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus
+from p2pledger.market.features.repo.rows import RepoRow
 from p2pledger.market.features.settlement.rows import Settlement, require_instruction
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.contracts import AgreeContract, Eligible, PublishValue
@@ -19,7 +21,7 @@ from p2pledger.primitives.market.instruments import Accredit, Describe, Instrume
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.offerings import OpenOffering, Subscribe
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
-from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.market.parties import AccountKind, Allocate, OpenSubAccount, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side, TimeInForce
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
@@ -141,9 +143,27 @@ class Sale(Twin):
         super().__init__(Disturbance(), rules_version, ("share",))
         self.world = copy(_founded(rules_version, replace(route, way="")))
         self.route, self.refusal = route, ""
-        self.seller, self.buyer = map(route.account, OWNERS)
+        has_sub_accounts = rules_version >= OpenSubAccount.rules_version and route.way != "house trade"
+        self.pooled = () if has_sub_accounts else route.customers
         self.quantity, self.money, self.cash = lots * LOT, route.money, route.amount(lots * LOT * PRICE_FEN)
         self.unit_price = route.amount(PRICE_FEN) * 10**6
+
+    def account(self, side):
+        """Return the account in which a side trades. A broker opens a customer's sub-account when it first needs it."""
+        if side not in self.route.customers or self.pooled:
+            return self.route.account(side)
+        if not sub_account_of(self.books, BROKERS[side], OWNERS[side]):
+            refusal = self.transact([OpenSubAccount(BROKERS[side], _SALT, OWNERS[side])], self.world.now_ms)
+            assert not refusal, refusal
+        return sub_account_of(self.books, BROKERS[side], OWNERS[side])
+
+    @property
+    def seller(self):
+        return self.account("seller")
+
+    @property
+    def buyer(self):
+        return self.account("buyer")
 
     def offer(self):
         """Return the seller's operations, if this way lets her act first."""
@@ -174,16 +194,16 @@ class Sale(Twin):
         self.refusal = self.refusal or self.transact(operations, time_ms)
 
     def _cross(self, side, source, target):
-        crossing = Cross(self.route.account(side), source, target[12:], self.quantity, _SALT)
+        crossing = Cross(self.account(side), source, target[12:], self.quantity, _SALT)
         return [*self.taken(side, source, self.quantity), crossing, *self.given(side, target, self.quantity)]
 
-    # An operation that names no customer trades the house's part, so the broker allocates before and after it.
+    # Without sub-accounts, a broker trades the house's part, and allocates before and afterwards.
 
     def taken(self, side, asset, units):
-        return [Allocate(BROKERS[side], OWNERS[side], b"", asset, units)] * (side in self.route.customers)
+        return [Allocate(BROKERS[side], OWNERS[side], b"", asset, units)] * (side in self.pooled)
 
     def given(self, side, asset, units):
-        return [Allocate(BROKERS[side], b"", OWNERS[side], asset, units)] * (side in self.route.customers)
+        return [Allocate(BROKERS[side], b"", OWNERS[side], asset, units)] * (side in self.pooled)
 
     def for_seller(self, *operations):
         return [*self.taken("seller", SHARE, self.quantity), *operations]
@@ -194,7 +214,7 @@ class Sale(Twin):
     def _allocate_receipts(self, time_ms):
         if self.route.settlement_day > self.today and not self.refusal:
             return
-        for side in self.route.customers:
+        for side in self.pooled:
             for asset in (SHARE, ASSETS["successor"], CASH, DOLLARS):
                 units = self.books.holding(asset, BROKERS[side]).free - allocated(self.books, BROKERS[side], asset)
                 if units > 0:
@@ -277,14 +297,7 @@ class Forward(Sale):
         return self.books.row(ContractRow, ContractRow.key(self.terms.id)).status is ContractStatus.ENDED
 
 
-class Financing(Sale):
-    """No sale between the owners, but the buyer acquires the shares. Nothing else changes his holding."""
-
-    def has_settled(self):
-        return sum(self.books.holding(each, self.buyer).total for each in (SHARE, ABROAD)) > HELD_LOTS * LOT
-
-
-class Repo(Financing):
+class Repo(Sale):
     """An open repo without a haircut, whose cash the ledger derives from the published price."""
 
     def agree(self):
@@ -293,17 +306,25 @@ class Repo(Financing):
             OpenRepo(self.seller, self.buyer, _SALT, RepoKind.TITLE_TRANSFER, SHARE, self.quantity, self.money),
         ]
 
+    def has_settled(self):
+        return any(row.is_running for _, row in self.books.rows(RepoRow))
 
-class Subscription(Financing):
+
+class Subscription(Sale):
     """The issuer sells instead."""
 
     def agree(self):
         offering = OpenOffering(ISSUER, _SALT, SHARE, self.quantity, self.unit_price, self.money, EXPIRES_AT, "New")
         return [offering, Subscribe(self.buyer, offering.id, self.quantity)]
 
+    def has_settled(self):
+        before = _founded(self.world.rules_version).books
+        return self.books.holding(self.money, ISSUER).total > before.holding(self.money, ISSUER).total
+
 
 WAYS = {
     "plain trade": PlainTrade,
+    "house trade": PlainTrade,  # The broker uses no sub-account, as before rules version 7.
     "instruction": Instruction,
     "later instruction": Instruction,
     "offer": Offer,
