@@ -53,3 +53,9 @@ def test_accounts_decimals_and_salts_are_not_cached():
     opening = {"opener": "alice", "policy": f"1 of {'cd' * 32}"}
     for salt in (SALT, bytes(16)):
         assert try_parse_operation("open", opening, NAMES, print, salt).salt == salt
+
+
+@pytest.mark.parametrize("name", ["alice/bob", ALICE.hex()[:12]])
+def test_a_party_cannot_capture_the_spelling_of_another_account(name):
+    names = replace(NAMES, accounts={**NAMES.accounts, name: b"x" * 32})
+    assert not parse_both_ways("transfer", {"source": "bob", "target": name, "asset": ASSETS[0], "amount": "1"}, names)

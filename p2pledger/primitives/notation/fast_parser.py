@@ -4,8 +4,8 @@ The schema is read once for each set of given fields. That yields the defaults, 
 for each. Values that recur, such as assets, dates and choices, are parsed by ``parse_scalar`` and cached. The caches
 are bounded, and hold only functions of the text: accounts and decimals come from the caller's ``Names`` every time.
 
-The fast parser reports no errors. It declines invalid input, possible prefixes of accounts, and lists or records that
-are written as text. The caller then uses ``parse_operation``.
+The fast parser reports no errors. It declines invalid input, possible prefixes and sub-accounts, and lists or records
+that are written as text. The caller then uses ``parse_operation``.
 """
 
 from __future__ import annotations
@@ -194,7 +194,7 @@ def _parse_list(field: forms.ListOf, parse_item: _Parser, plain: PlainValue, con
 def _parse_account(field: forms.Account, plain: PlainValue, context: _Context, asset: bytes) -> Any:
     if not (isinstance(plain, str) and plain):
         return _parse_bytes(field, plain, context, asset)
-    if _ACCOUNT_PREFIX.fullmatch(plain) or not (account := context.names.find_account(plain)):
+    if "/" in plain or _ACCOUNT_PREFIX.fullmatch(plain) or not (account := context.names.find_account(plain)):
         raise _Declined
     return account
 
