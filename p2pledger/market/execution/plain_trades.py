@@ -28,7 +28,7 @@ from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.schema.forms import Operation
 
-_DESCRIBED: Final = frozenset(kind.code for kind in (TakeOffer, PayAcross, Allocate, *REPO.rules))
+_DESCRIBED: Final = frozenset({TakeOffer.code, PayAcross.code, Allocate.code, *(kind.code for kind in REPO.rules)})
 """The operations whose movements of free units belong to business that has a description of its own."""
 _RULED: Final = int(AssetFlag.PERMISSIONED | AssetFlag.CLAIMS)
 

@@ -11,6 +11,7 @@ from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Ins
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.parties import Allocate, Effect, OpenSubAccount, RoleNumber, SetPermission
+from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
@@ -18,9 +19,12 @@ from p2pledger.primitives.text.rates import read_rate
 from tests.market.credit_world import SSE, checked, figures, grant
 from tests.market.execution.metering import CAROL, with_pool
 from tests.market.features.contracts.contracts import agreed, forward
+from tests.market.features.corporate_actions import reorganising
+from tests.market.features.cross_ledger import ledgers
 from tests.market.features.exchange.venue import ask, bid, listed
 from tests.market.features.programs.sample_programs import DESK, call, deploy
-from tests.market.market_world import BOND, CASH, OTHER_CASH, account, founded, in_bulk, with_money
+from tests.market.features.restrictions import company
+from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account, founded, in_bulk, with_money
 from tests.market.trades.routes import IMMEDIATE, WAYS, bar, prepare
 from tests.market.trading import TODAY, affirm, dvp, instruct, offer, salt
 
@@ -152,3 +156,20 @@ def test_a_customer_can_be_barred_but_needs_no_permission_of_her_own(effect):
         expected = ("not_permitted", "a permission bars the customer") if is_barred else ("ok", "")
         assert world.judged(each, "broker")[::2] == expected
     assert checked(world, hers.id, BOND, 1) == ("restricted", 0)
+
+
+def test_a_bar_on_the_money_stops_a_restricted_sale_and_a_tender():
+    world = company.restricted()
+    bar(world, ALICE, sale := company.offer(world), register=b"ICBC")
+    world.refuse("not_permitted", sale, "alice", rule="barred")
+    world = reorganising.with_outturns(founded())
+    tender = reorganising.announce(world, reorganising.VOLUNTARY["tender"])
+    bar(world, ALICE, Elect, register=b"ICBC")
+    world.refuse("not_permitted", Elect(ALICE, tender.id, SHARE, 10), "alice", rule="barred")
+
+
+def test_a_barred_party_does_not_buy_with_money_on_another_ledger():
+    here, there = ledgers.linked()
+    earmark = ledgers.trade((here, (ALICE, BOB, SHARE, 1)), (there, (BOB, ALICE, CASH, 1))).earmark(here.hash)
+    bar(here, BOB, earmark)
+    here.refuse("not_permitted", earmark, "alice", rule="barred")
