@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     import p2pledger.core as core
     from p2pledger.client.access.connecting import connect
     from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.client.api.approvals import ApprovalRequest
     from p2pledger.client.api.bulk import PartlyDone
     from p2pledger.client.api.client import Client, Outcome, Refused
     from p2pledger.client.api.deliveries import NotFinalInTime, WentBack
@@ -70,6 +71,7 @@ if TYPE_CHECKING:
 __version__ = "0.4.0"
 
 __all__ = [
+    "ApprovalRequest",
     "BadConfiguration",
     "CannotConnect",
     "Changed",
@@ -143,6 +145,7 @@ _HOMES = {
     "Client": "p2pledger.client.api.client",
     "Cluster": "p2pledger.cluster.local",
     "Define": _TRANSACTIONS,
+    "ApprovalRequest": "p2pledger.client.api.approvals",
     "Draft": "p2pledger.client.api.drafts",
     "KeyFile": "p2pledger.client.access.keyfiles",
     "SignerFailed": "p2pledger.primitives.errors",

@@ -1798,6 +1798,42 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
         )),
     ),
+    231: (  # request_approval
+        (7, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("bytes", 32, 32),
+            ("number", 1, 10000),
+            ("number", 0, 18446744073709551615),
+            ("text", 0, 200),
+        )),
+    ),
+    232: (  # add_approval_step
+        (7, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("list", 1, 33, False, ("bytes", 1, 33792)),
+            ("bytes", 32, 32),
+        )),
+    ),
+    233: (  # decide_approval
+        (7, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("switch",),
+            ("bytes", 0, 1250),
+            ("text", 0, 200),
+        )),
+    ),
+    234: (  # execute_approved
+        (7, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 1, 10000),
+            ("list", 1, 16, False, ("bytes", 32, 32)),
+        )),
+    ),
     235: (  # open_rscoin_period
         (5, 0, (
             ("bytes", 32, 32),

@@ -164,7 +164,7 @@ _PARTY: Final = _group(
 
 _ACCOUNT: Final = _group(
     "account",
-    "Open accounts; positions, escrows, freezes and key recovery.",
+    "Open accounts; positions, approvals, freezes and key recovery.",
     _moved("positions", "Show holdings by bucket, with their encumbrances.", "holdings.positions:positions"),
     _moved("follow", "Stream the events of an account.", "holdings.follow:follow"),
     _moved("look-through", "List the beneficial owners of an omnibus holding.", "holdings.positions:look_through"),
@@ -174,6 +174,12 @@ _ACCOUNT: Final = _group(
         Entry("secret", "Show a hash lock's status and revealed secret.", "holdings.escrow:secret"),
     ),
     _group("orders", "Issue, list and appeal regulatory orders.", target="oversight.orders:orders_app", was="orders"),
+    _group(
+        "approval",
+        "Approve or reject what a colleague has prepared.",
+        _group("raw", "The ledger operations behind these commands."),
+        target="trading.approvals:app",
+    ),
     _group("recovery", "Replace lost or stolen keys.", target="governance.recovery:app", was="recovery"),
 )
 
@@ -547,6 +553,7 @@ ABOUT_TASKS: Final = {
     "report_milestone vote_in_campaign leave_campaign": (
         "'p2pledger company campaign show ID' shows a campaign; 'report', 'vote' and 'leave' are in that group"
     ),
+    "approve_request": "'p2pledger account approval show ID' shows a request; 'approve' or 'reject' answers it",
     "sign_draft": "'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it",
     "send_quote accept_quote": "'p2pledger market board quote', 'accept' or 'decline' answers a request or a quote",
     "elect": "'p2pledger asset action elect' chooses an option; 'asset action show ID' lists them",

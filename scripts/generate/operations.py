@@ -51,6 +51,7 @@ TITLES = {
     "recovery": "Key recovery",
     "repo": "Repos and pledges",
     "restrictions": "Transfer restrictions",
+    "approvals": "Approval requests",
     "rscoin": "RSCoin",
 }
 """The title of a feature's page, where its name is not enough."""

@@ -44,6 +44,7 @@ PUBLIC_METHODS = {
     "ledger": {
         "Ledger": """aclose all_of ballots board book books buy call_program campaign cancel_trading_order
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
+            approval approvals approve reject request_approval
             draft_of draft_program_call drafts each_of enter_pool events executions find_outcome holdings
             leave_pool lodge_tickets
             market names negotiations offering offerings operation outturns post posted program program_events
@@ -77,6 +78,7 @@ PUBLIC_METHODS = {
         "ExternalSigner": "close is_external sign unlock",
         "Pkcs11Token": "generate key",
         "Draft": "check decode encode id load merge missing rows save sign signatures signed text",
+        "ApprovalRequest": "id status text",
         "PostedDraft": "id missing status text",
     },
     "transactions": {

@@ -44,7 +44,7 @@ PYTHON_GROUPS = {
     ),
     "cluster": ("Clusters and nodes", "Cluster run_node Node Genesis"),
     "events": ("Events", "Event Moved Changed Execution"),
-    "signing": ("Keys and drafts", "Keypair KeyFile ExternalSigner Pkcs11Token Draft PostedDraft"),
+    "signing": ("Keys and drafts", "Keypair KeyFile ExternalSigner Pkcs11Token Draft PostedDraft ApprovalRequest"),
     "client": ("Client", "Client"),
     "transactions": ("Transactions", "Transaction SignedTransaction delivery_versus_payment asset_id Reason"),
     "operation-classes": ("Operation classes", "Transfer Lock Release Issue Redeem Define Open SetPolicy"),

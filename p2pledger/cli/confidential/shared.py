@@ -28,12 +28,16 @@ OnceOption = Annotated[
 AssetArgument = Annotated[str, typer.Argument(help="The asset, such as CND100000017@CSDC.")]
 
 
-def is_confidential(confidential: bool, once: str, simulate: bool, max_fee: int | None, draft: Path | None) -> bool:
+def is_confidential(
+    confidential: bool, once: str, simulate: bool, max_fee: int | None, draft: Path | bool | None
+) -> bool:
     """Check the options that depend on ``--confidential``, and return that flag. Raises InvalidInput for a conflict."""
     from p2pledger.primitives.errors import InvalidInput
 
-    if confidential and (simulate or max_fee is not None or draft is not None):
-        raise InvalidInput("--simulate, --max-fee and --draft cannot be used with --confidential", code="usage")
+    if confidential and (simulate or max_fee is not None or draft):
+        raise InvalidInput(
+            "--simulate, --max-fee, --for-approval and --draft cannot be used with --confidential", code="usage"
+        )
     return confidential
 
 

@@ -10,6 +10,7 @@ import typer
 
 from p2pledger.cli.options import Common, Only, SignerOption
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
+from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
+    from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["app"]
 
@@ -44,7 +46,7 @@ _Title = Annotated[str, typer.Option("--title", help="The proposal's title, if t
 _UnknownRules = Annotated[
     bool, typer.Option("--unknown-rules", help="Accept a rules version that this release cannot execute.")
 ]
-_Proposing = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "as_json", "draft")]
+_Proposing = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "as_json", "draft", "for_approval")]
 
 
 @app.command()
@@ -349,6 +351,14 @@ def _send(
     refuse_simulated_draft(sending.simulate, sending.draft)
     remote = RemoteNetwork(sending.directory)
     members, nodes = remote.consortium.member_keys, remote.consortium.node_keys
+
+    async def build(client: Client) -> list[list[Operation]]:
+        names = await known_names(client, remote)
+        return [[await operation_by(client, account_named_by(names, by), names)]]
+
+    if sending.for_approval:
+        request_approval(remote, build, sending.node, sending.timeout, sending.as_json)
+        return
 
     async def run() -> Draft | tuple[Ending, str, ProposalLine | None]:
         async with remote.connect(node=sending.node) as client:

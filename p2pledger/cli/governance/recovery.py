@@ -27,7 +27,7 @@ __all__ = ["app"]
 
 app = typer.Typer(help="Replace lost or stolen keys.", no_args_is_help=True)
 
-_Sending = Annotated[Sending, Only("directory", "node", "timeout", "draft", "as_json")]
+_Sending = Annotated[Sending, Only("directory", "node", "timeout", "draft", "as_json", "for_approval")]
 ByOption = Annotated[list[str], typer.Option("--by", metavar="WHO", help="A signer; may be repeated.")]
 NewKeyOption = Annotated[
     list[str], typer.Option("--new-key", metavar="KEY", help="A public key, or its key file; may be repeated.")
@@ -165,7 +165,7 @@ def cancel(who: WhoArgument, by: ByOption, sending: _Sending) -> None:
 
 def _send(operation: str, who: str, fields: dict[str, str], sending: Sending) -> None:
     send_operation(operation, {"account": who, **fields}, None, **asdict(sending))
-    if not (sending.draft or sending.as_json):
+    if not (sending.draft or sending.for_approval or sending.as_json):
         show(who, sending.directory, sending.node)
 
 

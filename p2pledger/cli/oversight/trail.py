@@ -194,6 +194,7 @@ def _authority_text(authority: Authority) -> str:
     weight = f"weight {authority.weight} of {authority.threshold} needed"
     if authority.draft:
         return f"{authority.who}{roles}: by its signature on draft {authority.draft.hex()}"
+    keys += f" on approval request {authority.approval.hex()}" if authority.approval else ""
     short = ", NOT ENOUGH" if authority.weight < authority.threshold else ""
     return f"{authority.who}{roles}: keys {keys}, {weight} by policy version {authority.policy_version}{short}"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -22,6 +22,7 @@ from p2pledger.cli.programs.shared import (
     run_plain,
     tell_simulation,
 )
+from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.sending import Sending, TimeoutOption, find_repeated, finish, refuse_simulated_draft, with_key
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.program_calls import PreparedCall
     from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.schema.forms import Operation
 
 _Source = Annotated[Path, typer.Argument(metavar="FILE", help="The Vyper source.")]
 
@@ -49,9 +51,19 @@ def _send(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.idempotency import request_digest
     from p2pledger.client.api.program_calls import simulate_with_details
+    from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES
 
     refuse_simulated_draft(sending.simulate, sending.draft)
     remote, request = RemoteNetwork(sending.directory), request_digest([("program", {"by": who, **written})])
+
+    async def build(client: Client) -> Sequence[Sequence[Operation]]:
+        return (await prepare(client, await known_names(client, remote))).transactions(MAX_DRAFT_BYTES)
+
+    if sending.for_approval:
+        request_approval(
+            remote, build, sending.node, sending.timeout, sending.as_json, once=sending.once, content=request
+        )
+        return
 
     async def run() -> Callable[[], None]:
         async with remote.connect(remote.member_if_local(who), sending.node) as client:

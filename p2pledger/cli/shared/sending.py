@@ -9,6 +9,7 @@ import typer
 
 from p2pledger.cli.options import JsonOption, Only, Target
 from p2pledger.cli.output import emit, lacks_text, say, say_refusal
+from p2pledger.cli.shared.approvals import ForApprovalOption, request_approval
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.views import plain_of
@@ -57,8 +58,11 @@ class Sending(Target):
     as_json: JsonOption = False
     draft: DraftOption = None
     once: KeyOption = ""
+    for_approval: ForApprovalOption = False
 
     def __post_init__(self) -> None:
+        if self.for_approval and (self.simulate or self.draft is not None or self.max_fee is not None):
+            raise InvalidInput("--for-approval cannot be used with --simulate, --draft or --max-fee", code="usage")
         if self.once and self.draft is not None:
             raise InvalidInput("--once cannot be used with a draft", hint="A draft settles at most once", code="usage")
 
@@ -70,7 +74,15 @@ class Sending(Target):
         operations: Callable[[dict[bytes, int]], Sequence[Operation]],
         **more: str,
     ) -> Ending | None:
-        """Call ``send`` with these options."""
+        """Call ``send`` with these options, or request approval."""
+        from p2pledger.client.access.remote import decimals_of
+
+        async def build(client: Client) -> list[Sequence[Operation]]:
+            return [operations(await decimals_of(client, assets))]
+
+        if self.for_approval:
+            request_approval(remote, build, self.node, self.timeout, self.as_json, once=self.once)
+            return None
         return send(
             remote,
             signers,
@@ -87,11 +99,13 @@ class Sending(Target):
         )
 
 
-DirectSending = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json")]
+DirectSending = Annotated[
+    Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json", "for_approval")
+]
 """The sending options of a command that cannot write a draft."""
 PlainSending = Annotated[Sending, Only("directory", "node", "timeout", "as_json")]
 """The sending options of a command that only sends and waits."""
-DraftSending = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "draft")]
+DraftSending = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "draft", "for_approval")]
 """The sending options of a command that sends and waits, or writes a draft."""
 
 

@@ -9,6 +9,7 @@ import typer
 
 from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.shared.approvals import ForApprovalOption
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption, ended
@@ -59,6 +60,7 @@ def sign(
     timeout: TimeoutOption = 60.0,
     to_file: DraftOption = None,
     accept_risk: AcceptRiskOption = False,
+    for_approval: ForApprovalOption = False,
 ) -> None:
     """Sign a draft, in its file or on the ledger. On the ledger the last signature executes it.
 
@@ -72,6 +74,11 @@ def sign(
     from p2pledger.client.api.drafts import require_posted_contents
     from p2pledger.primitives.errors import InvalidInput
 
+    if for_approval:
+        if key or to_file or not who or len(who) > 1 or not posted_drafts.identifier_in(file):
+            raise InvalidInput("--for-approval takes a posted draft and one account, and no file", code="usage")
+        posted_drafts.request_signature(str(file), who[0], common, timeout)
+        return
     if identifier := posted_drafts.identifier_in(file):
         posted_drafts.sign_posted(
             identifier, who or (), key, common.directory, common.node, timeout, common.as_json, to_file, accept_risk

@@ -269,6 +269,9 @@ def _print(report: Report) -> None:
         drafts = [(draft, "; ".join(names)) for draft, names in report.drafts.items()]
         print(table(("draft", "has yet to sign"), drafts[:_MAX_DRAFTS_SHOWN]))
         say("Each signer runs 'p2pledger draft list WHO' and 'p2pledger draft sign ID WHO'. Then import again.")
+    for request, count in report.approvals.items():
+        print(f"in approval request {request}: {counted(count, 'step')}")
+        say(f"next: a colleague runs 'p2pledger account approval show {request[:16]}', then 'approve' or 'reject'")
     for each in report.breaks:
         print(f"BREAK  {each}")
     if report.is_dry_run:

@@ -23,6 +23,7 @@ from typer.core import TyperGroup
 from p2pledger._compat.imports import moved_names
 from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import confirm, warn
@@ -243,6 +244,7 @@ def send_operation(
     *,
     whole_units: bool = False,
     once: str = "",
+    for_approval: bool = False,
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft."""
     import time
@@ -281,6 +283,14 @@ def send_operation(
             operation = replace(operation, leg_count=len(operation.legs))
         return await with_current_terms(client, operation, given), names
 
+    async def build(client: Client) -> list[list[Operation]]:
+        return [[(await asked_for(client))[0]]]
+
+    if for_approval:
+        if sign:
+            raise InvalidInput("--for-approval cannot be used with --sign", code="usage")
+        request_approval(remote, build, node, timeout, as_json, once=once, content=request)
+        return
     if draft is not None:
 
         async def leave(path: Path) -> Draft:
@@ -367,7 +377,7 @@ async def _signing(
     try:
         return await find_payer_and_keys(client, (operation,), keys.values(), names)
     except InvalidInput as error:
-        if error.code == "no_key":
+        if error.code == "no_key" and "--for-approval" not in error.hint:
             error.where, error.hint = (
                 str(remote.directory / "keys"),
                 "Write a draft for it to sign with --draft FILE. If the key is yours, put its file there",

@@ -11,6 +11,7 @@ import typer
 
 from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
+from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
@@ -179,6 +180,23 @@ def sign_posted(
     draft = _session(leave, directory, node, who[0])
     draft.save(path)
     tell_draft(draft, path, as_json=as_json)
+
+
+def request_signature(identifier: str, who: str, common: Common, timeout_s: float) -> None:
+    """Ask an account's other keys to approve its signature on a posted draft."""
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.posted import PostedDrafts
+
+    remote = RemoteNetwork(common.directory)
+
+    async def build(client: Client) -> list[Sequence[Operation]]:
+        drafts = PostedDrafts(client, (), await known_names(client, remote), timeout_s)
+        draft = await drafts.signature_draft(
+            await _draft_named(drafts, identifier), account_named_by(drafts.names, who)
+        )
+        return [draft.transaction.operations]
+
+    request_approval(remote, build, common.node, timeout_s, common.as_json)
 
 
 def _session(

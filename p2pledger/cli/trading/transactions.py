@@ -20,7 +20,9 @@ if TYPE_CHECKING:
     from p2pledger.primitives.chain.transactions import Operation
 
 app = typer.Typer(help="Send transactions.", no_args_is_help=True)
-_Paying = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json", "draft")]
+_Paying = Annotated[
+    Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json", "draft", "for_approval")
+]
 
 
 @app.command(cls=AmountCommand)
@@ -44,7 +46,7 @@ def transfer(
     from p2pledger.primitives.names import asset_id
 
     remote = RemoteNetwork(sending.directory, hides_lookups=confidential)
-    if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft):
+    if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft or sending.for_approval):
         arguments = source, target, asset, amount
         settle(
             remote,
@@ -90,7 +92,7 @@ def trade(
     from p2pledger.primitives.names import asset_id
 
     remote = RemoteNetwork(sending.directory, hides_lookups=confidential)
-    if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft):
+    if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft or sending.for_approval):
         arguments, total = (seller, buyer, security, quantity), f"{price} {money}"
         settle(
             remote,

@@ -167,7 +167,7 @@ class PostedDrafts:
                 and line.id == PostDraft(by, body.salt, operations, line.expires_ms).id
             ):
                 return (await self._read_with_retry(partial(self._with_names, [self._verify_draft(line, line.id)])))[0]
-        post = PostDraft(by, body.salt, operations, _deadline_ms(deadline, max(now_ms, ledger_ms)))
+        post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)))
         asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
         signs = sign and by in asked and len(asked) > 1
         (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
@@ -252,7 +252,7 @@ def _to_post_operation(line: DraftLine) -> PostDraft:
     return PostDraft(line.by, bytes.fromhex(line.salt), tuple(map(bytes.fromhex, line.operations)), line.expires_ms)
 
 
-def _deadline_ms(deadline: str | timedelta, now_ms: int) -> int:
+def deadline_ms(deadline: str | timedelta, now_ms: int) -> int:
     if isinstance(deadline, timedelta):
         return max(0, now_ms + deadline // timedelta(milliseconds=1))
     text = normalise_characters(str(deadline)).strip()

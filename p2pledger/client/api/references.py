@@ -38,7 +38,16 @@ _MAX_REFERENCE_MATCHES: Final = 1_000
 _MIN_INTENDED_PREFIX_DIGITS: Final = 8
 """The number of digits from which a text that matches an identifier's prefix is taken to be meant as that prefix."""
 _FILLED_FROM_RECORDS: Final = frozenset(
-    ["appoint_proxy", "bid_rate", "cast_ballot", "exercise_first_refusal", "reveal_secret", "subscribe", "tag_along"]
+    [
+        "appoint_proxy",
+        "bid_rate",
+        "cast_ballot",
+        "exercise_first_refusal",
+        "reveal_secret",
+        "set_policy",
+        "subscribe",
+        "tag_along",
+    ]
 )
 """The operations that ``_fill_from_records`` is applied to."""
 _RETIRED_HINT: Final = ". It may have retired: ask a node with an index that reaches back to that day"
@@ -269,11 +278,25 @@ async def _fill_from_records(client: Queries, names: Names, operation: str, fiel
     from p2pledger.client.api.subscribing import convert_quantities, require_reveal_due
     from p2pledger.client.api.voters import infer_voter_fields
 
+    if operation == "set_policy":
+        return await _add_policy_version(client, names, fields)
     fields = await _add_sale_asset(client, operation, fields)
     if operation == "reveal_secret":
         await require_reveal_due(client, names, fields)
     fields = await infer_voter_fields(client, names, operation, fields)
     return await convert_quantities(client, operation, fields)
+
+
+async def _add_policy_version(client: Queries, names: Names, fields: dict[str, Any]) -> dict[str, Any]:
+    """Add the account's next version to a policy that is written without one."""
+    from p2pledger.primitives.chain.transactions import SetPolicy
+    from p2pledger.primitives.notation.operations import parse_operation
+
+    operation, text = parse_operation("set_policy", fields, names), fields["policy"]
+    assert isinstance(operation, SetPolicy)
+    if not isinstance(text, str) or re.search(r" version \d+$", text.strip(), re.IGNORECASE):
+        return fields
+    return {**fields, "policy": f"{text.strip()} version {(await client.party(operation.account)).policy[2] + 1}"}
 
 
 async def _add_sale_asset(client: Queries, operation: str, fields: dict[str, Any]) -> dict[str, Any]:

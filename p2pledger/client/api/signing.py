@@ -48,4 +48,5 @@ def local_signing_keys(party: PartyAnswer, by_public: Mapping[bytes, Keypair], n
         hint = f"See: p2pledger account recovery show {name}"
         raise InvalidInput(f"the guardians of {name} have suspended its keys", hint=hint, code="suspended")
     hint = "Add its keys, or make a draft for it to sign"
+    hint += ". With some of its keys, use --for-approval or request_approval" if held else ""
     raise InvalidInput(f"{name} has to sign, but its keys are not available here", hint=hint, code="no_key")

@@ -22,6 +22,8 @@ from nacl.signing import SigningKey
 
 SIGN_DRAFT_CODE = 46
 """The code of ``sign_draft``. It approves operations by their hash, so it could hide any refused operation."""
+APPROVAL_CODES = (231, 233)
+"""The codes of ``request_approval`` and ``decide_approval``, which do the same."""
 ALLOWANCE_FIELD_INDEXES = {217: 6, 218: 5}
 """By operation code (deploy_program and call_program), the index of the allowances among the operation's fields."""
 
@@ -56,7 +58,7 @@ def handle_request(
             return {"refused": "the transaction does not match the message"}
         operations = msgpack.unpackb(body)[6]
         for code, *_ in operations:
-            if code in refused or ((refused or limits) and code == SIGN_DRAFT_CODE):
+            if code in refused or ((refused or limits) and code in (SIGN_DRAFT_CODE, *APPROVAL_CODES)):
                 return {"refused": f"operation {code} is not allowed"}
         for asset, units in total_allowances(operations).items():
             if limits and units > limits.get(asset, 0):

@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
 from p2pledger.market.conditions.parties import holder_of, party_named, same_party
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.approvals import ExecuteApproved
 from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
@@ -116,6 +117,6 @@ def require_may_sign(books: Books, account: bytes, operation: Operation, transac
 def _winds_down(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> bool:
     if operation.one_way_deliverer():
         # With a leg from another deliverer it would be a trade.
-        givers = {one.one_way_deliverer() for one in transaction if not isinstance(one, ExecuteDraft)}
+        givers = {one.one_way_deliverer() for one in transaction if not isinstance(one, ExecuteDraft | ExecuteApproved)}
         return all(giver and same_party(books, account, giver) for giver in givers)
     return operation.is_allowed_for_expelled(account)

@@ -6,7 +6,7 @@ A block names batches; here they arrive as columns, checked and in the order in 
     1. it is valid neither for a height that has passed nor for one too far ahead,
     2. it was not executed before,
     3. the fee is not above what the payer allows,
-    4. all required accounts have signed it or a posted draft, checked against the state before it,
+    4. all required accounts have signed it, a posted draft or an approval request, checked against the state before it,
        and no expelled member does new business,
     5. the payer has the fee, and the block has room for its gas;         up to here a refusal leaves no trace,
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
@@ -78,6 +78,7 @@ from p2pledger.market.execution.plain_trades import conclude_plain_trade
 from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import Surcharges
+from p2pledger.market.features.approvals.rules import clerk_account
 from p2pledger.market.features.confidential.legs import verify_ahead
 from p2pledger.market.features.drafts.rules import signed_before
 from p2pledger.market.features.escrow.claims import claim_deferred, fulfilments_in, only_claims
@@ -474,11 +475,12 @@ def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext
 def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
     """Check the signatures of the fee payer, and then of the accounts that each operation's rule requires."""
     try:
-        if _require_authority(books, payer := signed.transaction.fee_payer, signed.signers) != payer:
+        payer, by_draft = signed.transaction.fee_payer, clerk_account(books, signed)
+        is_free = not (place.spec.parameters.least_fee or signed.transaction.once)
+        if _require_authority(books, payer, signed.signers, by_draft if is_free else ()) != payer:
             require_customer_business(books, place, payer, None, signed.transaction.operations)
     except Refused as refusal:
         return _refusal_at(WHOLE_TRANSACTION, refusal, place)
-    by_draft: tuple[bytes, ...] = ()
     for index, operation in enumerate(signed.transaction.operations):
         try:
             for account in RULES[type(operation)].must_sign(books, operation):
@@ -486,7 +488,7 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
                 if _require_authority(books, account, signed.signers, by_draft) != account:
                     require_customer_business(books, place, account, operation, signed.transaction.operations)
             if type(operation) is ExecuteDraft:
-                by_draft = signed_before(books, signed.transaction.operations, index, operation.draft)
+                by_draft += signed_before(books, signed.transaction.operations, index, operation.draft)
         except Refused as refusal:
             return _refusal_at(index, refusal, place)
     return Reason.OK, 0, ""

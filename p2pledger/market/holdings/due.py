@@ -90,6 +90,7 @@ class DueKind(IntEnum):
     SEGREGATE_SHARES = 168
     UNMATCHED_TIMEOUT = 176
     REVIEW_UNMATCHED = 177
+    APPROVAL_EXPIRY = 230
 
 
 @dataclass(frozen=True, slots=True)

@@ -2189,6 +2189,48 @@ static const struct field FIELDS_230_0[] = {
 };
 static const struct schema SCHEMAS_230[] = {{FIELDS_230_0, 5, 1, 0}, {NULL, 0, 0, 0}};
 
+/* request_approval */
+static const struct field FIELDS_231_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 1, 10000},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 200},
+};
+static const struct schema SCHEMAS_231[] = {{FIELDS_231_0, 7, 6, 0}, {NULL, 0, 0, 0}};
+
+/* add_approval_step */
+static const struct field FIELDS_232_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 1, 1, 33},
+        {FIELD_BYTES, 0, 1, 33792},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_232[] = {{FIELDS_232_0, 7, 5, 0}, {NULL, 0, 0, 0}};
+
+/* decide_approval */
+static const struct field FIELDS_233_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_BYTES, 0, 0, 1250},
+    {FIELD_TEXT, 0, 0, 200},
+};
+static const struct schema SCHEMAS_233[] = {{FIELDS_233_0, 7, 5, 0}, {NULL, 0, 0, 0}};
+
+/* execute_approved */
+static const struct field FIELDS_234_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 1, 10000},
+    {FIELD_LIST, 1, 1, 16},
+        {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_234[] = {{FIELDS_234_0, 7, 4, 0}, {NULL, 0, 0, 0}};
+
 /* open_rscoin_period */
 static const struct field FIELDS_235_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -2656,6 +2698,10 @@ static const struct schema *const SCHEMAS[] = {
     [228] = SCHEMAS_228,
     [229] = SCHEMAS_229,
     [230] = SCHEMAS_230,
+    [231] = SCHEMAS_231,
+    [232] = SCHEMAS_232,
+    [233] = SCHEMAS_233,
+    [234] = SCHEMAS_234,
     [235] = SCHEMAS_235,
     [236] = SCHEMAS_236,
     [237] = SCHEMAS_237,

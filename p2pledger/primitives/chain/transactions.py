@@ -225,7 +225,7 @@ class SetPolicy(Operation):
     account: Account
     """The account whose policy is replaced."""
     policy: Policy
-    """The new keys and threshold. Its version must be the current one plus 1."""
+    """The new keys and threshold. Its version is the current one plus 1, which commands and calls fill in."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -153,6 +153,7 @@ class Gate(Enum):
     INTEREST_BEFORE_PRINCIPAL = 7, "A short issuer's money funds a bond's overdue coupons before its principal."
     PAYMENTS_SETTLE_JOINTLY = 7, "Payments of contracts that are due together and covered together cause no default."
 
+    APPROVALS = 7, "One key of an account can prepare steps, which its other keys approve on the ledger."
     IDEMPOTENCY_KEYS = 7, "A transaction may carry an idempotency key, whose repeats are refused for at least a day."
     FACE_VALUES = 7, "A security can have a face value, which a split divides."
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.primitives.market.actions import ACTION_OPERATIONS
+from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
@@ -95,6 +96,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *PROGRAM_OPERATIONS,
     # Trades across ledgers, from 225.
     *CROSS_LEDGER_OPERATIONS,
+    # Approval requests, from 231.
+    *APPROVAL_OPERATIONS,
     # RSCoin, from 235.
     *RSCOIN_OPERATIONS,
     # Confidential pools, from 241.

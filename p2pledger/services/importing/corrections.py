@@ -83,6 +83,7 @@ class Corrections:
         await sender.enter(([job for each in page if (job := self._hold(*each))] for page in waiting), held)
         for row, plan in self.plans(State.DRAFTED, State.WAITING, State.FAILED):
             is_held = row.state != State.FAILED and (plan.is_held or self._hold(row, plan) is not None)
+            is_held &= plan.is_held or row.id not in sender.queued
             if (trade := Trade(*row.data)).is_cancellation and not is_held:
                 unstopped.update(_likeness(trade), _likeness(plan.booked))
         if sender.has_drafts:
@@ -104,6 +105,8 @@ class Corrections:
                     await sender.withdraw(row, salt)
                 for salt in (*salts, trade.salt) if trade.action else ():
                     await sender.decline(row, salt, partial(_is_outdated, trade, salt))
+                if trade.is_cancellation and row.id in sender.queued:
+                    unstopped.update(_likeness(trade))
             except Refused:
                 self._staging.fail(row, "", "its draft was signed or declined during this import. Run the import again")
                 unstopped.update(_likeness(trade))

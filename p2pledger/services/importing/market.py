@@ -115,6 +115,19 @@ class Market:
         directory = (await fetch_all_pages(self.client.directory)).statement
         self.parties.update((line.account, line) for line in directory.lines if line.name)
 
+    async def find_clerks_firm(self, party: str) -> bool:
+        """Find the party of local keys that are not named after it, and return whether they are too few to sign.
+
+        It is ``party``, the institution or a founder. ``own`` and ``keys_of`` then treat it as a local party.
+        """
+        names = party, self.remote.institution.card.name if self.remote.institution else ""
+        for account in filter(None, (*map(self.find_party, names), *(x.account for x in self.client.genesis.members))):
+            policy = Policy.decode((await self.client.party(account)).policy)
+            if held := [key for key, _ in policy.keys if key in self.keypairs]:
+                self.own, self._signing[account] = [account], tuple(self.keypairs[key] for key in held)
+                return not policy.satisfied_by(held)
+        return False
+
     def add_party(self, line: DirectoryLine, keypair: Keypair | None) -> None:
         """Make a new party known to the rows that follow."""
         self.parties[line.account], self._accounts[line.name] = line, line.account

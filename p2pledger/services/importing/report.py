@@ -153,7 +153,7 @@ class Report:
     ``reconciled`` counts the holdings that were compared, and ``unreadable`` those that a closed network hides.
     ``sheets`` says what was read, and ``corrections`` lists up to 1,000. ``unknown`` has the names and words that were
     not understood, by the table of a mapping's ``values`` that can translate them. ``problem_groups`` has the problems
-    by cause, for up to 100 causes.
+    by cause, for up to 100 causes. ``approvals`` has the approval requests of a clerk's rows, each with their number.
     """
 
     is_valid: bool
@@ -170,6 +170,7 @@ class Report:
     corrections: tuple[Correction, ...] = ()
     unknown: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     problem_groups: tuple[ProblemGroup, ...] = ()
+    approvals: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def ok(self) -> bool:

@@ -21,6 +21,7 @@ from p2pledger.client.api.client import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.arguments import copy_signature
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
+from p2pledger.services.importing.approvals import ApprovalSender
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.holdings import Holdings
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, SETTLED, Options
@@ -80,7 +81,10 @@ async def import_market(
                     market = Market(remote, client)
                     market.on_unknown = staging.note_unknown
                     await market.load()
-                    sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
+                    is_clerk = not market.own and await market.find_clerks_firm(format.defaults.get("party", ""))
+                    sender = (ApprovalSender if is_clerk else Sender)(
+                        market, staging, is_dry_run=dry_run, timeout_s=timeout_s
+                    )
                     report = await _Run(market, staging, sender, progress, options, format).run()
             except (TimedOut, ConnectionLost) as error:
                 error.hint = "Run the same import again: it continues, and enters no row twice"
@@ -146,10 +150,15 @@ class _Run:
             await trades.check_funds(free)
         if self._staging.problem_count:
             return self._report(is_valid=False)
+        if isinstance(self._sender, ApprovalSender) and self._staging.counts("parties")[State.NEW]:
+            why = "she alone would hold their keys"
+            raise InvalidInput("one clerk cannot import new parties", why=why, code="no_key")
 
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)
         await self._sender.withdraw_superseded()
+        if isinstance(self._sender, ApprovalSender):
+            await self._sender.finish()
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
 
     async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:
@@ -216,6 +225,7 @@ class _Run:
         return Report(
             *(is_valid, sender.is_dry_run, tables, trades, problems, staging.problem_count, sender.drafts),
             problem_groups=group_problems(staging.problems()),
+            approvals=dict(sender.approvals),
             sheets=tuple(staging.sheets),
             corrections=self._trades.corrections.listed(is_sent=not sender.is_dry_run),
             unknown={kind: tuple(values) for kind, values in staging.unknown.items()},

@@ -7,7 +7,7 @@ not matter here. A draft carries its row's salt, by which a later run finds it.
 from __future__ import annotations
 
 import os
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -72,6 +72,9 @@ class Sender:
         self._open: defaultdict[bytes, int] = defaultdict(int)
         self.drafts: dict[str, tuple[str, ...]] = {}
         """The open drafts of the rows, with who has yet to sign."""
+        self.approvals = Counter[str]()
+        self.queued: set[int] = set()
+        """The rows whose operations wait for a colleague's approval (``approvals.py``)."""
 
     async def load(self) -> None:
         """Read the drafts that the local parties have posted, and the trades that others ask them to sign."""

@@ -19,6 +19,7 @@ from starlette.types import ASGIApp
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web import (
+    approvals,
     attention,
     books,
     chain,
@@ -61,6 +62,7 @@ STATIC: Final = Path(__file__).parent / "static"
 RESOURCES: Final = (
     *submitting.RESOURCES,  # Routes are tried in order, and these are the busiest.
     *drafts.RESOURCES,
+    *approvals.RESOURCES,
     *network.RESOURCES,
     *votes.RESOURCES,
     *chain.RESOURCES,

@@ -34,6 +34,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.authority import by_authority
 from tests.market.credit_world import grant
+from tests.market.features.approvals.requests import requesting
 from tests.market.features.ballots import ballots as ballots_support
 from tests.market.features.cap_table.company import PREFERRED, define
 from tests.market.features.confidential import notes
@@ -141,6 +142,8 @@ def market():
         grant(world, LimitKind.COUNTERPARTY, "alice", other, CASH, 5)
         grant(world, LimitKind.COUNTERPARTY, other, "alice", CASH, 5)
         council.propose(world, SetParameter("due_per_block", 500 + days))
+        request = requesting(ALICE, [[Transfer(ALICE, BOB, BOND, 1)]] * 2, world.now_ms + 10**9, salt())
+        world.do(request, "alice")
         world.do(posting(world, Transfer(ALICE, BOB, BOND, 1), by=other), other)
         world.do(PostIndication(ALICE, salt(), Side.SELL, BOND, days, CASH, world.now_ms + 86_400_000), "alice")
         terms = replace(venue.TERMS, symbol=other)
@@ -174,7 +177,7 @@ def market():
         **company,
         **programs,
         "face_values()": {"asset": b""},
-        "notes()": {"asset": CASH}, "note": bytes(32),
+        "notes()": {"asset": CASH}, "note": bytes(32), "approval": request[0].id,
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft", "escrow"), bytes(32)),
         **dict.fromkeys(("skip", "amount", "removed"), 0),

@@ -37,6 +37,7 @@ from p2pledger.primitives.responses.trading import VenueStanding
 from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
 from tests.market.authority import by_authority
 from tests.market.closing import close, reopen
+from tests.market.features.approvals.requests import requesting
 from tests.market.features.ballots import ballots
 from tests.market.features.cap_table import company
 from tests.market.features.exchange import venue
@@ -182,6 +183,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     too_much = encode(Transfer(ALICE, BOB, BOND, 10**9).values())
     draft = PostDraft(BOB, bytes(16), (too_much,), closed.now_ms + DAY_MS)
     closed.do(draft, "bob")
+    closed.do(request := requesting(ALICE, [[trade]], draft.expires_ms), "alice")
     ask = venue.ask("alice", 1, 100)
     venue.listed(closed).do([AdmitTrader(venue.SSE, ALICE, True), ask], "sse", "alice")
     vote = ballots.call(closed, assets=(BOND,))
@@ -227,6 +229,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "forecast": (trade.id,),
         "limits": (ALICE, b""),
         "tasks": (ALICE,),
+        "approval": (request[0].id, b""),
+        "approvals": (ALICE, b""),
         "posted_draft": (draft.id,),
         "parked_tasks": (ALICE, b""),
         "posted_drafts": (ALICE, b""),

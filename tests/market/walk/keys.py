@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.drafts.rules import DraftRow
 from p2pledger.market.features.recovery.rules import RecoveryRow
 from p2pledger.primitives.chain.transactions import Transfer, decode_operation
+from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import Operation
-from tests.market.market_world import CASH, DAY_MS, account
+from tests.market.features.approvals.requests import requesting
+from tests.market.market_world import BOND, CASH, DAY_MS, account
 from tests.market.small_market import key
 
 if TYPE_CHECKING:
@@ -31,6 +34,21 @@ def draw_draft(room: Room, kind: type[Operation]) -> list[Operation]:
     if kind is ExecuteDraft:
         return [ExecuteDraft(draft, by), *map(decode_operation, row.operations)]
     return [SignDraft(draft, by) if kind is SignDraft else DeclineDraft(draft, by)]
+
+
+def draw_approval(room: Room, kind: type[Operation]) -> list[Operation]:
+    there = [row for _, row in room.books.rows(ApprovalRow) if row.pending or room.one_in(4)]
+    if kind not in (DecideApproval, ExecuteApproved) or not there:
+        by = room.person()
+        steps = [[Transfer(by, room.other(by), asset, 1)] for asset in (CASH, BOND)]
+        return requesting(by, steps, room.now_ms + room.pick((5_000, 9 * DAY_MS)), room.salt())
+    row, number = room.pick(there), room.pick((1, 2))
+    request, by = row.terms.id, room.person() if room.one_in(5) else row.terms.by
+    if kind is DecideApproval:
+        return [DecideApproval(request, by, room.one_in(2), room.pick((b"", b"\x01", row.pending)))]
+    step = room.books.row(ApprovalStep, ApprovalStep.key(request, number.to_bytes(2)))
+    keys = (bytes(32),) if room.one_in(5) else row.keys
+    return [ExecuteApproved(request, by, number, keys), *map(decode_operation, step.operations if step else ())]
 
 
 def draw_recovery(room: Room, kind: type[Operation]) -> list[Operation]:

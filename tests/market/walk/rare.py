@@ -13,6 +13,7 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market import (
     actions,
+    approvals,
     ballots,
     board,
     cap_table,
@@ -228,6 +229,15 @@ _DRAWS: dict[str, Draw] = {
     "reason cap_without_cover": _kinds(netting.JoinMarket),
     "reason cycle_closed": _kinds(netting.CloseCycle),
     "reason stale_price": _kinds(repos.OpenRepo),
+    **dict.fromkeys(
+        (
+            "operation execute_approved",
+            "operation decide_approval",
+            "scheduled task approval_expiry",
+            *(f"reason {x}" for x in ("unknown_approval", "bad_approval", "approval_ended", "not_approved")),
+        ),
+        _kinds(approvals.DecideApproval, approvals.ExecuteApproved),
+    ),
     "reason last_signature": _kinds(drafts.SignDraft),
     "reason unknown_draft": lambda room: [drafts.SignDraft(bytes(32), ALICE)],
     "reason no_recovery": _kinds(recovery.CancelRecovery),

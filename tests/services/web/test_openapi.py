@@ -31,12 +31,14 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
     )
     program = market.ledger("broker-1").deploy_program("broker-1", template("blank"), [CASH]).check().made
     posted = market.ledger("broker-1").post(draft, by="broker-1")
+    request = market.ledger("broker-1").reject(market.ledger("broker-1").request_approval([draft]))
     ended = market.ledger("broker-1").decline(posted.id, by="broker-1")
     market.ledger("broker-1").holdings("broker-1", at=ended.line.ended_height)  # Waits for the index.
     known = {
         **dict.fromkeys(("who", "subject", "party", "reader", "account", "venue", "owner"), "broker-1"),
         **objects,
         "draft": posted.id.hex(),
+        "approval": request.id.hex(),
         "asset": BOND,
         "money": "CNY@ICBC",
         "publisher": "CSDC",

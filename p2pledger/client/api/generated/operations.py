@@ -46,6 +46,16 @@ class Operations(Generic[_T]):
         """Activates a later rules version from the first block of ``epoch``. Anybody may submit it, because it carries
         its own approvals: pairs of a validator's key and its signature over ``rules_message``, in ascending key
         order."""
+    def add_approval_step(
+        self, /, *,
+        approval: str | bytes | int,
+        by: str | bytes,
+        salt: str | bytes | None = None,
+        operations: str | Sequence[str | bytes],
+        rest: str | bytes,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Posts the next step of an approval request."""
     def add_legs(
         self, /, *,
         instruction: str | bytes | int,
@@ -509,6 +519,16 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Moves free units of an account to another register under a standing link. Signed by ``account``."""
+    def decide_approval(
+        self, /, *,
+        approval: str | bytes | int,
+        by: str | bytes,
+        approve: bool | str,
+        steps: str | bytes | None = None,
+        reason: _Number | None = None,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Approves all pending steps of a request, or rejects some or all of them."""
     def declare_default(
         self, /, *,
         account: str | bytes,
@@ -724,6 +744,16 @@ class Operations(Generic[_T]):
     ) -> _T:
         """Enters a bid or an ask into a book, and reserves its money or units. Each fill settles at once."""
     def enter_trading_order(self, /, **fields: Any) -> _T: ...
+    def execute_approved(
+        self, /, *,
+        approval: str | bytes | int,
+        by: str | bytes,
+        step: _Number,
+        keys: str | Sequence[str | bytes],
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Executes a step of an approved request. It comes first in a transaction, followed by the step's
+        operations."""
     def execute_draft(
         self, /, *,
         draft: str | bytes | int,
@@ -1538,6 +1568,17 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Reprices a repo at today's price, by changing its cash or its collateral. Signed by both."""
+    def request_approval(
+        self, /, *,
+        by: str | bytes,
+        salt: str | bytes | None = None,
+        digest: str | bytes,
+        step_count: _Number,
+        expires_ms: _Number,
+        note: _Number | None = None,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Opens an approval request, and signs it with the account's keys that sign this transaction. One suffices."""
     def request_quotes(
         self, /, *,
         by: str | bytes,

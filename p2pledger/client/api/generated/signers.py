@@ -122,6 +122,10 @@ SIGNER_FIELDS: dict[int, tuple[str, ...]] = {
     221: ("by",),  # grow_program
     222: ("by",),  # sweep_program
     226: ("by",),  # refuse_trade
+    231: ("by",),  # request_approval
+    232: ("by",),  # add_approval_step
+    233: ("by",),  # decide_approval
+    234: ("by",),  # execute_approved
     235: ("central_bank",),  # open_rscoin_period
     236: ("source",),  # issue_rscoin
     237: ("account",),  # redeem_rscoin

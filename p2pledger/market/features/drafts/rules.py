@@ -26,6 +26,7 @@ from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS, ExecuteApproved
 from p2pledger.primitives.market.drafts import (
     DRAFT_OPERATIONS,
     MAX_DRAFT_BYTES,
@@ -136,10 +137,11 @@ def signed_by(books: Books, row: DraftRow) -> tuple[bytes, ...]:
 def signed_before(books: Books, operations: Sequence[Operation], index: int, draft: bytes) -> tuple[bytes, ...]:
     """Return the accounts that have already signed a draft, and so need not sign the transaction that executes it.
 
-    Refuse unless ``execute_draft`` comes first (``index`` 0), followed by exactly the draft's operations.
+    Refuse unless ``execute_draft`` is followed by exactly the draft's operations, and only an approval precedes it.
     """
     row = _require_open(books, draft)
-    if index or encode_operations(operations[1:]) != row.operations:
+    first = 1 if isinstance(operations[0], ExecuteApproved) else 0
+    if index != first or encode_operations(operations[index + 1 :]) != row.operations:
         raise Refused(Reason.BAD_DRAFT, "execute_draft comes first, then exactly the draft's operations")
     return signed_by(books, row)
 
@@ -169,11 +171,10 @@ class PostDraftRule:
             require_party(books, by)
         if books.row(DraftRow, DraftRow.key(identifier)) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
-        if expires_ms < place.time_ms:
-            raise Refused(Reason.BAD_DRAFT, "the deadline has passed by the ledger's clock")
-        if expires_ms > place.time_ms + _MOST_DAYS * DAY_MS:
-            raise Refused(Reason.BAD_DRAFT, f"the deadline is more than {_MOST_DAYS} days ahead")
-        operations = _operations_of(operation, place)
+        require_deadline(expires_ms, place)
+        operations = decode_drafted(operation.operations, place)
+        if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
+            raise Refused(Reason.BAD_DRAFT, "a draft cannot be about drafts")
         asked = tuple(dict.fromkeys([one for each in operations for one in self._must_sign(books, each)]))
         if not 1 <= len(asked) <= _MOST_ASKED:
             raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
@@ -190,22 +191,32 @@ class PostDraftRule:
         schedule(books, expires_ms + 1, DueKind.DRAFT_EXPIRY, identifier)
 
 
-def _operations_of(draft: PostDraft, place: BlockContext) -> list[Operation]:
-    if sum(map(len, draft.operations)) > MAX_DRAFT_BYTES:
-        raise Refused(Reason.BAD_DRAFT, f"a draft has at most {MAX_DRAFT_BYTES} bytes")
-    if len(draft.operations) >= place.spec.parameters.max_operations:
+def require_deadline(expires_ms: int, place: BlockContext) -> None:
+    if expires_ms < place.time_ms:
+        raise Refused(Reason.BAD_DRAFT, "the deadline has passed by the ledger's clock")
+    if expires_ms > place.time_ms + _MOST_DAYS * DAY_MS:
+        raise Refused(Reason.BAD_DRAFT, f"the deadline is more than {_MOST_DAYS} days ahead")
+
+
+def decode_drafted(
+    encoded: tuple[bytes, ...], place: BlockContext, max_bytes: int = MAX_DRAFT_BYTES
+) -> list[Operation]:
+    """Decode the operations of a draft, or refuse with ``bad_draft``."""
+    if sum(map(len, encoded)) > max_bytes:
+        raise Refused(Reason.BAD_DRAFT, f"a draft has at most {max_bytes} bytes")
+    if len(encoded) >= place.spec.parameters.max_operations:
         raise Refused(Reason.BAD_DRAFT, "too many operations for one transaction")
     try:
-        operations = [decode_operation(data) for data in draft.operations]
+        operations = [decode_operation(data) for data in encoded]
     except PeerFault:
         operations = []
     # One refusal for both: a later release knows operations that this one does not, and must answer alike.
-    if encode_operations(operations) != draft.operations or any(
+    if encode_operations(operations) != encoded or any(
         one.min_rules_version() > place.rules_version for one in operations
     ):
         raise Refused(Reason.BAD_DRAFT, "an operation is malformed or not in force")
-    if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
-        raise Refused(Reason.BAD_DRAFT, "a draft cannot be about drafts")
+    if any(isinstance(one, APPROVAL_OPERATIONS) for one in operations):
+        raise Refused(Reason.BAD_DRAFT, "a draft cannot be about approvals")
     return operations
 
 

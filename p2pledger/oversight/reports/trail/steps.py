@@ -22,6 +22,7 @@ from p2pledger.oversight.reports.trail.trading import is_order, order_change
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS, ExecuteApproved
 from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
@@ -97,6 +98,8 @@ class Authority:
     keys: tuple[bytes, ...]
     draft: bytes = b""
     """The posted draft that the account signed earlier, instead of signing this transaction."""
+    approval: bytes = b""
+    """The approval request that ``keys`` signed, instead of signing this transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,18 +166,28 @@ def _action(executed: Executed, before: Books, after: Books) -> Action:
     is_authorised = receipt.succeeded or (
         0 < receipt.operation < WHOLE_TRANSACTION and receipt.code != Reason.UNAUTHORISED
     )
-    draft = first.draft if isinstance(first, ExecuteDraft) and is_authorised else b""
+    drafts = (each.draft for each in signed.transaction.operations[:2] if isinstance(each, ExecuteDraft))
+    draft = next(drafts, b"") if is_authorised else b""
+    is_preparing = all(isinstance(each, APPROVAL_OPERATIONS) for each in signed.transaction.operations)
     authorities = []
     for account in dict.fromkeys(accounts):
         policies = [row.policy for books in (before, after) if (row := books.account(account))]
+        signers, approval = signed.signers, b""
+        if isinstance(first, ExecuteApproved) and first.by == account and is_authorised:
+            signers, approval = first.keys, first.approval
         if policies:
-            policy = next((each for each in policies if each.satisfied_by(signed.signers)), policies[0])
-            keys = {key: weight for key, weight in policy.keys if key in signed.signers}
+            policy = next((each for each in policies if each.satisfied_by(signers)), policies[0])
+            keys = {key: weight for key, weight in policy.keys if key in signers}
             party = party_named(before, holder_of(before, account)) or party_named(after, holder_of(after, account))
             who, roles = account_text(after, account), party.roles if party else ()
             weight = sum(keys.values())
-            earlier = draft if weight < policy.threshold else b""
-            authorities.append(Authority(who, roles, weight, policy.threshold, policy.version, tuple(keys), earlier))
+            threshold = (
+                1
+                if isinstance(first, APPROVAL_OPERATIONS) and first.by == account and is_preparing
+                else policy.threshold
+            )
+            earlier = draft if weight < threshold else b""
+            authorities.append(Authority(who, roles, weight, threshold, policy.version, tuple(keys), earlier, approval))
     return Action(signed.id, tuple(operations), tuple(authorities), "" if receipt.succeeded else receipt.sentence)
 
 

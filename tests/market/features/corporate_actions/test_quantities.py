@@ -70,6 +70,7 @@ REASONS = {
         "recovery": "GuardiansRow GuardiansChange RecoveryRow RecoveredRow",
         "instruments": "HolderRules",
         "calendars": "CalendarRow",
+        "approvals": "ApprovalRow ApprovalUsage",
         "drafts": "OpenDrafts",
         "settlement": "Search FailRulesRow",
         "netting": "MarketRow CycleRow CoverOutturn DefaultRow",

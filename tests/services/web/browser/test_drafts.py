@@ -49,3 +49,21 @@ def test_a_page_that_came_over_plain_http_takes_no_key(page: Page, objects: dict
     page.driver.get(f"{page.address.replace('127.0.0.1', NAME)}/?draft={objects['draft']}")
     page.sees("Use the command line instead")
     assert not page.run("return document.querySelector('input[name=key]')")
+
+
+def test_posted_drafts_and_approval_requests_are_listed(page: Page, market: Cluster, explorer: Web) -> None:
+    ledger = market.ledger("broker-5")
+    draft = ledger.draft(
+        "trade", seller="broker-5", buyer="broker-6", security=BOND, quantity=3, price=f"301.25 {CASH}"
+    )
+    request, posted = ledger.request_approval([draft]), ledger.post(draft, by="broker-5")
+    ledger.holdings("broker-5", at=ledger.read_barrier())  # Awaits the index.
+    page.open("?drafts")
+    page.sees(f"broker-6 delivers 301.25 {CASH} to broker-5")
+    page.picture("posted-drafts")
+    assert [x["draft"]["id"] for x in explorer.get("posted-drafts?who=broker-6")["lines"]] == [posted.id.hex()]
+    assert [x["id"] for x in explorer.get("approvals")["lines"]] == [request.id.hex()]
+    assert explorer.get("approvals?who=broker-6")["lines"] == []
+    assert [x["amount"] for x in explorer.get(f"approvals/{request.id.hex()}")["totals"]] == ["3", "301.25"]
+    ledger.reject(request)
+    ledger.decline(posted.id, by="broker-5")

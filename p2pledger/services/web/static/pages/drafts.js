@@ -5,7 +5,7 @@ import { get, getBytes, part, send, token } from "../api.js";
 import { h } from "../dom.js";
 import { canSign, signatureFor, signer } from "../keys.js";
 import { account, link, short, text } from "../links.js";
-import { acting, block, empty, heading, keyChooser, mark, record, save, section, table } from "../parts.js";
+import { acting, block, empty, heading, keyChooser, mark, pages, record, save, section, table } from "../parts.js";
 import { number, said, t } from "../words.js";
 import { operationBlocks } from "./transaction.js";
 
@@ -34,6 +34,19 @@ export const draftTable = ({ lines }) =>
     ],
   }) : empty(t("draft.none"));
 
+const postedTable = ({ rows, more }) =>
+  rows.length ? table({
+    caption: t("draft.posted"),
+    rows,
+    more,
+    columns: [
+      { head: t("draft"), cell: ({ draft }) => h("code", {}, draft.id.slice(0, 16)) },
+      { head: t("operations"), cell: (line) => text(line.description) },
+      { head: t("draft.proposer"), cell: ({ draft }) => account(draft, "by") },
+      { head: t("draft.missing"), cell: ({ draft }) => draft.missing.map((each, at) => h("div", {}, text(draft.missing_names?.[at] || each))) },
+    ],
+  }) : empty(t("draft.posted.none"));
+
 function upload(label) {
   const result = h("div", {});
   const chosen = acting(result, async ({ files: [file] }) => {
@@ -49,6 +62,7 @@ async function all() {
       heading("", t("menu.drafts")),
       h("div", { class: "sections" },
         await section(t("draft.waiting"), waitingDrafts, draftTable, { wide: true }),
+        await section(t("draft.posted"), () => pages("posted-drafts"), postedTable, { wide: true }),
         block(t("draft.add"), h("div", { class: "fields" }, h("p", {}, t("draft.about")), upload(t("draft.file"))), { wide: true })),
     ],
   };

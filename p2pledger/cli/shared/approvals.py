@@ -1,0 +1,79 @@
+"""Posts a command's operations as an approval request, and prints requests."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from p2pledger.cli.output import emit, say
+from p2pledger.cli.shared.names import known_names
+from p2pledger.cli.shared.views import plain_of
+
+if TYPE_CHECKING:
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.approvals import ApprovalQueue, ApprovalRequest
+    from p2pledger.client.api.client import Client
+    from p2pledger.primitives.schema.forms import Operation
+
+_T = TypeVar("_T")
+
+ForApprovalOption = Annotated[
+    bool, typer.Option("--for-approval", help="Sign with your key only, and queue it for your colleagues' approval.")
+]
+
+
+def with_queue(
+    remote: RemoteNetwork, node: str, timeout_s: float, work: Callable[[ApprovalQueue], Awaitable[_T]]
+) -> _T:
+    import trio
+
+    from p2pledger.client.api.approvals import ApprovalQueue
+
+    async def run() -> _T:
+        async with remote.connect(node=node) as client:
+            keypairs = remote.consortium.member_keys.values()
+            return await work(ApprovalQueue(client, keypairs, await known_names(client, remote), timeout_s))
+
+    return trio.run(run)
+
+
+def request_approval(
+    remote: RemoteNetwork,
+    build: Callable[[Client], Awaitable[Sequence[Sequence[Operation]]]],
+    node: str,
+    timeout_s: float,
+    as_json: bool,
+    **terms: Any,
+) -> None:
+    """Post and print a request for the steps that ``build`` returns. ``terms`` go to ``ApprovalQueue.prepare``."""
+    import time
+
+    async def prepare(queue: ApprovalQueue) -> ApprovalRequest:
+        return await queue.prepare(await build(queue.client), time.time_ns() // 1_000_000 + remote.ahead_ms(), **terms)
+
+    print_request(with_queue(remote, node, timeout_s, prepare), as_json)
+
+
+def print_request(request: ApprovalRequest, as_json: bool, *, steps: bool = True) -> None:
+    from p2pledger.primitives.reasons import reason_message
+
+    refusals = {n: f"{reason_message(each.code)} {each.rule}".strip() for n, each in request.refusals.items()}
+    lines = [
+        {"number": step.number, "status": step.status, "text": text, "refusal": refusals.get(step.number, "")}
+        for step, text in zip(request.steps, request.descriptions, strict=True)
+    ]
+    if as_json:
+        totals = [{**asdict(each), "amount": f"{each.amount:f}"} for each in request.totals]
+        values = {"account": request.account, "counts": request.counts, "totals": totals, "steps": lines}
+        emit("p2pledger.approval/1", {**plain_of(request.line), **values})
+        return
+    print(request.text(steps=steps))
+    for line in lines:
+        if line["refusal"]:
+            print(f"REFUSED  {line['number']}. {line['text']}\n         {line['refusal']}")
+    if request.steps:
+        who = "a colleague runs" if request.status == "waiting" else "to execute the pending steps, run"
+        say(f"next: {who} p2pledger account approval approve {request.id.hex()}")

@@ -1,0 +1,116 @@
+"""Describes the steps of an approval request in business terms, for the library, the commands and the explorer.
+
+The words come from the operations. Only the terms of an instruction that a step refers to are the node's word.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from decimal import Decimal
+
+from p2pledger.client.api.drafts import operation_rows
+from p2pledger.primitives.chain.transactions import Operation, Transfer, decode_operation
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.approvals import with_drafts_expanded
+from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.approvals import ApprovalStepLine
+from p2pledger.primitives.responses.views import InstructionStatement, LegLine
+from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.text.amounts import amount_of
+from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.display import escape_invisible
+
+
+@dataclass(frozen=True, slots=True)
+class ApprovalTotal:
+    """The sum of ``count`` deliveries of one asset between two accounts."""
+
+    deliverer: str
+    receiver: str
+    asset: str
+    amount: Decimal
+    count: int
+
+
+def operations_of(step: ApprovalStepLine) -> tuple[Operation, ...]:
+    return tuple([decode_operation(bytes.fromhex(each)) for each in step.operations])
+
+
+class StepDescriber:
+    """Describes steps. The caller first fills ``drafts`` and ``instructions`` with the ``referenced`` records."""
+
+    def __init__(self, steps: Iterable[ApprovalStepLine]) -> None:
+        self._steps = {step: tuple(with_drafts_expanded(operations_of(step))) for step in steps}
+        self.drafts: dict[bytes, Sequence[Operation]] = {}
+        self.instructions: dict[bytes, InstructionStatement] = {}
+
+    def pending_operations(self) -> list[Operation]:
+        """Return the operations of the pending steps, with those of the drafts that they post or sign."""
+        return [each for step in self._steps if step.status == "pending" for each in self._operations(step)]
+
+    def referenced(self, field: str) -> set[bytes]:
+        """Return the records that pending steps name in the field ``draft`` or ``instruction``, and do not create."""
+        operations = self.pending_operations()
+        created = {each.id for each in operations if isinstance(each, Instruct | PostDraft)}
+        return {getattr(each, field, b"") for each in operations} - created - {b""}
+
+    def texts(self, names: Names) -> tuple[str, ...]:
+        """Return each step in words."""
+        return tuple(["; ".join(self._describe(each, names) for each in self._operations(x)) for x in self._steps])
+
+    def counts(self) -> Mapping[str, int]:
+        """Return the number of pending operations of each kind."""
+        return dict(Counter(operation_name(type(each)) for each in self.pending_operations()))
+
+    def totals(self, names: Names) -> tuple[ApprovalTotal, ...]:
+        """Return the sums that the pending steps transfer, instruct or affirm."""
+        amounts: dict[tuple[bytes, bytes, bytes], list[int]] = {}
+        for operation in self.pending_operations():
+            affirmed = self.instructions.get(operation.instruction) if isinstance(operation, Affirm) else None
+            for leg in affirmed.legs if affirmed else _legs_of(operation):
+                amounts.setdefault((leg.asset, leg.giver, leg.taker), []).append(leg.amount)
+        return tuple([_total(Leg(a, b, asset, sum(x)), len(x), names) for (asset, a, b), x in sorted(amounts.items())])
+
+    def _operations(self, step: ApprovalStepLine) -> Iterator[Operation]:
+        for operation in self._steps[step]:
+            yield operation
+            yield from self.drafts.get(operation.draft, ()) if isinstance(operation, SignDraft) else ()
+
+    def _describe(self, operation: Operation, names: Names) -> str:
+        name = operation_name(type(operation))
+        if isinstance(operation, PostDraft):
+            return f"post draft {operation.id.hex()[:8]} for others to sign until {time_text(operation.expires_ms)}"
+        if isinstance(operation, SignDraft | ExecuteDraft):
+            return f"sign draft {operation.draft.hex()[:8]}"
+        terms = [_leg_text(leg, names) for leg in _legs_of(operation)]
+        omitted = ("salt", "legs") if terms or isinstance(operation, Affirm) else ("salt",)
+        if found := self.instructions.get(getattr(operation, "instruction", b"")):
+            legs = ", ".join(_leg_text(leg, names) for leg in found.legs)
+            terms.append(f"{escape_invisible(found.line.reference)} ({legs}, on {day_text(found.line.settle_day)})")
+        rows = [] if isinstance(operation, Transfer) else operation_rows([operation], names)[1:]
+        terms += [f"{label.strip()} {value}" for label, value in rows if label.split()[0] not in omitted]
+        return f"{name}: {', '.join(terms)}"
+
+
+def _legs_of(operation: Operation) -> Sequence[Leg | LegLine]:
+    if isinstance(operation, Transfer):
+        return [Leg(operation.source, operation.target, operation.asset, operation.amount)]
+    return [each for each in getattr(operation, "legs", ()) if isinstance(each, Leg)]
+
+
+def _total(leg: Leg | LegLine, count: int, names: Names) -> ApprovalTotal:
+    deliverer, receiver = (escape_invisible(names.name_of(each) or each.hex()) for each in (leg.giver, leg.taker))
+    amount = amount_of(leg.amount, names.decimals.get(leg.asset, 0))
+    return ApprovalTotal(deliverer, receiver, asset_text(leg.asset), amount, count)
+
+
+def _leg_text(leg: Leg | LegLine, names: Names) -> str:
+    return total_text(_total(leg, 1, names))
+
+
+def total_text(total: ApprovalTotal) -> str:
+    return f"{total.deliverer} delivers {total.amount:,f} {total.asset} to {total.receiver}"

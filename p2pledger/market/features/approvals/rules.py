@@ -1,0 +1,334 @@
+"""Approval requests. A posted draft collects the signatures of accounts; a request collects the keys of one account.
+
+A request's identifier covers a hash chain of its steps, which are posted afterwards and checked as they arrive. Once
+the keys that have signed satisfy the account's *current* policy, each step can be executed once, in a transaction of
+its own. So a replaced key stops counting at once, and a refused step holds up no other.
+
+One key of the policy suffices for these four operations (``clerk_account``). It can make the account do nothing else:
+the account pays no fee and uses no idempotency key on the signature of too few keys.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.parties import holder_of, require_party
+from p2pledger.market.conditions.reorganisations import Change, converting_assets, register_closed
+from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN, decode_drafted, require_deadline
+from p2pledger.market.features.exchange.rows import BookRow
+from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.reading.asset_indexes import ANY_ASSET
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer, decode_operation
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.approvals import (
+    APPROVAL_OPERATIONS,
+    MAX_STEP_BYTES,
+    AddApprovalStep,
+    DecideApproval,
+    ExecuteApproved,
+    RequestApproval,
+    from_bitmap,
+    step_digest,
+    to_bitmap,
+    with_drafts_expanded,
+)
+from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.instructions import Affirm, Instruct
+from p2pledger.primitives.market.links import AgreeLink
+from p2pledger.primitives.market.trading import EnterTradingOrder
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+
+MAX_QUEUE_BYTES: Final = MOST_OPEN * MAX_DRAFT_BYTES
+"""The limit on a party's open requests: as much state as its open drafts may take."""
+_REQUEST_BYTES: Final = 4_096
+_STEP_BYTES: Final = 256
+_DELETED_PER_TASK: Final = 64
+
+
+@dataclass(frozen=True, slots=True)
+class ApprovalRow(PartRow):
+    """A request, keyed by its identifier. ``pending`` and ``executed`` are bitmaps; ``ending`` is a final status."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 3
+
+    terms: RequestApproval
+    party: bytes
+    prepared_by: bytes
+    keys: tuple[bytes, ...]
+    rest: bytes
+    """The digest of the steps that have yet to be posted."""
+    posted_count: int = 0
+    size_bytes: int = _REQUEST_BYTES
+    pending: bytes = b""
+    executed: bytes = b""
+    ending: str = ""
+    rejected_by: bytes = b""
+    reason: str = ""
+
+    @property
+    def is_complete(self) -> bool:
+        return self.posted_count == self.terms.step_count
+
+
+@dataclass(frozen=True, slots=True)
+class ApprovalStep(PartRow):
+    """A step, keyed by request and number. It stays until the request ends, so that readers can verify the chain."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 4
+
+    salt: bytes
+    operations: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class AccountApproval(PartRow):
+    """The index of requests by account and salt. It also keeps a salt from being used twice."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 5
+
+    approval: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ApprovalUsage(PartRow):
+    """The size of a party's open requests, keyed by party."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 6
+
+    size_bytes: int
+
+
+def clerk_account(books: Books, signed: SignedTransaction) -> tuple[bytes, ...]:
+    """Return the account, if any, for which one key suffices in this transaction.
+
+    The transaction only prepares or decides that account's requests, or it executes exactly one approved step.
+    """
+    first, *others = signed.transaction.operations
+    if not isinstance(first, APPROVAL_OPERATIONS) or not _policy_keys(books, first.by, signed.signers):
+        return ()
+    if isinstance(first, ExecuteApproved):
+        _require_approved(books, first, signed.transaction.operations)
+    elif not all(isinstance(each, RequestApproval | AddApprovalStep | DecideApproval) for each in others):
+        return ()
+    return (first.by,)
+
+
+class _SignedByOneKey:
+    def must_sign(
+        self, books: Books, operation: RequestApproval | AddApprovalStep | DecideApproval | ExecuteApproved
+    ) -> Iterator[bytes]:
+        yield operation.by
+
+
+class RequestApprovalRule(_SignedByOneKey):
+    """Opens a request.
+
+    who may     a party; anybody where operations cost a fee
+    signed by   one key of by
+    needs       a deadline within 30 days; an unused salt; room in the party's queue
+    changes     an incomplete request, signed by the transaction's keys; its expiry is scheduled
+    refuses     unknown_party, identifier_used, bad_draft, bad_approval
+    """
+
+    def execute(self, books: Books, operation: RequestApproval, place: BlockContext) -> None:
+        by, identifier, index = operation.by, operation.id, AccountApproval.key(operation.by, operation.salt)
+        if not place.spec.parameters.least_fee:
+            require_party(books, by)
+        if books.row(AccountApproval, index) or books.row(ApprovalRow, ApprovalRow.key(identifier)):
+            raise Refused(Reason.IDENTIFIER_USED)
+        require_deadline(operation.expires_ms, place)
+        keys = _signing_keys(books, by)
+        row = ApprovalRow(operation, holder_of(books, by), keys[0], keys, operation.digest)
+        _charge(books, row.party, row.size_bytes)
+        books.put(ApprovalRow, ApprovalRow.key(identifier), row)
+        books.put(AccountApproval, index, AccountApproval(identifier))
+        schedule(books, operation.expires_ms + 1, DueKind.APPROVAL_EXPIRY, identifier)
+
+
+class AddApprovalStepRule(_SignedByOneKey):
+    """Stores the next step.
+
+    who may     the request's account
+    signed by   one key of by
+    needs       the step that the request's digest names next; well-formed operations in force, none of them about
+                approvals; room in the party's queue
+    changes     a pending step; the last one completes the request
+    refuses     unknown_approval, approval_ended, bad_approval, bad_draft, register_closed
+    """
+
+    def execute(self, books: Books, operation: AddApprovalStep, place: BlockContext) -> None:
+        row = _require_open(books, operation, place.time_ms)
+        step, number = ApprovalStep(operation.salt, operation.operations), row.posted_count + 1
+        is_last = number == row.terms.step_count
+        if step_digest(step.salt, step.operations, operation.rest) != row.rest or is_last == any(operation.rest):
+            raise Refused(Reason.BAD_APPROVAL, "this is not the request's next step")
+        for each in decode_drafted(step.operations, place, MAX_STEP_BYTES):
+            if isinstance(each, PostDraft):
+                decode_drafted(each.operations, place)
+                require_deadline(each.expires_ms, place)  # Or its signatures could last for twice the limit.
+        for converting in converting_assets(books):
+            if _names_asset(books, step, converting):
+                raise register_closed(books, place, converting)
+        size, pending = _STEP_BYTES + sum(map(len, step.operations)), from_bitmap(row.pending) | 1 << number - 1
+        _charge(books, row.party, size)
+        row = replace(row, rest=operation.rest, posted_count=number, size_bytes=row.size_bytes + size)
+        books.put(ApprovalStep, ApprovalStep.key(operation.approval, number.to_bytes(2)), step)
+        books.put(ApprovalRow, ApprovalRow.key(operation.approval), replace(row, pending=to_bitmap(pending)))
+
+
+class DecideApprovalRule(_SignedByOneKey):
+    """Records an approval or a rejection.
+
+    who may     the request's account
+    signed by   one key of by
+    needs       an open request, complete unless all of it is rejected; pending steps, and to approve, all of them
+    changes     the transaction's keys have signed the request; or the steps can no longer be executed
+    refuses     unknown_approval, approval_ended, bad_approval
+    """
+
+    def execute(self, books: Books, operation: DecideApproval, place: BlockContext) -> None:
+        row, keys = _require_open(books, operation, place.time_ms), _signing_keys(books, operation.by)
+        steps, pending = from_bitmap(operation.steps), from_bitmap(row.pending)
+        if not row.is_complete and (operation.approve or steps):
+            raise Refused(Reason.BAD_APPROVAL, "the request is incomplete")
+        if steps & ~pending or (operation.approve and steps != pending):
+            raise Refused(Reason.BAD_APPROVAL, "these are not the pending steps")
+        if not operation.approve:
+            _finish(books, place, replace(row, rejected_by=keys[0], reason=operation.reason), steps, "rejected")
+        elif operation.reason:
+            raise Refused(Reason.BAD_APPROVAL, "only a rejection has a reason")
+        else:
+            row = replace(row, keys=_policy_keys(books, operation.by, (*row.keys, *keys)))
+            books.put(ApprovalRow, ApprovalRow.key(operation.approval), row)
+
+
+class ExecuteApprovedRule(_SignedByOneKey):
+    """Marks a step as executed. If one of its operations is refused, the step stays pending.
+
+    who may     the request's account
+    signed by   one key of by; the request's keys count for it in the following operations
+    needs       keys that have signed the request and satisfy the current policy; a pending step's operations as the
+                rest of the transaction
+    changes     the step is executed; the last one ends the request
+    refuses     (unknown_approval), (approval_ended), (bad_approval), (not_approved)
+    """
+
+    def execute(self, books: Books, operation: ExecuteApproved, place: BlockContext) -> None:
+        row, step = _require_open(books, operation, place.time_ms), 1 << operation.step - 1
+        if books.signed:  # A view that tries operations has no transaction.
+            _require_approved(books, operation, books.signed.transaction.operations)
+        _finish(books, place, replace(row, executed=to_bitmap(from_bitmap(row.executed) | step)), step, "executed")
+
+
+def expire_approval(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: ends a request at its deadline, then deletes its steps in pages, and later the request."""
+    row = books.row(ApprovalRow, ApprovalRow.key(reference))
+    assert row is not None, "a request outlives its task"
+    steps = list(islice(books.rows(ApprovalStep, ApprovalStep.prefix(reference)), _DELETED_PER_TASK))
+    if not row.ending:
+        _finish(books, place, row, 0, "expired")
+    elif steps:
+        for key, _ in steps:
+            books.put(ApprovalStep, key, None)
+        schedule(books, place.time_ms + 1, DueKind.APPROVAL_EXPIRY, reference)
+    elif row.size_bytes:
+        _charge(books, row.party, -row.size_bytes)
+        books.put(ApprovalRow, ApprovalRow.key(reference), replace(row, size_bytes=0))
+        schedule(books, max(row.terms.expires_ms + KEPT_MS, place.time_ms + 1), DueKind.APPROVAL_EXPIRY, reference)
+    else:
+        books.put(ApprovalRow, ApprovalRow.key(reference), None)
+        if row.is_complete:
+            books.put(AccountApproval, AccountApproval.key(row.terms.by, row.terms.salt), None)
+    return 1 + len(steps) // 8
+
+
+def void_step(books: Books, place: BlockContext, change: Change, key: bytes, step: ApprovalStep) -> None:
+    """Reject a pending step that names a reorganised asset: it was prepared for the old units."""
+    row, bit = books.row(ApprovalRow, ApprovalRow.key(key[1:33])), 1 << int.from_bytes(key[33:35]) - 1
+    if row and from_bitmap(row.pending) & bit and _names_asset(books, step, change.asset):
+        row = replace(row, rejected_by=b"", reason=f"void after the {change.title}")
+        _finish(books, place, row, bit if row.is_complete else 0, "rejected")
+
+
+def assets_of(books: Books, key: bytes, step: ApprovalStep) -> Iterator[bytes]:
+    """Yield the assets under which a step is indexed, so that a reorganisation does not read whole imports."""
+    for each in with_drafts_expanded(map(decode_operation, step.operations)):
+        if isinstance(each, Instruct):
+            yield from (leg.asset for leg in each.legs)
+        elif not isinstance(each, PostDraft | SignDraft | Affirm):
+            yield each.asset if isinstance(each, Transfer) else ANY_ASSET
+
+
+def _names_asset(books: Books, step: ApprovalStep, asset: bytes) -> bool:
+    for each in with_drafts_expanded(map(decode_operation, step.operations)):
+        data = encode(each.values())
+        book = books.row(BookRow, BookRow.key(each.book)) if isinstance(each, EnterTradingOrder) else None
+        is_linked = isinstance(each, AgreeLink) and asset[:12] in data and asset[12:] in data
+        if asset in data or asset_text(asset).encode() in data or is_linked or (book and book.security == asset):
+            return True
+    return False
+
+
+def _policy_keys(books: Books, account: bytes, keys: Sequence[bytes]) -> tuple[bytes, ...]:
+    return tuple([key for key, _ in require_account(books, account).policy.keys if key in keys])
+
+
+def _signing_keys(books: Books, account: bytes) -> tuple[bytes, ...]:
+    if keys := _policy_keys(books, account, books.signed.signers if books.signed else ()):
+        return keys
+    raise Refused(Reason.BAD_APPROVAL, "no key of the account has signed")
+
+
+def _require_open(
+    books: Books, operation: AddApprovalStep | DecideApproval | ExecuteApproved, now_ms: int = 0
+) -> ApprovalRow:
+    row = books.row(ApprovalRow, ApprovalRow.key(operation.approval))
+    if row is None or row.terms.by != operation.by:
+        raise Refused(Reason.UNKNOWN_APPROVAL)
+    if row.ending or row.terms.expires_ms < now_ms:  # Scheduled tasks may have a backlog.
+        raise Refused(Reason.APPROVAL_ENDED, row.ending or "expired")
+    return row
+
+
+def _require_approved(books: Books, operation: ExecuteApproved, transaction: Sequence[Operation]) -> None:
+    row, policy = _require_open(books, operation), require_account(books, operation.by).policy
+    if not (row.is_complete and {*operation.keys} <= {*row.keys} and policy.satisfied_by(operation.keys)):
+        raise Refused(Reason.NOT_APPROVED)
+    step = books.row(ApprovalStep, ApprovalStep.key(operation.approval, operation.step.to_bytes(2)))
+    if step is None or transaction[0] != operation or encode_operations(transaction[1:]) != step.operations:
+        raise Refused(Reason.BAD_APPROVAL, "execute_approved comes first, then exactly the step's operations")
+    if not from_bitmap(row.pending) >> operation.step - 1 & 1:
+        raise Refused(Reason.APPROVAL_ENDED, "the step is not pending")
+
+
+def _finish(books: Books, place: BlockContext, row: ApprovalRow, steps: int, ending: str) -> None:
+    """Remove steps from the pending ones; 0 means all. The request ends with its last pending step."""
+    terms, pending = row.terms, from_bitmap(row.pending) & ~steps if steps else 0
+    row = replace(row, pending=to_bitmap(pending), ending="" if pending else ending)
+    books.put(ApprovalRow, ApprovalRow.key(terms.id), row)
+    if not pending:
+        unschedule(books, terms.expires_ms + 1, DueKind.APPROVAL_EXPIRY, terms.id)
+        schedule(books, place.time_ms + 1, DueKind.APPROVAL_EXPIRY, terms.id)
+        if not row.is_complete:  # Nothing can have been executed, so the salt is free again.
+            books.put(AccountApproval, AccountApproval.key(terms.by, terms.salt), None)
+
+
+def _charge(books: Books, party: bytes, size_bytes: int) -> None:
+    row = books.row(ApprovalUsage, ApprovalUsage.key(party))
+    size_bytes += row.size_bytes if row else 0
+    if size_bytes > MAX_QUEUE_BYTES:
+        raise Refused(Reason.BAD_APPROVAL, "the party's queue is full")
+    books.put(ApprovalUsage, ApprovalUsage.key(party), ApprovalUsage(size_bytes) if size_bytes else None)

@@ -1,0 +1,71 @@
+"""Approval requests, for the readers of their accounts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from p2pledger.engine.ledger.rule import require_account
+from p2pledger.market.features.approvals.rules import AccountApproval, ApprovalRow, ApprovalStep
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.budget import cursor_of, page_of
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.approvals import from_bitmap
+from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
+from p2pledger.primitives.responses.views import TaskLine
+
+
+def approval(read: Reading, fields: Fields) -> ApprovalSteps:
+    """An approval request with its steps, and the keys that have signed it."""
+    identifier, after = fields.binary("approval", 32), cursor_of(fields)
+    row = read.books.row(ApprovalRow, ApprovalRow.key(identifier))
+    if row is None or not read.scope.may_read(row.terms.by):
+        raise NoView("unknown_approval", f"there is no approval request {identifier.hex()} that this key may read")
+    pending, executed = from_bitmap(row.pending), from_bitmap(row.executed)
+
+    def steps() -> Iterator[ApprovalStepLine]:
+        start = ApprovalStep.key(identifier, after[:2])
+        for key, step in read.books.rows(ApprovalStep, ApprovalStep.prefix(identifier), start):
+            bit = 1 << (number := int.from_bytes(key[33:35])) - 1
+            status = "pending" if pending & bit else "executed" if executed & bit else "rejected"
+            yield ApprovalStepLine(number, status, step.salt.hex(), tuple(map(bytes.hex, step.operations)))
+
+    shown = steps() if pending and row.is_complete else ()
+    return ApprovalSteps(request_line(read, row), *page_of(shown, lambda line: line.number.to_bytes(2), after))
+
+
+def approvals(read: Reading, fields: Fields) -> ApprovalList:
+    """The approval requests of a party's accounts, with those that ended lately."""
+    accounts, after = read.accounts_for("the approval requests of", fields.binary("party", 32)), cursor_of(fields)
+    page = page_of(requests_of(read, accounts, after), lambda line: line.by + bytes.fromhex(line.salt), after)
+    return ApprovalList(read.place.time_ms, *page)
+
+
+def approval_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the requests that wait for approval, or for the execution of approved steps."""
+    for line in requests_of(read, accounts):
+        if line.status in ("waiting", "approved"):
+            awaited = "approval" if line.status == "waiting" else "execution"
+            what = f"a request waits for {awaited} ({line.pending_count:,} of {line.step_count:,} steps)"
+            yield TaskLine("approve_request", line.id, line.by, line.expires_ms, what)
+
+
+def requests_of(read: Reading, accounts: Iterable[bytes], after: bytes = b"") -> Iterator[ApprovalLine]:
+    """Yield these accounts' requests by account and salt, after a cursor of that form."""
+    for account in sorted(each for each in accounts if each >= after[:32]):
+        start = AccountApproval.key(after[:48]) if account == after[:32] else None
+        for _, entry in read.books.rows(AccountApproval, AccountApproval.prefix(account), start):
+            if row := read.books.row(ApprovalRow, ApprovalRow.key(entry.approval)):
+                yield request_line(read, row)
+
+
+def request_line(read: Reading, row: ApprovalRow) -> ApprovalLine:
+    terms, policy = row.terms, require_account(read.books, row.terms.by).policy
+    signed = {key: weight for key, weight in policy.keys if key in row.keys}
+    unsigned = tuple([key for key, _ in policy.keys if key not in signed])
+    status = "incomplete" if not row.is_complete else "approved" if policy.satisfied_by(signed) else "waiting"
+    return ApprovalLine(
+        *(terms.id, row.ending or status, terms.by, terms.salt.hex(), terms.digest, terms.step_count, terms.expires_ms),
+        *(terms.note, row.prepared_by, row.keys if row.ending else tuple(signed), unsigned),
+        *(sum(signed.values()), policy.threshold),
+        *(from_bitmap(row.pending).bit_count(), from_bitmap(row.executed).bit_count(), row.rejected_by, row.reason),
+    )

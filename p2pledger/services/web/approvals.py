@@ -1,0 +1,109 @@
+"""Open approval requests and posted drafts. Unlike the drafts of ``drafts.py``, they are part of the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from heapq import merge
+from itertools import groupby
+from typing import Annotated, Any, Final
+
+from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, operations_of
+from p2pledger.client.api.approvals import OPEN_STATUSES
+from p2pledger.market.features.approvals.rules import ApprovalRow
+from p2pledger.market.features.approvals.views import request_line, requests_of
+from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of
+from p2pledger.market.reading.budget import page_of
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
+from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.schema.field_types import Account, Reference
+from p2pledger.primitives.schema.forms import OPTIONAL
+from p2pledger.services.web.read_context import ReadContext
+from p2pledger.services.web.resources import Limit, Resource, read
+
+_Who = Annotated[Account, OPTIONAL]
+_After = Annotated[Reference, OPTIONAL]
+
+
+@dataclass(frozen=True, slots=True)
+class ApprovalDetail:
+    """A request with all its steps, and a description of each. ``counts`` and ``totals`` cover the pending steps."""
+
+    request: ApprovalLine
+    steps: tuple[ApprovalStepLine, ...]
+    descriptions: tuple[str, ...]
+    counts: Mapping[str, Any]
+    totals: tuple[ApprovalTotal, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class DescribedDraft:
+    draft: DraftLine
+    description: str
+
+
+@dataclass(frozen=True, slots=True)
+class DescribedDrafts:
+    lines: tuple[DescribedDraft, ...]
+    next: bytes
+
+
+def approvals(look: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> ApprovalList:
+    """The open approval requests that the reader may see, or those of a party."""
+    if (accounts := _accounts(look, who)) is None:
+        rows = look.read.books.rows(ApprovalRow, after=ApprovalRow.key(after))
+        lines: Iterator[ApprovalLine] = (request_line(look.read, row) for _, row in rows)
+    else:
+        lines = iter(sorted(requests_of(look.read, accounts), key=lambda line: line.id))
+    lines = (line for line in lines if line.status in OPEN_STATUSES)
+    return ApprovalList(look.read.place.time_ms, *page_of(lines, lambda line: line.id, after, limit))
+
+
+def approval(look: ReadContext, approval: Reference) -> ApprovalDetail:
+    """One approval request, with its steps in words and their totals."""
+    page: ApprovalSteps = look.view("approval", approval, b"")
+    steps = page.lines
+    while page.next:
+        page = look.view("approval", approval, page.next)
+        steps += page.lines
+    words = _describer(look, steps)
+    return ApprovalDetail(page.request, steps, words.texts(look.names), words.counts(), words.totals(look.names))
+
+
+def posted_drafts(look: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> DescribedDrafts:
+    """The open drafts on the ledger that the reader may see, or those that a party has posted or is asked to sign."""
+    books, accounts = look.read.books, _accounts(look, who)
+    everything = ((key[1:33], row) for key, row in books.rows(DraftRow, after=DraftRow.key(after)))
+    sources = [everything] if accounts is None else [drafts_of(books, each, after) for each in accounts]
+    found = merge(*((draft for draft, row in rows if row.status is DraftStatus.OPEN) for rows in sources))
+    lines, cursor = page_of((look.view("posted_draft", x) for x, _ in groupby(found)), lambda x: x.id, after, limit)
+    steps = tuple([ApprovalStepLine(number, "pending", "", line.operations) for number, line in enumerate(lines)])
+    return DescribedDrafts(tuple(map(DescribedDraft, lines, _describer(look, steps).texts(look.names))), cursor)
+
+
+def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDescriber:
+    describer = StepDescriber(steps)
+    for each in describer.referenced("draft"):
+        with suppress(InvalidInput):
+            describer.drafts[each] = operations_of(look.view("posted_draft", each))
+    for each in describer.referenced("instruction"):
+        with suppress(InvalidInput):
+            describer.instructions[each] = look.view("instruction", each)
+    return describer
+
+
+def _accounts(look: ReadContext, who: bytes) -> list[bytes] | None:
+    """Return the accounts whose business is listed, or None for all."""
+    accounts, has_all = (look.read.accounts_for("the drafts of", who), True) if who else look.own_accounts()
+    if not has_all:
+        raise InvalidInput("there are too many accounts to find your clients", hint="Name a party", code="bad_field")
+    return None if accounts is None else list(accounts)
+
+
+RESOURCES: Final[tuple[Resource, ...]] = (
+    read("/approvals", approvals, "Drafts"),
+    read("/approvals/{approval}", approval, "Drafts"),
+    read("/posted-drafts", posted_drafts, "Drafts"),
+)

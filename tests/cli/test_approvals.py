@@ -1,0 +1,190 @@
+"""Four-eyes approval on a running cluster. Each clerk has a directory with only her own key."""
+
+import time
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.client.api.approvals import ApprovalQueue
+from p2pledger.client.api.client import Refused, TimedOut
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.market.approvals import AddApprovalStep
+from p2pledger.primitives.names import genesis_account_id, opened_account_id
+from p2pledger.primitives.policies import Policy
+from tests.cli.market import BOND, CASH
+from tests.cluster.institutions.market import market_in
+from tests.market.small_market import key
+
+pytestmark = pytest.mark.slow
+
+ANN, BEN = key("ann").public_key, key("ben").public_key
+
+
+def payment(amount):
+    return "transfer", {"source": "broker-1", "target": "broker-2", "asset": CASH, "amount": amount}
+
+
+def hire_clerks(cluster, folder):
+    cluster.ledger().do("set_policy", account="broker-1", policy=f"2 of {ANN.hex()}, {BEN.hex()}").check()
+    for name in ("ann", "ben"):
+        (folder / name / "keys").mkdir(parents=True, mode=0o700)
+        KeyFile(name, key(name)).save(folder / name / "keys" / f"{name}.json")
+        for path in cluster.directory.iterdir():
+            if not path.is_dir():
+                (folder / name / path.name).symlink_to(path)
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with sync.Cluster(1, seed=7, processes=False, index=True) as running:
+        hire_clerks(running, tmp_path)
+        yield running
+
+
+@pytest.fixture
+def clerks(cluster, tmp_path, p2pledger):
+    def run(name, *words, code=0):
+        done = p2pledger(*words, "-d", tmp_path / name, "--json")
+        assert done.code == code, done
+        return done.values
+
+    return partial(run, "ann"), partial(run, "ben")
+
+
+def importing(folder, quantities):
+    day = time.strftime("%F", time.gmtime())
+    rows = [f"X-{n},{day},{day},Sell,broker-2,{BOND},{x},{x * 100},{CASH}\n" for n, x in enumerate(quantities)]
+    header = "Trade ID,Trade Date,Settle Date,B/S,Counterparty,ISIN,Qty,Net Amount,Ccy\n"
+    (folder / "trades.csv").write_text("".join([header, *rows]))
+    return "import", folder / "trades.csv", "--party", "broker-1"
+
+
+def test_a_command_is_approved_once_and_the_trail_names_both_keys(cluster, clerks, p2pledger):
+    (ann, ben), ledger = clerks, cluster.ledger()
+    before = ledger.holdings("broker-2")[CASH]
+    words = "tx", "transfer", "broker-1", "broker-2", CASH, "12", "--for-approval", "--once", "INV-1"
+    request = ann(*words)["id"]
+    assert ann("account", "approval", "approve", request)["status"] == "waiting"
+    assert [each["id"] for each in ben("account", "approval", "list", "broker-1")["requests"]] == [request]
+    shown = p2pledger("account", "approval", "show", request[:8], "-d", cluster.directory).data
+    assert f"broker-1 delivers 12.00 {CASH} to broker-2" in shown
+    for _ in range(2):
+        assert ann(*words)["id"] == request
+        assert ben("account", "approval", "approve", request)["status"] == "executed"
+    assert ledger.holdings("broker-2", at=ledger.read_barrier())[CASH] == before + 12
+    both = ", ".join(sorted(each.hex()[:8] for each in (ANN, BEN)))
+    trail = p2pledger("audit", "trail", "broker-1", "-d", cluster.directory).data
+    assert (f"keys {both} on approval request {request}" in trail, "NOT ENOUGH" in trail) == (True, False)
+
+
+def test_clerks_answer_a_counterpartys_draft_and_change_their_policy(cluster, clerks):
+    (ann, ben), ledger = clerks, cluster.ledger()
+    trade = ledger.draft("trade", seller="broker-2", buyer="broker-1", security=BOND, quantity=5, price=f"500 {CASH}")
+    draft = ledger.post(trade, by="broker-2").id.hex()
+    request = ann("draft", "sign", draft, "broker-1", "--for-approval")
+    assert [each["amount"] for each in request["totals"]] == ["5", "500.00"]
+    ben("account", "approval", "approve", request["id"])
+    assert ledger.posted(draft).status == "executed"
+    request = ann("account", "set-policy", "--account", "broker-1", "--policy", "1 of ann", "--for-approval")
+    ben("account", "approval", "approve", request["id"])
+    assert ledger.recovery("broker-1").threshold == 1
+
+
+def test_an_import_is_interrupted_repeated_corrected_and_approved(cluster, clerks, tmp_path, monkeypatch, p2pledger):
+    (ann, ben), ledger, send = clerks, cluster.ledger("broker-2"), ApprovalQueue._send
+    assert p2pledger("network", "readers", "close", "-d", cluster.directory).code == 0
+
+    async def lose_connection(self, operations, by):
+        if isinstance(operations[0], AddApprovalStep):
+            raise TimedOut("no answer")
+        return await send(self, operations, by)
+
+    words = importing(tmp_path, [1] * 30)
+    with monkeypatch.context() as patch:
+        patch.setattr(ApprovalQueue, "_send", lose_connection)
+        assert p2pledger(*words, "-d", tmp_path / "ann").code
+    assert [each["status"] for each in ben("account", "approval", "list", "broker-1")["requests"]] == ["incomplete"]
+    [first] = ann(*words)["approvals"]
+    assert ben(*words)["approvals"] == {first: 30}
+    assert [each["amount"] for each in ben("account", "approval", "show", first)["totals"]] == ["30", "3000.00"]
+    requests = ann(*importing(tmp_path, [2] + [1] * 29))["approvals"]
+    assert (
+        list(requests.values()),
+        len(ben("account", "approval", "list", "broker-1")["requests"]),
+        ledger.drafts("broker-2"),
+    ) == ([29, 1], 2, [])
+    assert [ben("account", "approval", "approve", each)["executed_count"] for each in requests] == [29, 1]
+    drafts = ledger.drafts("broker-2")
+    assert len(drafts) == 30
+    ledger.sign_posted(drafts[0].id, by="broker-2")
+    again = ann(*words)
+    assert (again["approvals"], again["tables"]["trades"]["present"], len(again["drafts"])) == ({}, 1, 29)
+
+
+def test_one_decision_covers_more_drafts_than_may_be_open(cluster, clerks, tmp_path):
+    (ann, ben), ledger = clerks, cluster.ledger()
+    [request] = ann(*importing(tmp_path, [1] * 257))["approvals"]
+    assert ben("account", "approval", "approve", request, code=1)["executed_count"] == 256
+    ledger.sign_posted(ledger.drafts("broker-2")[0].id, by="broker-2")
+    assert ann("account", "approval", "approve", request)["status"] == "executed"
+
+
+def test_one_refused_step_of_many(cluster, tmp_path):
+    with sync.connect(tmp_path / "ann") as ann, sync.connect(tmp_path / "ben") as ben:
+        before = ben.holdings("broker-2")[CASH]
+        ann.request_approval([payment(10**16), *[payment(1)] * 1_001], once="payroll")
+        with pytest.raises(InvalidInput, match="another request"):
+            ann.request_approval([payment(2)], once="payroll")
+        [stale] = ben.approvals("broker-1")
+        ann.reject(stale, steps=[2])
+        with pytest.raises(Refused, match="not the pending steps"):
+            ben.approve(stale)
+        done = ben.approve(ben.approval(stale.id))
+        assert {number: each.reason.title for number, each in done.refusals.items()} == {1: "insufficient_free"}
+        assert (ben.reject(done).status, ben.holdings("broker-2")[CASH]) == ("rejected", before + 1_000)
+
+
+def test_a_node_cannot_omit_a_step(cluster, tmp_path, monkeypatch):
+    fetch = ApprovalQueue._fetch
+
+    async def omit_last(*arguments):
+        found = await fetch(*arguments)
+        return replace(found, lines=found.lines[:-1])
+
+    with sync.connect(tmp_path / "ann") as ann:
+        request = ann.request_approval([payment(1), ann.draft_of([payment(2)])])
+        monkeypatch.setattr(ApprovalQueue, "_fetch", omit_last)
+        with pytest.raises(PeerFault, match="does not match"):
+            ann.approval(request.id)
+
+
+def test_clerks_pay_fees_from_their_own_accounts(tmp_path):
+    with sync.Cluster(1, seed=7, processes=False, profile="public", engine="simplex") as cluster:
+        ledger = cluster.ledger()
+        for clerk in (ANN, BEN):
+            target = opened_account_id(genesis_account_id("broker-1"), bytes(16), Policy.of(clerk).values())
+            opening = {"opener": "broker-1", "salt": "0" * 32, "policy": f"1 of {clerk.hex()}"}
+            ledger.all_of(
+                [("open", opening), ("pay", {"source": "broker-1", "target": target.hex(), "amount": 100})]
+            ).check()
+        hire_clerks(cluster, tmp_path)
+        with sync.connect(tmp_path / "ann") as ann, sync.connect(tmp_path / "ben") as ben:
+            assert ben.approve(ann.request_approval([payment(1)])).status == "executed"
+
+
+def test_clerks_of_an_institution_have_client_directories(tmp_path):
+    with market_in(tmp_path) as market:
+        market.init("A", "--role", "depository", "--register", "CSD")
+        market.found(["A"])
+        market.start("A")
+        for name in ("ann", "ben"):
+            market.init(name, "--kind", "client")
+            market.at(name, "node", "join", market.network)
+        keys = [KeyFile.load(tmp_path / x / "keys" / f"{x}.json").keypair.public_key.hex() for x in ("ann", "ben")]
+        market.healthy("A")
+        market.at("A", "account", "set-policy", "--account", "A", "--policy", f"2 of {', '.join(keys)}")
+        request = market.at("ann", "account", "open", "--opener", "A", "--policy", "1 of ann", "--for-approval")
+        assert market.at("ben", "account", "approval", "approve", request["id"])["status"] == "executed"
