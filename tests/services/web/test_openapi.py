@@ -58,6 +58,9 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
         if "get" not in methods or path.endswith("/live"):
             continue
         known["id"] = objects["draft" if "drafts" in path else "transaction"]
+        known.pop("key", None)
+        if path.endswith("/once"):
+            known["key"] = "INV-1"
         if "/programs/" in path:
             known["program"] = program
         else:
