@@ -28,6 +28,7 @@ from p2pledger.client.api.party_cache import DisplayNames, PartyCache, fetch_acc
 from p2pledger.client.api.prefixes import is_full_id, is_prefix
 from p2pledger.client.api.shared_reads import ReadRequest
 from p2pledger.client.api.signing import local_signing_keys
+from p2pledger.client.api.sub_accounts import find_sub_accounts
 from p2pledger.engine.rpc.staleness import accept_stale, allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -272,6 +273,9 @@ class Resolver:
         shown = self._displayed
         if any(shown.name_of(account) != name and not shown.lacks(account) for name, account in found.items()):
             self.forget_displayed()
+        if paths := [text for text in spelled if text.count("/") == 1]:
+            sub_accounts = {text.strip().lower(): await find_sub_accounts(self._client, text) for text in paths}
+            names = replace(names, prefixes={**names.prefixes, **sub_accounts})
         return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})
 
     async def _look_up_thoroughly(self, names: _PartialNames, texts: set[str], to_sign: bool) -> _PartialNames:
