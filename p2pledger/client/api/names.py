@@ -1,4 +1,4 @@
-"""Fetches the decimals, node names and look-alike accounts that ``Names`` needs besides the names of parties.
+"""Fetches the decimals, node names and look-alike accounts that ``Names`` needs, and single parties by name.
 
 A node has the name of its seat, or the one under which a vote admitted it as a reader. That is also how a block
 producer joins under pos and dpos, where seats never change.
@@ -7,14 +7,18 @@ producer joins under pos and dpos, where seats never change.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.names import node_names
+from p2pledger.primitives.responses.queries import RowsAnswer
 
 _VALIDATORS_TABLE: Final = 7
+_LOOKALIKES_TABLE: Final = 22
+_PARTY_NAME_KIND: Final = 2
+"""The code for a party's name in the ledger's table of registered names."""
 _GOVERNANCE_TABLE: Final = 53
 _READERS_PREFIX: Final = b"\x01"
 """The first byte of a reader's row key. Rows are read directly because, unlike views, all releases serve them."""
@@ -81,3 +85,33 @@ async def rows_of_kind(client: Client, table: int, kind: bytes = b"") -> dict[by
 
 def _decode_single_field(row: bytes) -> Fields:
     return Fields(decode(row, limit_bytes=len(row), what="row"), what="row", count=2, version=1)
+
+
+async def fetch_accounts_named(client: Client, texts: Sequence[str], kind: int = _PARTY_NAME_KIND) -> dict[str, bytes]:
+    """Return the accounts of the parties whose names look like these texts, by their exact names."""
+    if not texts:
+        return {}
+    from p2pledger.primitives.market.lookalikes import name_keys
+
+    keys, found = [key for text in texts for key in name_keys(kind, text)], {}
+    for row in (await fetch_rows(client, _LOOKALIKES_TABLE, keys)).values():
+        fields = Fields(decode(row, limit_bytes=len(row), what="name"), what="name", count=5, version=1)
+        _, name, account = fields.integer("kind"), fields.text("text"), fields.binary("owner", 32)
+        found[name] = account
+    return found
+
+
+async def fetch_rows(client: Client, table: int, prefixes: Sequence[bytes]) -> dict[bytes, bytes]:
+    """Return the rows with these 32-byte keys. A shorter prefix gets up to two, which shows whether it is unique."""
+    found: dict[bytes, bytes] = {}
+    queries = [("rows", (table, _key_before(prefix), 1 if len(prefix) == 32 else 2)) for prefix in prefixes]
+    for prefix, reply in zip(prefixes, await client.read_shared(RowsAnswer, queries), strict=True):
+        if isinstance(reply, RequestFailed):
+            raise reply
+        found.update(line for line in reply.lines if line[0].startswith(prefix))
+    return found
+
+
+def _key_before(prefix: bytes) -> bytes:
+    first = int.from_bytes(prefix[:32].ljust(32, b"\0"))
+    return (first - 1).to_bytes(32) if first else b""

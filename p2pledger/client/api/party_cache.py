@@ -14,7 +14,13 @@ from dataclasses import field, replace
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
+from p2pledger.client.api.names import (
+    accounts_shadowed_by_names,
+    all_decimals,
+    fetch_accounts_named,
+    fetch_node_names,
+    fetch_rows,
+)
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.references import names_with_accounts
@@ -25,7 +31,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.forms import reader_of
 
 if TYPE_CHECKING:
@@ -33,9 +38,6 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 _PARTIES_TABLE: Final = 6
-_LOOKALIKES_TABLE: Final = 22
-_PARTY_NAME_KIND: Final = 2
-"""The code for a party's name in the ledger's table of registered names."""
 _LEI_KIND: Final = 3
 _FEW_PARTIES: Final = 64
 """Fewer parties than this fit one small response."""
@@ -183,20 +185,6 @@ async def fetch_accounts_by_name(client: Client) -> dict[str, bytes]:
     return accounts
 
 
-async def fetch_accounts_named(client: Client, texts: Sequence[str], kind: int = _PARTY_NAME_KIND) -> dict[str, bytes]:
-    """Return the accounts of the parties whose names look like these texts, by their exact names."""
-    if not texts:
-        return {}
-    from p2pledger.primitives.market.lookalikes import name_keys
-
-    keys, found = [key for text in texts for key in name_keys(kind, text)], {}
-    for row in (await fetch_rows(client, _LOOKALIKES_TABLE, keys)).values():
-        fields = Fields(decode(row, limit_bytes=len(row), what="name"), what="name", count=5, version=1)
-        _, name, account = fields.integer("kind"), fields.text("text"), fields.binary("owner", 32)
-        found[name] = account
-    return found
-
-
 async def fetch_parties(
     client: Client, keys: Sequence[str | bytes], leis: Iterable[str] = ()
 ) -> dict[bytes, DirectoryLine]:
@@ -214,22 +202,6 @@ async def fetch_parties(
         line = (account, *values[1:5], account) if type(values) is tuple else values
         found[account] = reader_of(DirectoryLine)(Fields(line, what="party", count=6))
     return found
-
-
-async def fetch_rows(client: Client, table: int, prefixes: Sequence[bytes]) -> dict[bytes, bytes]:
-    """Return the rows with these 32-byte keys. A shorter prefix gets up to two, which shows whether it is unique."""
-    found: dict[bytes, bytes] = {}
-    queries = [("rows", (table, _key_before(prefix), 1 if len(prefix) == 32 else 2)) for prefix in prefixes]
-    for prefix, reply in zip(prefixes, await client.read_shared(RowsAnswer, queries), strict=True):
-        if isinstance(reply, RequestFailed):
-            raise reply
-        found.update(line for line in reply.lines if line[0].startswith(prefix))
-    return found
-
-
-def _key_before(prefix: bytes) -> bytes:
-    first = int.from_bytes(prefix[:32].ljust(32, b"\0"))
-    return (first - 1).to_bytes(32) if first else b""
 
 
 def _party_name(row: bytes) -> str:

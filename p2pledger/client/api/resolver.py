@@ -23,8 +23,8 @@ from typing import Final, TypeVar
 import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.names import all_decimals
-from p2pledger.client.api.party_cache import DisplayNames, PartyCache, fetch_accounts_named
+from p2pledger.client.api.names import all_decimals, fetch_accounts_named
+from p2pledger.client.api.party_cache import DisplayNames, PartyCache
 from p2pledger.client.api.prefixes import is_full_id, is_prefix
 from p2pledger.client.api.shared_reads import ReadRequest
 from p2pledger.client.api.signing import local_signing_keys

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.party_cache import PartyCache
+from p2pledger.client.api.names import fetch_accounts_named
+from p2pledger.client.api.prefixes import is_full_id
+from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.identifiers import Identifiers
 
 
 async def find_sub_accounts(client: Client, text: str) -> tuple[bytes, ...]:
     """Return the sub-accounts of this name that the client may look through."""
-    parts, parties = [each.strip() for each in text.split("/")], PartyCache(client.genesis)
-    await parties.look_up(client, parts)
-    broker, customer = map(parties.to_names({}).find_account, parts)
+    parts = [each.strip() for each in text.split("/")]
+    founders = {member.name: member.account for member in client.genesis.members}
+    others = await fetch_accounts_named(
+        client, [each for each in parts if each not in founders and not is_full_id(each)]
+    )
+    broker, customer = map(Names(others | founders).find_account, parts)
     if not (broker and customer):
         return ()
     try:

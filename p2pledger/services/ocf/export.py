@@ -19,7 +19,7 @@ from typing import Any, assert_never
 
 from p2pledger.client.api.cap_table import fetch_journal
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.party_cache import fetch_rows
+from p2pledger.client.api.names import fetch_rows
 from p2pledger.engine.ledger.tables import Party
 from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.cap_table import records
