@@ -124,6 +124,23 @@ def test_an_import_is_interrupted_repeated_corrected_and_approved(cluster, clerk
     assert (again["approvals"], again["tables"]["trades"]["present"], len(again["drafts"])) == ({}, 1, 29)
 
 
+@pytest.mark.parametrize("stage", ["queued", "drafted", "booked"])
+def test_a_clerk_cancels_an_imported_trade(cluster, clerks, tmp_path, stage):
+    (ann, ben), ledger, words = clerks, cluster.ledger(), importing(tmp_path, [10**9])
+    [request] = ann(*words)["approvals"]
+    if stage != "queued":
+        ben("account", "approval", "approve", request)
+    if stage == "booked":
+        ledger.sign_posted(ledger.drafts("broker-2")[0].id, by="broker-2")
+    words[1].write_text("{},Action\n{},cancel\n".format(*words[1].read_text().splitlines()))
+    for request in ann(*words)["approvals"]:
+        ben("account", "approval", "approve", request)
+    if stage == "booked":
+        ledger.sign_posted(ledger.drafts("broker-2")[0].id, by="broker-2")
+        assert ann(*words)["trades"]["cancelled"] == 1
+    assert ledger.approvals("broker-1") == ledger.drafts("broker-2") == []
+
+
 def test_one_decision_covers_more_drafts_than_may_be_open(cluster, clerks, tmp_path):
     (ann, ben), ledger = clerks, cluster.ledger()
     [request] = ann(*importing(tmp_path, [1] * 257))["approvals"]

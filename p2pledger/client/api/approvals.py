@@ -285,7 +285,7 @@ class ApprovalQueue:
         policy, keys = await self._local_keys(by)
         if not keys:
             raise InvalidInput(f"no key of {self.names.name_of(by) or by.hex()} is available here", code="no_key")
-        if not policy.satisfied_by(keys) and await self._read(self.client.least_fee):
+        if not policy.satisfied_by(keys) and await self._read(self.client.least_fee) > 0:
             by = opened_account_id(by, bytes(16), Policy.of(keys[0]).values())  # The clerk's fee account.
         return by, [self._keypairs[key] for key in keys]
 

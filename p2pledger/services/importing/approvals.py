@@ -119,6 +119,6 @@ class ApprovalSender(Sender):
             await self._queue.reject(request, "replaced by a later import", numbers)
         if self._steps:
             expires_ms = self._market.now_ms + DRAFT_DAYS * DAY_MS
-            steps = sorted(self._steps.items(), key=lambda step: not isinstance(step[1][0], SetHold))  # Holds first.
-            posted = await self._queue.post(self._by, os.urandom(16), steps, expires_ms, _NOTE)
+            new = sorted(self._steps.items(), key=lambda step: not isinstance(step[1][0], SetHold))  # Holds first.
+            posted = await self._queue.post(self._by, os.urandom(16), new, expires_ms, _NOTE)
             self.approvals[posted.hex()] = len(self._steps)

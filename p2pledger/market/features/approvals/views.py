@@ -63,9 +63,9 @@ def request_line(read: Reading, row: ApprovalRow) -> ApprovalLine:
     signed = {key: weight for key, weight in policy.keys if key in row.keys}
     unsigned = tuple([key for key, _ in policy.keys if key not in signed])
     status = "incomplete" if not row.is_complete else "approved" if policy.satisfied_by(signed) else "waiting"
+    keys, weight = row.keys if row.ending else tuple(signed), sum(signed.values())
     return ApprovalLine(
         *(terms.id, row.ending or status, terms.by, terms.salt.hex(), terms.digest, terms.step_count, terms.expires_ms),
-        *(terms.note, row.prepared_by, row.keys if row.ending else tuple(signed), unsigned),
-        *(sum(signed.values()), policy.threshold),
+        *(terms.note, row.prepared_by, keys, unsigned, weight, policy.threshold),
         *(from_bitmap(row.pending).bit_count(), from_bitmap(row.executed).bit_count(), row.rejected_by, row.reason),
     )

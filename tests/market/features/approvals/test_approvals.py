@@ -30,8 +30,8 @@ def keys(*names):
     return tuple(key(name).public_key for name in names)
 
 
-def firm(threshold=2):
-    world = founded()
+def firm(threshold=2, **settings):
+    world = founded(**settings)
     world.do(SetPolicy(ALICE, Policy.of(*keys("ann", "ben", "cat"), threshold=threshold, version=2)), "alice")
     return world
 
@@ -160,3 +160,11 @@ def test_rejected_and_expired_requests_free_the_queue_and_leave_the_state(monkey
     assert execute(world, expired, PAY) == approve(world, rejected) == "approval_ended"
     world.pass_days(7)
     assert not world.version.scan(Table.DRAFTS)
+
+
+def test_a_draft_of_rules_version_6_is_answered_after_the_upgrade():
+    world, trade = firm(rules_version=6), (DELIVER, Transfer(BOB, ALICE, CASH, 500))
+    world.do([post := posting(world, *trade, by="bob"), SignDraft(post.id, BOB)], "bob")
+    world.rules_version, step = 7, (ExecuteDraft(post.id, ALICE), *trade)
+    approve(world, request := prepare(world, step))
+    assert (execute(world, request, *step), world.free("bob", BOND)) == ("ok", 1_010)

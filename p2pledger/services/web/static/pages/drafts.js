@@ -40,7 +40,7 @@ const postedTable = ({ rows, more }) =>
     rows,
     more,
     columns: [
-      { head: t("draft"), cell: ({ draft }) => h("code", {}, draft.id.slice(0, 16)) },
+      { head: t("draft"), cell: ({ draft }) => short(draft.id) },
       { head: t("operations"), cell: (line) => text(line.description) },
       { head: t("draft.proposer"), cell: ({ draft }) => account(draft, "by") },
       { head: t("draft.missing"), cell: ({ draft }) => draft.missing.map((each, at) => h("div", {}, text(draft.missing_names?.[at] || each))) },
