@@ -30,6 +30,7 @@ from p2pledger.primitives.text.rates import read_rate
 from tests.closed.secret_company import COMMON, plant_company, plant_pool, plant_program
 from tests.closed.secret_notes import plant_notes
 from tests.closed.secret_trade import plant_trade
+from tests.market.features.approvals.requests import requesting
 from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.small_market import key
@@ -118,6 +119,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         PublishValue(AUDITOR, asset_text(BOND), TODAY, "1"),
         AgreeRepoTerms(HIDDEN, partner, CASH, (Eligible(BOND, read_rate("10%")),), (AUDITOR,), 30, 100),
     ]
+    request = requesting(HIDDEN, [[Transfer(HIDDEN, CAROL, BOND, units)]], draft.expires_ms)
     with trading_days(directory) as days:
         days.close_network()
         days.block(at(TODAY, 8), *(([each], everybody) for each in standing))
@@ -128,6 +130,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
             *(([each], "sse") for each in trades),
             ([Transfer(HIDDEN, partner, BOND, units), Transfer(partner, HIDDEN, CASH, units)], everybody),
             ([Transfer(CAROL, VAULT, CASH, 100), Transfer(VAULT, CAROL, BOND, 1)], "carol vault"),
+            (request, everybody),
         )
         for hour in (10, 14, 16, 23):
             for second in range(2):
@@ -141,6 +144,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         heights = range(first, days.world.height + 1)
     records = {"instruction": trades, "contract": [loan], "repo": [repo], "draft": [draft], "other": [order]}
     records |= {"book": [book], "order": [ask], "escrow": [escrow], "trade": [across], **of_company, **of_program}
+    records["approval"] = request[:1]
     terms = [AgreeRepoTerms(HIDDEN, account(each.partner), CASH, (), (AUDITOR,)) for each in VARIANTS]
     terms.append(SetShareClass(COMMON, "Common", "CS"))
     arguments["amendment"] = [encode(each.values()).hex() for each in terms]
