@@ -381,6 +381,20 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("number", 1, 2048),
             ("list", 0, 600, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
         )),
+        (7, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 1),
+            ("bytes or nothing", 32),
+            ("text", 0, 35),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 0, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 1, 2048),
+            ("list", 0, 600, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+            ("text", 0, 35),
+        )),
     ),
     51: (  # add_legs
         (1, 0, (
@@ -1095,6 +1109,17 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 16, 16),
             ("number", 0, 18446744073709551615),
             ("bytes or nothing", 32),
+        )),
+    ),
+    135: (  # correct_instruction
+        (7, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 0, 35),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 0, 16),
+            ("list", 1, 16, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
         )),
     ),
     140: (  # open_channel

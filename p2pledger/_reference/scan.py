@@ -32,6 +32,7 @@ TOGETHER = frozenset({34, 50, 52, 56, 165, 166})
 """The operations of which the compiled core executes any mix: allocate, instruct, affirm, settle, enter, cancel."""
 DEALINGS = ALONE | TOGETHER
 """The operations whose movements depend on the state, and not only on their fields."""
+INSTRUCT = 50
 PLACE_OFFER = 57
 TAKE_OFFER = 58
 CROSS = 74
@@ -347,8 +348,8 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         signatures.append(reader.binary(64))
     if reader.position - start > limits.max_transaction_bytes:
         raise MalformedBytes("too_large", start)
-    # The bulk path reads an operation's first schema only, but both schemas of take_offer.
-    codes = [code if has_first_schema or code == TAKE_OFFER else 0 for code, _, has_first_schema in found]
+    # The bulk path reads an operation's first schema only, but both schemas of instruct and take_offer.
+    codes = [code if has_first_schema or code in (INSTRUCT, TAKE_OFFER) else 0 for code, _, has_first_schema in found]
     return Row(
         start=start,
         end=reader.position,

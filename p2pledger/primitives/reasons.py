@@ -318,6 +318,8 @@ class Reason(IntEnum):
     BAD_CHANNEL = 501, "The channel's name is not valid, or a limit on channels or entries is exceeded."
     ALREADY_DONE = 510, "An earlier transaction with this idempotency key has succeeded, so this one did nothing."
     KEY_REUSED = 511, "The idempotency key was already used for a different transaction."
+    AMBIGUOUS_AFFIRMATION = 570, "The account may have instructed this trade too, so it could settle twice."
+    ALREADY_MATCHED = 571, "The instruction is matched, so only both sides together can cancel and replace it."
     UNKNOWN_APPROVAL = 585, "This account has no such approval request."
     BAD_APPROVAL = 586, "The steps do not match the approval request, or the party's queue is full."
     APPROVAL_ENDED = 587, "The approval request or its step was executed or rejected, or its deadline has passed."

@@ -124,7 +124,7 @@ async def _secret(client: Client, operation: Any) -> str:
 
 
 DEPENDS: Final[Mapping[str, Callable[[Client, Any], Awaitable[str]]]] = {
-    **dict.fromkeys(("instruct", "add_legs", "affirm", "set_hold", "cancel"), _instruction),
+    **dict.fromkeys(("instruct", "add_legs", "correct_instruction", "affirm", "set_hold", "cancel"), _instruction),
     **dict.fromkeys(("offer_sale", "accept_sale", "approve_sale", "exercise_first_refusal", "tag_along"), _sale),
     **dict.fromkeys(("propose_drag", "consent_to_drag"), _sale),
     **dict.fromkeys(("propose", "cast_vote"), _proposal),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Annotated
 
@@ -29,6 +30,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
     AtOption,
     LookOption,
+    Query,
     day_text,
     emit_statement,
     plain_of,
@@ -37,11 +39,13 @@ from p2pledger.cli.shared.views import (
     time_text,
     who_text,
 )
+from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.references import resolve_instruction
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.matching import InstructionTerms, TradeBreaks
     from p2pledger.primitives.responses.views import (
         Forecast,
         InstructionLine,
@@ -255,6 +259,35 @@ def instruction_list(
     print_list(found.lines, *instruction_columns(names))
     if found.next:
         say(f"more: --after {found.next.hex()}")
+
+
+@instruction_app.command("breaks")
+@list_command
+def instruction_breaks(who: Annotated[str, typer.Argument(metavar="WHO", help="The party.")], query: Query) -> None:
+    """List near matches, with both sides' values.
+
+    \b
+    Example: p2pledger instruction breaks broker-1
+    """
+
+    async def ask(client: Queries, names: Names) -> Viewed[TradeBreaks]:
+        return await fetch_all_pages(partial(client.trade_breaks, account_named_by(names, who)))
+
+    def name(terms: InstructionTerms) -> str:
+        return terms.own_reference or terms.reference or short_id(terms.id)
+
+    answer, names = query.read(ask)
+    if query.as_json:
+        emit_statement("instruction.breaks", answer)
+        return
+    rows = []
+    for line in sorted(answer.statement.lines, key=lambda line: name(line.ours)):
+        values = [(each.field.replace("_day", " date"), each.ours, each.theirs) for each in line.differences]
+        for each in [("duplicate", "unmatched", "affirmed")] * line.is_duplicate + values:
+            rows.append((name(line.ours), who_text(names, line.theirs.by), name(line.theirs), *each))
+    print_rows(("instruction", "counterparty", "its instruction", "field", "ours", "theirs"), rows)
+    if rows:
+        say("The side that is wrong runs 'p2pledger instruction correct', or imports its corrected file with --correct")
 
 
 @instruction_app.command("codes")

@@ -161,6 +161,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         parameters.append(named)
     for item in kind.form:
         may_lack = is_optional_field(kind, item) or (has_zone and item.name == "utc_offset")
+        may_lack |= operation == "correct_instruction" and item.name not in ("instruction", "by")
         explained = _option_help(kind, item, whole_units=whole_units)
         if operation == "instruct" and item.name in _PLAIN_TRADE:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."

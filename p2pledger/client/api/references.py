@@ -42,6 +42,7 @@ _FILLED_FROM_RECORDS: Final = frozenset(
         "appoint_proxy",
         "bid_rate",
         "cast_ballot",
+        "correct_instruction",
         "exercise_first_refusal",
         "reveal_secret",
         "set_policy",
@@ -280,6 +281,11 @@ async def _fill_from_records(client: Queries, names: Names, operation: str, fiel
 
     if operation == "set_policy":
         return await _add_policy_version(client, names, fields)
+    if operation == "correct_instruction":
+        from p2pledger.client.api.trade_breaks import correction_fields
+
+        identifier = await resolve_identifier(client, INSTRUCTION_KIND, fields.get(INSTRUCTION_KIND, ""))
+        return correction_fields((await client.instruction_terms(identifier)).statement) | fields
     fields = await _add_sale_asset(client, operation, fields)
     if operation == "reveal_secret":
         await require_reveal_due(client, names, fields)
@@ -409,7 +415,7 @@ async def _instructions_by_reference(client: Queries, text: str, party: bytes, b
     after = b""
     while 0 < len(text.encode()) <= 35:
         page = (await client.instruction_list(party, by=by, reference=text, after=after, limit=100)).statement
-        lines += [each.line for each in page.lines]
+        lines += [replace(each.line, reference=text) for each in page.lines]  # It may be the own reference.
         if not (after := page.next):
             break
         if len(lines) >= _MAX_REFERENCE_MATCHES:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import fields
 from operator import itemgetter
 from struct import Struct
@@ -58,7 +59,13 @@ def status_entries(
 
 
 def reference_of(instruction: bytes) -> str:
-    return str(_fields(instruction)[_REFERENCE])
+    return _name(_fields(instruction))
+
+
+def _name(values: Sequence[Any]) -> str:
+    """Return ``InstructionRow.name`` from a row's stored fields."""
+    own = _POSITIONS["own_reference"]
+    return str(values[_REFERENCE] or (values[own] if own < len(values) else ""))
 
 
 def _dealing(events: StatusEvents, change: Change, before: Books, after: Books) -> tuple[str, list[str], set[bytes]]:
@@ -72,7 +79,7 @@ def _dealing(events: StatusEvents, change: Change, before: Books, after: Books) 
             counting = books.row(InstructionRow, decoded.pair) or decoded
         statuses.append("" if counting is None else events.status(counting))
         if decoded is not None:
-            reference = getattr(decoded, "reference", "")
+            reference = getattr(decoded, "reference", "") or getattr(decoded, "own_reference", "")
             concerned.update(events.accounts(books, change[0], decoded))
     return reference, statuses, concerned - {b""}
 
@@ -101,7 +108,7 @@ def _instruction(change: Change, before: core.Version, state: core.Version) -> t
         concerned.add(each[32:])
     for _, leg in legs:
         concerned.update(_LEG_SIDES(leg))
-    return values[_REFERENCE], statuses, concerned - {b""}
+    return _name(values), statuses, concerned - {b""}
 
 
 def _unchanged_follower(row: bytes, before: core.Version, after: core.Version) -> list[tuple[bytes, str]]:
@@ -112,7 +119,7 @@ def _unchanged_follower(row: bytes, before: core.Version, after: core.Version) -
     pair = _fields(row)[_PAIR]
     follower = after.get(_INSTRUCTIONS, pair) if pair else None
     is_unchanged = follower is not None and follower == before.get(_INSTRUCTIONS, pair)
-    return [(pair, _fields(follower)[_REFERENCE])] if follower and is_unchanged else []
+    return [(pair, reference_of(follower))] if follower and is_unchanged else []
 
 
 def _status(row: bytes, values: Any, state: core.Version) -> str:

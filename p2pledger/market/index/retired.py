@@ -147,7 +147,7 @@ def _candidates(index: IndexReader, text: str, height: int) -> Iterator[tuple[by
 
     for _, at, number in reversed(index.marks(marks.reference_mark(text))):
         for key, row in around(number.to_bytes(3, "big"), at) if at <= height else ():
-            if (instruction := InstructionRow.decode(row)).reference == text:
+            if (instruction := InstructionRow.decode(row)).name == text:
                 yield key, instruction.trade_day
     if re.fullmatch("[0-9a-fA-F]{4,64}", text):
         digits = text.lower()

@@ -44,7 +44,7 @@ def _settled_at(read: Reading, height: int) -> Iterator[tuple[str, bytes, str, b
     """Yield (kind, identifier, name, deliverer, receiver, asset, amount) for each movement."""
     for key, row in _rows_at(read, SETTLED_INSTRUCTIONS, height):
         if row.final.height == height and row.is_principal:
-            name = row.reference or key.hex()[:8]
+            name = row.name or key.hex()[:8]
             for leg in legs_of(read.books, key):
                 yield "instruction", key, name, leg.giver, leg.taker, leg.asset, leg.amount
     for key, escrow in _rows_at(read, FULFILLED_ESCROWS, height):

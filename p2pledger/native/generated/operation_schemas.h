@@ -451,7 +451,26 @@ static const struct field FIELDS_50_0[] = {
             {FIELD_BYTES, 0, 16, 16},
             {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_50[] = {{FIELDS_50_0, 1, 11, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_50_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_TEXT, 0, 0, 35},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 2048},
+    {FIELD_LIST, 5, 0, 600},
+        {FIELD_RECORD, 0, 0, 4},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 35},
+};
+static const struct schema SCHEMAS_50[] = {{FIELDS_50_0, 1, 11, 0}, {FIELDS_50_1, 7, 12, 1}, {NULL, 0, 0, 0}};
 
 /* add_legs */
 static const struct field FIELDS_51_0[] = {
@@ -1304,6 +1323,23 @@ static const struct field FIELDS_134_0[] = {
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
 };
 static const struct schema SCHEMAS_134[] = {{FIELDS_134_0, 5, 5, 0}, {NULL, 0, 0, 0}};
+
+/* correct_instruction */
+static const struct field FIELDS_135_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 0, 35},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_LIST, 5, 1, 16},
+        {FIELD_RECORD, 0, 0, 4},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_135[] = {{FIELDS_135_0, 7, 7, 0}, {NULL, 0, 0, 0}};
 
 /* open_channel */
 static const struct field FIELDS_140_0[] = {
@@ -2630,6 +2666,7 @@ static const struct schema *const SCHEMAS[] = {
     [132] = SCHEMAS_132,
     [133] = SCHEMAS_133,
     [134] = SCHEMAS_134,
+    [135] = SCHEMAS_135,
     [140] = SCHEMAS_140,
     [141] = SCHEMAS_141,
     [142] = SCHEMAS_142,

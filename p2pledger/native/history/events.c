@@ -150,7 +150,11 @@ int p2l_is_money(const struct p2l_state *state, const uint8_t asset[16])
 int p2l_reference_of(const struct p2l_instruction *row, struct p2l_span *reference)
 {
     struct p2l_reader reader = p2l_reader_over(row->statement);
-    return p2l_skip_value(&reader, 1) && p2l_span_read(&reader, 1, P2L_CAUSE_TEXT_MAX, reference);
+    if (!p2l_skip_value(&reader, 1) || !p2l_span_read(&reader, 1, P2L_CAUSE_TEXT_MAX, reference))
+        return 0;
+    if (reference->size == 0)
+        *reference = (struct p2l_span){row->own_reference, row->own_reference_size};
+    return 1;
 }
 
 void p2l_load_ahead(const struct p2l_state *state, unsigned table, const uint8_t *const *ids, size_t count, size_t at,

@@ -117,7 +117,7 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
     if (!p2l_read_array(reader, &count) || !p2l_read_uint(reader, &operation->number))
         return 0;
     if (operation->number == INSTRUCT) {
-        if (!p2l_instruct_read(reader, &terms->instruct))
+        if (!p2l_instruct_read(reader, count - 1, &terms->instruct))
             return 0;
         operation->account = operation->other = terms->instruct.by;
         return 1;

@@ -388,7 +388,8 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
 
 /* Affirming ----------------------------------------------------------------------------------------------------- */
 
-/* Takes what was said of an instruction away from where its counterpart would look. */
+/* Removes an affirmed instruction from MATCHING. Python decides if the counterparty may have instructed the same trade
+ * (settlement/near_matches.py). */
 static int strike(struct p2l_journal *journal, const struct p2l_instruction *row, uint64_t rules_version)
 {
     struct p2l_own_statement mine;
@@ -396,6 +397,8 @@ static int strike(struct p2l_journal *journal, const struct p2l_instruction *row
     uint64_t kinds[P2L_LEGS_MAX];
     int count = read_legs(journal->state, row->id, legs, kinds);
     return count >= 0 && p2l_statement_make(&mine, row, legs, kinds, count, rules_version) &&
+           (rules_version < GATE_TRADES_SETTLE_ONCE ||
+            (row->own_reference_size == 0 && !p2l_matching_has_similar(journal->state, &mine))) &&
            p2l_matching_strike(journal, row->id, &mine);
 }
 

@@ -74,7 +74,7 @@ static int compare_counted(const void *one, const void *other)
 /* The fields of an instruction that its entries depend on. All are zero where there is no row. */
 struct fields {
     const uint8_t *by, *legs_digest;
-    struct p2l_span reference;
+    struct p2l_span reference, own_reference; /* the second is empty if it repeats the first */
     uint64_t participants, outcome, settled_height;
     int is_open_principal;
 };
@@ -85,6 +85,11 @@ static int skip(struct p2l_reader *reader, int count)
         if (!p2l_skip_value(reader, 2))
             return 0;
     return 1;
+}
+
+static int is_same(struct p2l_span one, struct p2l_span other)
+{
+    return one.size == other.size && (one.size == 0 || memcmp(one.data, other.data, one.size) == 0);
 }
 
 /* Unlike p2l_instruction_read(), this reads every version of the row: a later one only appends fields. */
@@ -106,6 +111,13 @@ static int read_fields(struct p2l_span value, struct fields *row)
         !p2l_read_head(&reader, &is_principal) || !skip(&reader, 8) || !p2l_read_fields(&reader, 2) ||
         !p2l_read_uint(&reader, &height))
         return 0;
+    if (count >= 37) {
+        if (!skip(&reader, 5) || !p2l_read_text(&reader, 0, SIZE_MAX, &row->own_reference.data))
+            return 0;
+        row->own_reference.size = (size_t)(reader.data + reader.position - row->own_reference.data);
+        if (is_same(row->own_reference, row->reference))
+            row->own_reference.size = 0;
+    }
     row->outcome = processing > ACCEPTED ? OUTCOME_ENDED : settlement;
     row->is_open_principal = is_principal == 0xc3 && processing <= ACCEPTED && settlement != SETTLED;
     row->settled_height = is_principal == 0xc3 ? height : 0;
@@ -226,9 +238,11 @@ static int note_instruction(struct update *update, const struct p2l_state *state
           memcmp(row->legs_digest, other->legs_digest, 32) == 0) &&
         !note_open(update, state, id, adds))
         return 0;
-    if (row->reference.size > 0 && (row->reference.size != other->reference.size ||
-                                    memcmp(row->reference.data, other->reference.data, row->reference.size) != 0)) {
-        p2l_sha256_tagged("p2pl.mt1", row->reference.data, row->reference.size, subject);
+    for (int i = 0; i < 2; i++) {
+        const struct p2l_span text = i ? row->own_reference : row->reference;
+        if (text.size == 0 || is_same(text, i ? other->own_reference : other->reference))
+            continue;
+        p2l_sha256_tagged("p2pl.mt1", text.data, text.size, subject);
         if (!note(update, INDEX_REFERENCES, subject, id, adds))
             return 0;
     }

@@ -4,7 +4,7 @@
 
 /* Instructions -------------------------------------------------------------------------------------------------- */
 
-int p2l_instruct_read(struct p2l_reader *reader, struct p2l_instruct *operation)
+int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_instruct *operation)
 {
     struct p2l_leg leg;
     uint64_t number;
@@ -30,6 +30,10 @@ int p2l_instruct_read(struct p2l_reader *reader, struct p2l_instruct *operation)
         if (!p2l_leg_read(reader, &leg))
             return 0;
     operation->legs = (struct p2l_span){reader->data + start, reader->position - start};
+    bytes = reader->data + reader->position;
+    if (field_count > 11 && !p2l_read_text(reader, 0, P2L_OWN_REFERENCE_MAX, &bytes))
+        return 0;
+    operation->own_reference = (struct p2l_span){bytes, (size_t)(reader->data + reader->position - bytes)};
     return 1;
 }
 
@@ -101,6 +105,8 @@ int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct
     memcpy(terms + 2, operation->by, 32);
     memcpy(terms + 34, operation->terms.data, operation->terms.size);
     row->is_principal = 1;
+    row->own_reference_size = operation->own_reference.size;
+    memcpy(row->own_reference, operation->own_reference.data, row->own_reference_size);
     return copy_terms(row, terms, 34 + operation->terms.size);
 }
 
@@ -131,6 +137,20 @@ static int copy_text(struct p2l_reader *reader, size_t most, void *text, size_t 
     return 1;
 }
 
+/* The last fields of the fourth schema. A transformed instruction is left to Python. */
+static int read_own_side(struct p2l_reader *reader, struct p2l_instruction *row)
+{
+    const uint8_t *digest;
+    uint64_t transformed_ms;
+    if (!p2l_read_uint(reader, &transformed_ms) || transformed_ms != 0 ||
+        !copy_text(reader, sizeof row->own_reference, row->own_reference, &row->own_reference_size) ||
+        !p2l_read_binary(reader, 0, sizeof row->first_digest, &digest))
+        return 0;
+    row->first_digest_size = (size_t)(reader->data + reader->position - digest);
+    memcpy(row->first_digest, digest, row->first_digest_size);
+    return 1;
+}
+
 int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row)
 {
     struct p2l_span value;
@@ -145,7 +165,7 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
     memcpy(row->id, id, 32);
     reader = p2l_reader_over(value);
     if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
-        !((version == 1 && count == 33) || (version == 2 && count == 34)))
+        !((version == 1 && count == 33) || (version == 2 && count == 34) || (version == 4 && count == 37)))
         return 0;
     if (!copy_terms(row, reader.data + reader.position, reader.end - reader.position))
         return 0;
@@ -173,7 +193,7 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
            read_moment(&reader, &row->final) && p2l_read_uint(&reader, &row->rules_version) &&
            p2l_read_uint(&reader, &row->calendar_version) &&
            (version == 1 || copy_text(&reader, sizeof row->moved, row->moved, &row->moved_size)) &&
-           reader.position == reader.end;
+           (version < 4 || read_own_side(&reader, row)) && reader.position == reader.end;
 }
 
 /* Writes numbers one behind the other; where the next one goes. */
@@ -228,7 +248,17 @@ int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruct
     out = write_moment(out, &row->irrevocable);
     out = write_moment(out, &row->final);
     out = write_numbers(out, (const uint64_t[2]){row->rules_version, row->calendar_version}, 2);
-    if (row->moved_size > 0) { /* the second schema has one more field */
+    if (row->own_reference_size > 0 || row->first_digest_size > 0) {
+        value[2] = 37;
+        value[3] = 4;
+        out = write_text(out, row->moved, row->moved_size);
+        *out++ = 0; /* transformed_ms */
+        out = write_text(out, row->own_reference, row->own_reference_size);
+        *out++ = 0xc4;
+        *out++ = (uint8_t)row->first_digest_size;
+        memcpy(out, row->first_digest, row->first_digest_size);
+        out += row->first_digest_size;
+    } else if (row->moved_size > 0) { /* the second schema has one more field */
         value[2] = 34;
         value[3] = 2;
         out = write_text(out, row->moved, row->moved_size);

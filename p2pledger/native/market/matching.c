@@ -502,6 +502,27 @@ static int nearest_ordered(const struct p2l_state *state, const struct p2l_own_s
            compare_first(state, key, AT_REFERENCE, MOST_NEIGHBOURS, &mine->says, best);
 }
 
+int p2l_matching_has_similar(const struct p2l_state *state, const struct p2l_own_statement *mine)
+{
+    const uint8_t *const references[4] = {NO_REFERENCE, ANY_REFERENCE, mine->reference, ANY_REFERENCE};
+    struct p2l_cursor cursor;
+    struct p2l_span found, row;
+    struct p2l_statement other;
+    uint8_t key[KEY_SIZE];
+    begin_key(key, mine->parties, NO_REFERENCE, mine->terms);
+    p2l_cursor_open(&cursor, state, MATCHING, key, AT_REFERENCE, NULL);
+    if (!p2l_cursor_next(&cursor, &found, &row))
+        return 0;
+    for (int i = 0; i < 4; i++) {
+        memcpy(key + AT_REFERENCE, references[i], 4);
+        p2l_cursor_open(&cursor, state, MATCHING, key, i < 2 ? AT_CLASS : AT_TERMS, NULL);
+        for (int rows = 0; rows < MAX_SIMILAR && p2l_cursor_next(&cursor, &found, &row); rows++)
+            if (!read_statement(row, &other) || is_large(&other) || memcmp(other.securities, mine->says.securities, 32) == 0)
+                return 1;
+    }
+    return 0;
+}
+
 /* Both layouts -------------------------------------------------------------------------------------------------- */
 
 /* Before the ordered index an instruction stands under two whole digests. */

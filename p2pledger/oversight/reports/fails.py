@@ -107,7 +107,7 @@ def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fa
         if require_asset(books, leg.asset).kind is AssetKind.MONEY:
             paid[leg.asset] += leg.amount
     securities = tuple(sorted({leg.asset for leg in legs} - paid.keys()))
-    common = key, row.reference, status, row.effective_day, age, parties, standing.code(NOBODY), securities
+    common = key, row.name, status, row.effective_day, age, parties, standing.code(NOBODY), securities
     for money in sorted(paid) or [b""]:
         yield Fail(*common, amount_of(paid[money], read.decimals(money)) if money else None, money, standing.sentence)
 

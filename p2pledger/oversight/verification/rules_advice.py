@@ -44,6 +44,7 @@ RISKS: Final = {
     Gate.IDEMPOTENCY_KEYS: "A payment that is retried with its key from another machine can be made twice.",
     Gate.RESERVATIONS_SERVE_BOOKS: "Units that a venue has reserved cannot be sold in its own order book.",
     Gate.INSTRUCTIONS_CAN_BE_REJECTED: "A stranger can fill a member's tasks with instructions that it cannot reject.",
+    Gate.TRADES_SETTLE_ONCE: "A trade settles twice if both sides instruct it and affirm each other.",
     Gate.UNMATCHED_WAIT_IS_LIMITED: "Unmatched instructions with distant dates stay in the state for years.",
 }
 """For each version gate, the risk to a network whose rules version lacks it: by version, the gravest first."""

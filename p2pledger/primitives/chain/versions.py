@@ -138,6 +138,7 @@ class Gate(Enum):
     CUSTOMERS_ARE_OWNERS = 7, "Regulatory orders reach a customer's omnibus shares; one over its broker seizes none."
     PROTECTION_IN_STOPS = 7, "During a market-wide stop, members can still hold, cancel, revoke and lower limits."
     INSTRUCTIONS_CAN_BE_REJECTED = 7, "A participant that has not agreed to an instruction can cancel it alone."
+    TRADES_SETTLE_ONCE = 7, "Affirming a trade that one has also instructed pairs the two, or is refused if in doubt."
     UNMATCHED_WAIT_IS_LIMITED = 7, "An instruction stays unmatched for at most 90 days, whatever its settlement date."
 
     PRICES_HAVE_CURRENCIES = 7, "A price in another currency is converted at a published rate, or values nothing."

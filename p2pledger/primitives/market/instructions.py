@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import IntEnum
+from hashlib import sha256
 from types import MappingProxyType
 from typing import Annotated, ClassVar, Final
 
@@ -20,7 +21,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, in_smallest_units, within
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, in_smallest_units, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
@@ -41,6 +42,7 @@ __all__ = [
 
 MAX_LEGS: Final = 2_048
 """The maximum number of legs in one instruction."""
+MAX_CORRECTED_LEGS: Final = 16
 _MAX_LEGS_PER_OPERATION: Final = 600
 """The maximum number of legs in one operation, so that it fits a transaction of 64 KiB."""
 
@@ -80,6 +82,16 @@ def legs_digest(legs: Iterable[Leg], before: bytes) -> bytes:
     return before
 
 
+def own_reference_salt(reference: str) -> bytes:
+    """Return the salt by which the ledger refuses a repeat of an own reference. It must never change.
+
+    It ignores letter case and a number's leading zeros, which spreadsheets change. An ISO 20022 message whose TxId is
+    that normal form has the same salt.
+    """
+    key = reference.strip().upper()
+    return sha256(b"sese.023" + ((key.lstrip("0") or "0") if key.isdecimal() else key).encode()).digest()[:16]
+
+
 _SETTLEMENT_ARTICLE: Final = ArticleTerms(12, "parties instruct, affirm and settle trades of their own")
 
 
@@ -101,7 +113,7 @@ class Instruct(Operation):
     counterparty: Annotated[Account, OPTIONAL]
     """The party that must agree, by a matching instruction or an affirmation. If omitted, all deliverers must agree."""
     reference: Annotated[str, within(0, 35)]
-    """The sender's own reference for the trade."""
+    """The common reference of the trade. If both sides give one, they must be equal to match."""
     trade_day: Day
     """The trade date."""
     settle_day: Day
@@ -114,6 +126,8 @@ class Instruct(Operation):
     """The total number of legs, including any that are added later."""
     legs: Annotated[tuple[Leg, ...], within(0, _MAX_LEGS_PER_OPERATION)]
     """The movements; the giver delivers to the taker."""
+    own_reference: Annotated[str, within(0, 35), since(7)] = ""
+    """The sender's own reference, which matching ignores. Unless a salt is given, a repeat of it is refused."""
 
     @property
     def id(self) -> bytes:
@@ -163,6 +177,31 @@ class Affirm(Operation):
     """The participant that affirms: the counterparty, or a deliverer."""
     legs: Digest
     """The digest of the dates and all legs, as ``p2pledger instruction show`` prints it."""
+
+
+@dataclass(frozen=True, slots=True)
+class CorrectInstruction(Operation):
+    """Restates an unmatched instruction, and matches it again."""
+
+    code: ClassVar[int] = 135
+    rules_version: ClassVar[int] = 7
+    article = _SETTLEMENT_ARTICLE
+    command = Command("instruction correct", "Correct an unmatched instruction; omitted terms stay.")
+    work = Work(6_000, per_byte=3)
+
+    instruction: Reference
+    by: Account
+    """The instruction's sender."""
+    reference: Annotated[str, within(0, 35)]
+    """The common reference."""
+    trade_day: Day
+    """The trade date."""
+    settle_day: Day
+    """The intended settlement date."""
+    calendar: Annotated[str, within(0, 16)]
+    """The market's calendar."""
+    legs: Annotated[tuple[Leg, ...], within(1, MAX_CORRECTED_LEGS)]
+    """All movements; the giver delivers to the taker."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,6 +301,7 @@ INSTRUCTION_OPERATIONS: Final = (
     LockInstruction,
     Settle,
     AuthoriseVenue,
+    CorrectInstruction,
 )
 
 

@@ -21,7 +21,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.frozen_records import generate_constructor, replace
 from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of
 from p2pledger.primitives.notation.operations import asset_of_amount, check_list, parsing_order, value_if_omitted
-from p2pledger.primitives.notation.values import Names, operation_kind, parse_scalar
+from p2pledger.primitives.notation.values import Names, default_salt, operation_kind, parse_scalar
 from p2pledger.primitives.schema import forms
 from p2pledger.primitives.schema.forms import Field, Operation, SchemaFields
 from p2pledger.primitives.text.typed_text import NoteCallback
@@ -69,7 +69,7 @@ def try_parse_operation(
     """Return the result of ``parse_operation``, or None to decline. ``say`` gets the notes."""
     if names.whole_units or len(salt) != forms.Salt.width:
         return None
-    context = _Context(names, salt)
+    context = _Context(names, default_salt(fields, salt))
     try:
         operation: Operation = _operation_parser(name)(fields, context, b"")
     except (_Declined, InvalidInput, PeerFault):

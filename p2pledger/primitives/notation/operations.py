@@ -41,7 +41,14 @@ from p2pledger.primitives.notation.descriptions import defaults_of, invalid_valu
 from p2pledger.primitives.notation.descriptions import describe_expected as describe_expected
 from p2pledger.primitives.notation.quoting import quote_names, split
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME as OPERATIONS_BY_NAME
-from p2pledger.primitives.notation.values import Names, dates_to_iso_text, field_text, operation_kind, parse_scalar
+from p2pledger.primitives.notation.values import (
+    Names,
+    dates_to_iso_text,
+    default_salt,
+    field_text,
+    operation_kind,
+    parse_scalar,
+)
 from p2pledger.primitives.schema.forms import (
     Amount,
     AssetName,
@@ -72,7 +79,7 @@ def parse_operation(name: str, fields: Mapping[str, PlainValue], names: Names, s
     try:
         if kind is Stake and isinstance(key := fields.get("key"), str) and (node := names.find_node(key)):
             fields = {**fields, "key": node}
-        operation: Operation = _parse_record(kind, kind.form, fields, names, salt, b"")
+        operation: Operation = _parse_record(kind, kind.form, fields, names, default_salt(fields, salt), b"")
     except InvalidInput as error:
         error.where = operation_name(kind) if not error.where else f"{operation_name(kind)}, {error.where}"
         raise

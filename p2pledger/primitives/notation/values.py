@@ -263,6 +263,15 @@ def is_core_operation(name: str) -> bool:
     return name.replace("-", "_") in _CORE_OPERATIONS_BY_NAME
 
 
+def default_salt(fields: Mapping[str, PlainValue], salt: bytes) -> bytes:
+    """Return the salt of an operation that gives none: that of its own reference, or else ``salt``."""
+    if (reference := fields.get("own_reference")) in (None, ""):
+        return salt
+    from p2pledger.primitives.market.instructions import own_reference_salt
+
+    return own_reference_salt(str(reference).encode(errors="replace").decode())
+
+
 def operation_kind(name: str) -> type[Operation]:
     """Return the operation class of this name, reading dashes as underscores.
 

@@ -33,6 +33,7 @@ from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.fails import AllowPartial, part_id
@@ -324,7 +325,10 @@ class Gateway:
             what = f"the ledger cannot honour SttlmParams/{request.gross_only}"
             raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
         terms = request.common_id, request.trade_day, request.settle_day, calendar
-        return Instruct(own, _salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs)
+        own_reference = request.tx_id.encode()[:35].decode(errors="ignore") * Gate.TRADES_SETTLE_ONCE.applies(
+            self.rules_version
+        )
+        return Instruct(own, _salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs, own_reference)
 
     async def _is_netted(self, calendar: str) -> bool:
         try:

@@ -48,7 +48,7 @@ from tests.market.features.offerings.raising import with_offerings
 from tests.market.features.programs import assembly
 from tests.market.features.repo.repos import TERMS
 from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account, opened
-from tests.market.trading import TODAY, salt
+from tests.market.trading import TODAY, dvp, instruct, salt
 
 ALICE, BOB, CAROL, BROKER = map(account, ("alice", "bob", "carol", "broker"))
 POOL = opened("broker", "pool")
@@ -158,6 +158,9 @@ def market():
     programs = add_programs(world)
     entry = EnterPool(ALICE, CASH, 3, notes.leg(world.books, CASH, {}, ("alice", 2), ("bob", 1)))
     world.do([notes.opening(CASH), notes.opening(OTHER_CASH), entry], "alice", "icbc", "cmbc", "regulator")
+    day = world.now_ms // 86_400_000
+    for by, other, price in [("alice", "bob", 70), ("bob", "alice", 71)] * 2:
+        world.do(instruct(by, dvp(price=price), other, trade_day=day, settle_day=day + 1), by)
     write(world, lambda books: link_ledger(books, world.place, unlinked("B").link()))
     across = [sale(world, unlinked("B"), 1).earmark(world.genesis.hash) for _ in OTHERS]
     world.do(across, "alice")

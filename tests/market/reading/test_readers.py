@@ -227,6 +227,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "instruction": (trade.id,),
         "instructions": (b"", b"", 100),
         "forecast": (trade.id,),
+        "instruction_terms": (trade.id,),
+        "trade_breaks": (ALICE, b""),
         "limits": (ALICE, b""),
         "tasks": (ALICE,),
         "approval": (request[0].id, b""),

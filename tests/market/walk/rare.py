@@ -79,6 +79,15 @@ def _trade(room: Room) -> instructions.Instruct:
     return instruct("alice", dvp(), "bob", trade_day=room.today, settle_day=room.today + 1, salted=room.salt())
 
 
+def _affirmed_side(room: Room) -> list[Operation]:
+    made = replace(_trade(room), own_reference="A", legs=tuple(dvp(quantity=3, price=41)))
+    return [made, instructions.Affirm(made.id, BOB, made.digest)]
+
+
+def _correction(made: instructions.Instruct) -> Operation:
+    return instructions.CorrectInstruction(made.id, ALICE, "", made.trade_day, made.settle_day, "", tuple(dvp(price=9)))
+
+
 def _distant_trade(room: Room) -> list[Operation]:
     return [replace(_trade(room), settle_day=room.today + 1_000)]
 
@@ -192,6 +201,13 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task reindex_unmatched": lambda room: [_trade(room)],
     "scheduled task review_unmatched": _distant_trade,
     "scheduled task unmatched_timeout": _distant_trade,
+    "scheduled task forget_affirmed": _affirmed_side,
+    "operation correct_instruction": lambda room: [made := _trade(room), _correction(made)],
+    "reason already_matched": lambda room: [*(made := _affirmed_side(room)), _correction(made[0])],
+    "reason ambiguous_affirmation": lambda room: [
+        replace(_trade(room), by=BOB, counterparty=ALICE, legs=tuple(dvp(quantity=3))),
+        *_affirmed_side(room),
+    ],
     "reason account_exists": lambda room: [opening(LOOSE[0])],
     "reason asset_exists": lambda room: [tx.Define(BOND, AssetKind.SECURITY, 0, account("issuer"), "A bond")],
     "reason unknown_asset": lambda room: [tx.Transfer(ALICE, BOB, UNKNOWN_ASSET, 1)],
@@ -339,7 +355,11 @@ _AFTER_UPGRADE = {
 """The steps before the upgrade. Indexing needs a task only for more older rows than one block takes."""
 _WITH_RETENTION = ("reason retired", "reason before_window")
 _OVER_DAYS = (*_OF_VOTES, "reason register_closed", *pool_draws.OVER_DAYS)
-_PAUSE_DAYS = {"scheduled task forget_refusal": 8, "scheduled task unmatched_timeout": 91}
+_PAUSE_DAYS = {
+    "scheduled task forget_refusal": 8,
+    "scheduled task unmatched_timeout": 91,
+    "scheduled task forget_affirmed": 25,
+}
 GOALS = tuple(_DRAWS)
 
 

@@ -202,7 +202,7 @@ WEIGHTS: Final = {
     tx.Transfer: 4, tx.Lock: 3, tx.Release: 3, tx.Issue: 4, tx.SetValidators: 3, tx.Report: 3,
     parties.Allocate: 3, parties.RegisterParty: 2,
     instructions.Instruct: 9, instructions.Affirm: 9, instructions.LockInstruction: 6, instructions.Settle: 6,
-    instructions.AddLegs: 3, instructions.Cancel: 3,
+    instructions.AddLegs: 3, instructions.CorrectInstruction: 3, instructions.Cancel: 3,
     offers.PlaceOffer: 4, offers.TakeOffer: 4, escrow.OpenEscrow: 4, escrow.FulfilEscrow: 4,
     money.PayAcross: 6, money.ReleasePayment: 3, money.Attest: 3, links.Cross: 5, links.AgreeLink: 2,
     orders.Order: 7, orders.Appeal: 3, actions.AnnounceAction: 3, actions.FundAction: 4,
@@ -762,6 +762,7 @@ class Room:
         return instructions.Instruct(
             by, salt, origin, counterparty, "", trade_day, settle_day,
             self.pick(("", "", "", "", "", "", "A", "B", "C")), 0, max(1, announced), tuple(legs),
+            salt.hex()[-6:] * (self.stage.rules_version >= 7 and zlib.crc32(salt) % 3 == 0),
         )  # fmt: skip
 
     def answer(self) -> Operation:
@@ -812,6 +813,15 @@ class Room:
         row = self.books.row(InstructionRow, identifier)
         digest = bytes(32) if row is None or self.one_in(12) else row.legs_digest
         return instructions.Affirm(identifier, self.part_of(identifier, silent=True), digest)
+
+    def correct_instruction(self) -> Operation:
+        identifier = self.one(lambda row: row.processing is Processing.ACCEPTED and not row.matched)
+        old = next((each for each in self.instructions if each.id == identifier and each.legs), None)
+        if old is None:
+            return self.instruct()
+        legs = (replace(old.legs[0], amount=old.legs[0].amount // self.pick((1, 2))), *old.legs[1:2])
+        by = self.person() if self.one_in(8) else old.by
+        return instructions.CorrectInstruction(old.id, by, "", old.trade_day, old.settle_day, old.calendar, legs)
 
     def set_hold(self) -> Operation:
         identifier = self.one(lambda row: not row.is_locked or self.one_in(6))

@@ -14,6 +14,7 @@ from p2pledger.client.api.programs import ProgramCalls
 from p2pledger.client.api.reorganisations import ReorganisationCalls
 from p2pledger.client.api.restrictions import RestrictionCalls
 from p2pledger.client.api.signatures import SignatureCalls
+from p2pledger.client.api.trade_breaks import TradeBreakCalls
 from p2pledger.client.api.trading import TradingCalls
 
 
@@ -31,5 +32,6 @@ class FeatureCalls(
     ReorganisationCalls,
     RestrictionCalls,
     SignatureCalls,
+    TradeBreakCalls,
     TradingCalls,
 ): ...

@@ -499,6 +499,18 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Consents to a drag-along with all free shares of an account, which are reserved until it is decided."""
+    def correct_instruction(
+        self, /, *,
+        instruction: str | bytes | int,
+        by: str | bytes,
+        reference: _Number | None = None,
+        trade_day: _Number | None = None,
+        settle_day: _Number | None = None,
+        calendar: _Number | None = None,
+        legs: str | Sequence[_Record] | None = None,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Restates an unmatched instruction, and matches it again."""
     def correct_value(
         self, /, *,
         by: str | bytes,
@@ -885,6 +897,7 @@ class Operations(Generic[_T]):
         tolerance: _Number,
         leg_count: _Number,
         legs: str | Sequence[_Record] | None = None,
+        own_reference: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Enters a settlement instruction, with all or the first of its legs."""

@@ -74,6 +74,7 @@ SIGNER_FIELDS: dict[int, tuple[str, ...]] = {
     128: ("by",),  # retry_task
     132: ("source",),  # pay_obligation
     133: ("by",),  # set_off_obligations
+    135: ("by",),  # correct_instruction
     140: ("owner",),  # open_channel
     141: ("by",),  # append_entry
     142: ("owner",),  # close_channel

@@ -9,6 +9,7 @@ from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.responses.escrow import HashLock
 from p2pledger.primitives.responses.fails import FailRules, Penalties
 from p2pledger.primitives.responses.faults import ParkedTasks
+from p2pledger.primitives.responses.matching import InstructionTerms, TradeBreaks
 from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import (
     Decision,
@@ -51,6 +52,16 @@ class SettlementViews(Views):
     ) -> Viewed[ReasonList]:
         """Return instructions with the reasons for their status, optionally filtered by party, author and reference."""
         return await self.view(ReasonList, "instruction_list", party, by, reference, after, limit)
+
+    @checks_arguments
+    async def instruction_terms(self, identifier: Reference) -> Viewed[InstructionTerms]:
+        """Return the terms of one instruction, with its sender's own reference."""
+        return await self.view(InstructionTerms, "instruction_terms", identifier)
+
+    @checks_arguments
+    async def trade_breaks(self, party: Account, *, after: bytes = b"") -> Viewed[TradeBreaks]:
+        """Return a page of a party's unmatched instructions that nearly match, with both sides' values."""
+        return await self.view(TradeBreaks, "trade_breaks", party, after)
 
     @checks_arguments
     async def forecast(self, identifier: Reference) -> Viewed[Forecast]:

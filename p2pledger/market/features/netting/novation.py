@@ -115,6 +115,7 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
             origin=Origin.PARTY,
             counterparty=account,
             reference=reference_of_side(row, pair, account, partial(holder_of, books)),
+            own_reference="",
             leg_count=len(legs),
             legs_there=len(legs),
             legs_digest=legs_digest([Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs], terms),

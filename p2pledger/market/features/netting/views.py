@@ -260,7 +260,7 @@ def _legs(read: Reading, fields: Fields, accounts: set[bytes]) -> CycleLegs:
             if read.scope.may_read(row.by) or any(_may_read(read, market, side, leg.asset) for side in sides):
                 moved = (leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount)
                 is_short = entry.is_removed and index == entry.short_leg
-                lines.append(NettedLeg(identifier, row.reference, *moved, outcome, is_short))
+                lines.append(NettedLeg(identifier, row.name, *moved, outcome, is_short))
         if len(lines) >= PAGE:
             return CycleLegs(market.name, line, tuple(lines), key[21:61])
     return CycleLegs(market.name, line, tuple(lines), b"")

@@ -44,6 +44,7 @@ from p2pledger.market.features.settlement.credit.usage import free_credit, use_c
 from p2pledger.market.features.settlement.fails.outages import extended, note_delay
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.match_index import Search
+from p2pledger.market.features.settlement.near_matches import find_own_side
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -337,6 +338,17 @@ def match_instruction(books: Books, place: BlockContext, identifier: bytes, row:
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     reason = waiting_reason(calendar, row, place.time_ms)
     put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule=""))
+
+
+def match_affirmed(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Match an instruction that its counterparty has affirmed, with the counterparty's own side if that waits."""
+    stop_waiting(books, identifier, row)
+    if place.has(Gate.TRADES_SETTLE_ONCE):
+        if own := find_own_side(books, place, identifier, row, statement_of(books, identifier, row)):
+            match_index.remove(books, *own)
+            _join(books, place, identifier, row, own[0])
+            return
+    match_instruction(books, place, identifier, row)
 
 
 def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:

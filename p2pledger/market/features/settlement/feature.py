@@ -13,7 +13,7 @@ from p2pledger.market.feature import (
     StatusEvents,
     View,
 )
-from p2pledger.market.features.settlement import indexes, instruction_rules, reports, settling, views
+from p2pledger.market.features.settlement import breaks, indexes, instruction_rules, reports, settling, views
 from p2pledger.market.features.settlement.agreement import expire_instruction, reindex_unmatched
 from p2pledger.market.features.settlement.causes import CAUSES
 from p2pledger.market.features.settlement.credit import rules as credit_rules
@@ -42,6 +42,7 @@ from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.matching import Statement
+from p2pledger.market.features.settlement.near_matches import AffirmedSide, forget_affirmed
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
 from p2pledger.market.features.settlement.unmatched import UnmatchedReview, review_unmatched, time_out_unmatched
@@ -66,6 +67,7 @@ SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
+        AffirmedSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
     ),
@@ -73,6 +75,7 @@ SETTLEMENT: Final = Feature(
     # SETTLE and RECYCLE belong to netting, which passes instructions of gross markets on to ``settling.settle_due``.
     scheduled_tasks={
         DueKind.INSTRUCTION_EXPIRY: expire_instruction,
+        DueKind.FORGET_AFFIRMED: forget_affirmed,
         DueKind.PAY_CLAIMS: pay_claims,
         DueKind.RETURN_COMMITTED: return_due,
         DueKind.ASSESS_PENALTIES: assess_penalties,
@@ -86,6 +89,8 @@ SETTLEMENT: Final = Feature(
     views=(
         View("instruction", views.instruction, _INSTRUCTION, Tells.OWN),
         View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Tells.OWN),
+        View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Tells.OWN),
+        View("trade_breaks", breaks.trade_breaks, (Account("party"), Reference("after", optional=True)), Tells.OWN),
         View("forecast", views.forecast, _INSTRUCTION, Tells.OWN),
         View("instructions", views.instructions, (_PARTY, *_PAGE), Tells.OWN),
         View(

@@ -15,7 +15,15 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
 from p2pledger.market.reading.causes import fee_legs, is_money
 from p2pledger.market.reading.readers import Reader
-from p2pledger.primitives.market.instructions import AddLegs, Instruct, Leg, Origin, legs_digest, terms_digest
+from p2pledger.primitives.market.instructions import (
+    AddLegs,
+    CorrectInstruction,
+    Instruct,
+    Leg,
+    Origin,
+    legs_digest,
+    terms_digest,
+)
 from p2pledger.primitives.schema.forms import Operation
 
 
@@ -51,10 +59,10 @@ def digest_for(books: Books, identifier: bytes, row: InstructionRow, account: by
 
 def reveals_fees(scope: Reader, operation: Operation) -> bool:
     """Return whether an operation holds a fee that the reader may not see."""
-    if not isinstance(operation, Instruct | AddLegs) or scope.may_read(operation.by):
+    if not isinstance(operation, Instruct | AddLegs | CorrectInstruction) or scope.may_read(operation.by):
         return False
-    if isinstance(operation, AddLegs):
-        return bool(_hidden(scope, scope.books, b"", operation.legs, is_complete=False))
+    if not isinstance(operation, Instruct):
+        return bool(_hidden(scope, scope.books, b"", operation.legs, is_complete=not isinstance(operation, AddLegs)))
     venue = operation.by if operation.origin is Origin.VENUE else b""
     is_complete = len(operation.legs) == operation.leg_count
     return bool(_hidden(scope, scope.books, venue, operation.legs, is_complete=is_complete))

@@ -65,7 +65,7 @@ PARTICIPATIONS: Final = Index(0, AffirmationRow, lambda books, key, row: (key[32
 """All instructions by participant. The key of an affirmation begins with its instruction."""
 OPEN_INSTRUCTIONS: Final = Index(1, InstructionRow, _accounts_if_open)
 REFERENCES: Final = Index(
-    2, InstructionRow, lambda books, key, row: (reference_subject(row.reference),) if row.reference else ()
+    2, InstructionRow, lambda books, key, row: map(reference_subject, sorted({row.reference, row.own_reference} - {""}))
 )
 SETTLED_INSTRUCTIONS: Final = Index(3, InstructionRow, _height_if_settled)
 OUTCOME_COUNTS: Final = Index(4, InstructionRow, lambda books, key, row: (row.by + bytes((outcome_of(row),)),), 0)

@@ -20,11 +20,10 @@ from p2pledger.market.conditions.retired import require_in_window, require_not_r
 from p2pledger.market.features.settlement.agreement import (
     IN_DEFAULT,
     close,
+    match_affirmed,
     match_if_all_agree,
-    match_instruction,
     names_defaulter,
     read_converting_assets,
-    stop_waiting,
     take_legs,
     with_participant,
 )
@@ -36,13 +35,16 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     IsoReason,
+    LegRow,
     Matched,
     Processing,
     Settlement,
     affirmation_key,
     day_refused,
     expiry_ms,
+    leg_key,
     legs_of,
+    participants_of,
     principal_of,
     put_instruction,
     require_instruction,
@@ -57,10 +59,12 @@ from p2pledger.market.features.settlement.unusual import has_unusual_legs
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
+    MAX_CORRECTED_LEGS,
     AddLegs,
     Affirm,
     AuthoriseVenue,
     Cancel,
+    CorrectInstruction,
     Instruct,
     Origin,
     SetHold,
@@ -99,49 +103,55 @@ class InstructRule:
         if books.row(InstructionRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, identifier)
-        require_in_window(books, operation.trade_day)
-        origin = operation.origin
-        if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
-            raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
-        if operation.counterparty:
-            require_account(books, operation.counterparty)
-            require_unexpelled(books, [operation.counterparty])
-            if same_party(books, operation.by, operation.counterparty):
-                raise Refused(Reason.SELF_TRADE)
-        calendar = require_calendar(books, operation.calendar)
-        day, today = operation.settle_day, calendar.day_of(place.time_ms)
-        if place.effort.is_still_simple:
-            is_odd = calendar.closed_day(day) is not None or (origin is Origin.VENUE and bool(operation.counterparty))
-            is_odd |= bool(operation.counterparty) and is_program(books, operation.counterparty)
-            place.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
-        if day < today and _may_be_overdue(operation, calendar, place):
-            day = calendar.business_day_from(today)
-        if operation.settle_day < operation.trade_day or day < today:
-            raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, place.time_ms, place.rules_version)
-        day, moved = calendar.moved_on(day)
-        day = settlement_day(calendar, day, place.time_ms, place.rules_version)
-        row = InstructionRow(
-            operation.by,
-            origin,
-            operation.counterparty,
-            operation.reference,
-            operation.trade_day,
-            operation.settle_day,
-            operation.calendar,
-            operation.tolerance,
-            operation.leg_count,
-            legs_digest=terms_digest(operation.trade_day, operation.settle_day, operation.calendar),
-            effective_day=day,
-            settle_from_ms=calendar.opening_ms(day),
-            expires_ms=expiry_ms(calendar, day),
-            calendar_version=calendar.version,
-            moved=moved,
-        )
-        row = with_participant(books, identifier, row, operation.by, affirmed=True)
-        if operation.counterparty:
-            row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
-        row = with_expiry(books, place, identifier, row)
+        row = _begin(books, place, identifier, operation)
         take_legs(books, place, identifier, row, operation.legs)
+
+
+def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
+    """Check an instruction's parties and dates, and write its participants and task. Return its row, unwritten."""
+    require_in_window(books, operation.trade_day)
+    origin = operation.origin
+    if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
+        raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
+    if operation.counterparty:
+        require_account(books, operation.counterparty)
+        require_unexpelled(books, [operation.counterparty])
+        if same_party(books, operation.by, operation.counterparty):
+            raise Refused(Reason.SELF_TRADE)
+    calendar = require_calendar(books, operation.calendar)
+    day, today = operation.settle_day, calendar.day_of(place.time_ms)
+    if place.effort.is_still_simple:
+        is_odd = calendar.closed_day(day) is not None or (origin is Origin.VENUE and bool(operation.counterparty))
+        is_odd |= bool(operation.counterparty) and is_program(books, operation.counterparty)
+        place.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
+    if day < today and _may_be_overdue(operation, calendar, place):
+        day = calendar.business_day_from(today)
+    if operation.settle_day < operation.trade_day or day < today:
+        raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, place.time_ms, place.rules_version)
+    day, moved = calendar.moved_on(day)
+    day = settlement_day(calendar, day, place.time_ms, place.rules_version)
+    row = InstructionRow(
+        operation.by,
+        origin,
+        operation.counterparty,
+        operation.reference,
+        operation.trade_day,
+        operation.settle_day,
+        operation.calendar,
+        operation.tolerance,
+        operation.leg_count,
+        legs_digest=terms_digest(operation.trade_day, operation.settle_day, operation.calendar),
+        effective_day=day,
+        settle_from_ms=calendar.opening_ms(day),
+        expires_ms=expiry_ms(calendar, day),
+        calendar_version=calendar.version,
+        moved=moved,
+        own_reference=operation.own_reference,
+    )
+    row = with_participant(books, identifier, row, operation.by, affirmed=True)
+    if operation.counterparty:
+        row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
+    return with_expiry(books, place, identifier, row)
 
 
 def _may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockContext) -> bool:
@@ -189,9 +199,10 @@ class AffirmRule:
     signed by   account
     needs       an accepted instruction that is not locked; the digest of its dates and all of its legs, which from
                 rules version 5 on may omit other parties' fees
-    changes     the participant's affirmation; the instruction is matched if it was waiting for this one
+    changes     the participant's affirmation; the instruction is matched if it was waiting for this one. From rules
+                version 7 on, it is paired with the counterparty's own unmatched instruction of equal terms
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
-                bad_legs, bad_netting, expelled, over_limit
+                bad_legs, bad_netting, expelled, over_limit, ambiguous_affirmation
     """
 
     def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
@@ -227,10 +238,55 @@ class AffirmRule:
         elif not row.counterparty:
             match_if_all_agree(books, place, identifier, row)
         elif operation.account == row.counterparty:
-            stop_waiting(books, identifier, row)
-            match_instruction(books, place, identifier, row)
+            match_affirmed(books, place, identifier, row)
         else:
             put_instruction(books, identifier, row)
+
+
+class CorrectInstructionRule:
+    """Restates an unmatched instruction, and matches it again.
+
+    who may     the instruction's sender, if it may instruct
+    signed by   by
+    needs       an accepted, unmatched instruction of at most 16 legs that no corporate action has transformed; terms
+                that *instruct* would accept
+    changes     the common reference, dates, calendar, legs and time of entry. The identifier, the own reference and the
+                two parties' holds stay; other deliverers must affirm again
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, already_matched,
+                bad_legs, expelled, before_window, unknown_calendar, bad_value_date, late, for each leg: zero_amount,
+                self_trade, unknown_account, unknown_asset, over_limit
+    """
+
+    def must_sign(self, books: Books, operation: CorrectInstruction) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: CorrectInstruction, place: BlockContext) -> None:
+        for code in (operation.code, Instruct.code):
+            permissions.require(books, place, operation.by, code)
+        identifier, legs = operation.instruction, operation.legs
+        old = require_instruction(books, identifier)
+        if operation.by != old.by:
+            raise Refused(Reason.NOT_A_PARTICIPANT, "only its sender corrects an instruction")
+        require_open(old)
+        if old.matched is Matched.MATCHED:
+            raise Refused(Reason.ALREADY_MATCHED)
+        if old.processing is Processing.PENDING or old.leg_count > MAX_CORRECTED_LEGS or old.transformed_ms:
+            raise Refused(Reason.BAD_LEGS, "it is incomplete, too large or transformed: cancel it")
+        require_unexpelled(books, [side for leg in legs for side in (leg.giver, leg.taker)])
+        close(books, identifier, old, Processing.CANCELLED, IsoReason.CANI)
+        participants = dict(participants_of(books, identifier))
+        for account in participants:
+            books.put(AffirmationRow, affirmation_key(identifier, account), None)
+        for index in range(old.leg_count):
+            books.put(LegRow, leg_key(identifier, index), None)
+        terms = operation.reference, operation.trade_day, operation.settle_day, operation.calendar, old.tolerance
+        restated = Instruct(old.by, bytes(16), old.origin, old.counterparty, *terms, len(legs), legs, old.own_reference)
+        row = _begin(books, place, identifier, restated)
+        holders = [account for account in (old.by, old.counterparty) if account and participants[account].held]
+        for account in holders:
+            books.put(AffirmationRow, affirmation_key(identifier, account), participants[account])
+        row = replace(row, holds=len(holders), first_digest=old.first_digest or old.legs_digest)
+        take_legs(books, place, identifier, row, legs)
 
 
 class SetHoldRule:
@@ -358,6 +414,7 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         Instruct: InstructRule(),
         AddLegs: AddLegsRule(),
         Affirm: AffirmRule(),
+        CorrectInstruction: CorrectInstructionRule(),
         SetHold: SetHoldRule(),
         Cancel: CancelRule(),
         AuthoriseVenue: AuthoriseVenueRule(),

@@ -279,6 +279,27 @@ def _most_similar(mine: Statement, rows: Iterator[_Row]) -> tuple[bytes, str] | 
     return None if best is None else best[1:]
 
 
+def waiting_counterparts(books: Books, mine: Statement) -> Iterator[tuple[bytes, Statement]]:
+    """Yield the identifier and terms of each unmatched instruction that the counterparty has with the sender."""
+    for reference in (_NO_REFERENCE, _ANY_REFERENCE):
+        for key, other in books.rows(Statement, _parties(mine, reverse=True) + reference):
+            yield key[32:], other
+
+
+def similar_counterparts(books: Books, mine: Statement) -> Iterator[tuple[bytes, Statement]]:
+    """Yield some of ``waiting_counterparts`` with the same securities: by terms, by reference, and the first few.
+
+    A large instruction is yielded too, and ends the search.
+    """
+    parties, terms = _parties(mine, reverse=True), _terms(mine)
+    for prefix in (_NO_REFERENCE + terms, _ANY_REFERENCE + terms, _reference(mine), _ANY_REFERENCE):
+        for key, other in islice(books.rows(Statement, parties + prefix), MAX_SIMILAR):
+            if (is_large := _leg_count(other) > LEGS_IN_BASE_COST) or other.securities == mine.securities:
+                yield key[32:], other
+            if is_large:
+                return
+
+
 def first_unindexed(books: Books) -> _Row | None:
     """Return the first row that an earlier rules version wrote, if one is left."""
     first = None if books.is_empty(Statement.table) else next(books.rows(Statement), None)

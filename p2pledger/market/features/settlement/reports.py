@@ -12,6 +12,7 @@ from p2pledger.market.feature import (
     Receivable,
     direction,
 )
+from p2pledger.market.features.settlement.breaks import Breaks
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.credit.views import limit_tasks
@@ -52,8 +53,9 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the tasks of these accounts from open instructions, market claims, limits and penalties."""
     # Each holding's free units after the instructions that are due earlier.
     left: dict[tuple[bytes, bytes], int] = {}
+    breaks = Breaks(read)
     for item in queued_instructions(read, accounts):
-        yield from _instruction_tasks(read, item.reference, accounts, left)
+        yield from _instruction_tasks(read, item.reference, accounts, left, breaks)
     if not read.place.has(Gate.CLAIMS_NEVER_LAPSE):  # Later an unpaid claim is an obligation.
         for item in read.scheduled(DueKind.PAY_CLAIMS):
             yield from _claim_tasks(read, item, accounts)
@@ -63,14 +65,14 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def _instruction_tasks(
-    read: Reading, identifier: bytes, accounts: set[bytes], left: dict[tuple[bytes, bytes], int]
+    read: Reading, identifier: bytes, accounts: set[bytes], left: dict[tuple[bytes, bytes], int], breaks: Breaks
 ) -> Iterator[TaskLine]:
     books = read.books
     row = books.row(InstructionRow, identifier)
     if row is None or not row.is_open:
         return
     row = foreseen(books, row)
-    about = f"instruction {row.reference or identifier.hex()[:8]}"
+    about = f"instruction {row.name or identifier.hex()[:8]}"
     if row.by not in accounts:
         about += f" of {read.called(row.by)}"
     if row.moved and row.matched is Matched.MATCHED:
@@ -87,12 +89,29 @@ def _instruction_tasks(
             yield TaskLine("add_legs", identifier, row.by, deadline_ms, f"{about} lacks {missing}")
         return
     yield from buy_in_tasks(read, identifier, row, about, accounts)
+    is_party = not accounts.isdisjoint((row.by, row.counterparty))
+    found = breaks.line(identifier, row) if is_party and read.place.has(Gate.TRADES_SETTLE_ONCE) else None
+    if found and row.by in accounts:
+        theirs = f"{found.theirs.own_reference or found.theirs.reference or found.theirs.id.hex()[:8]}"
+        theirs += f" of {read.called(row.counterparty)}"
+        if found.is_duplicate:
+            yield TaskLine(
+                "cancel", identifier, row.by, deadline_ms, f"{about} may repeat {theirs}, which you affirmed"
+            )
+        else:
+            values = "; ".join(
+                f"{x.field.replace('_day', ' date')} {x.ours} against {x.theirs}" for x in found.differences
+            )
+            yield TaskLine(
+                "correct_instruction", identifier, row.by, deadline_ms, f"{about} differs from {theirs}: {values}"
+            )
+    is_broken = found and (found.is_duplicate or any(each.field != "reference" for each in found.differences))
     takes_part = False
     for account, said in participants_of(books, identifier):
         if account not in accounts:
             continue
         takes_part = True
-        if not said.affirmed:
+        if not said.affirmed and not (is_broken and account == row.counterparty):
             what = f"{about} waits to be affirmed{_difference(read, identifier, row, account)}"
             yield TaskLine("affirm", identifier, account, deadline_ms, what)
         if said.held:

@@ -245,6 +245,14 @@ class InstructionRow(TableRow):
 
     The core leaves transformed instructions to the Python rules.
     """
+    own_reference: Annotated[str, since(7)] = ""
+    first_digest: Annotated[bytes, since(7)] = b""
+    """The ``legs_digest`` before the first correction, by which a repeat of the uncorrected terms is recognised."""
+
+    @property
+    def name(self) -> str:
+        """The reference by which tasks and statements call it: the common one, or else the sender's own."""
+        return self.reference or self.own_reference
 
     @property
     def is_open(self) -> bool:
@@ -297,11 +305,11 @@ def reference_of_side(
 ) -> str:
     """Return the reference that an account's side gave. All sides of a single instruction share its reference."""
     if pair is None:
-        return row.reference
+        return row.name
     for same in (bytes, party):
         for half in (row, pair):
             if same(half.by) == same(account):
-                return half.reference
+                return half.name
     return ""
 
 

@@ -208,7 +208,7 @@ def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes
     lines: list[ReasonLine] = []
     pager, rows = _candidates(read, accounts or makers, reference, after)
     for key, row in rows:
-        if (reference and row.reference != reference) or (by and row.by not in makers):
+        if (reference and reference not in (row.reference, row.own_reference)) or (by and row.by not in makers):
             continue
         if (party and not _takes_part(read.books, key, row, accounts)) or not concerns(read, key, row):
             continue

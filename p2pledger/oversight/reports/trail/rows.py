@@ -186,7 +186,7 @@ def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
         changes.append(FieldChange("exists", "yes" if old else "no", "yes" if new else "no"))
     named = " ".join(_part_text(after, part) for part in parts)
     record = re.sub("(?<=.)(?=[A-Z])", " ", kind.__name__.removesuffix("Row")).lower()
-    reference = row.reference if table is Table.INSTRUCTIONS else ""
+    reference = row.name if table is Table.INSTRUCTIONS else ""
     return Change(record, f"{named} ({reference})" if reference else named, tuple(changes))
 
 

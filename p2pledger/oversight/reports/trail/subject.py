@@ -120,7 +120,7 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
     legs = [leg for each in family for leg in legs_of(books, each)]
     moved = frozenset(holding_key(leg.asset, side) for leg in legs for side in (leg.giver, leg.taker))
     pairs = [pair for each in family if (pair := principal_of(books, each)[1].pair)]
-    name = row.reference or key.hex()
+    name = row.name or key.hex()
     return Subject(kind, name, (*family, *pairs), moved, row.entry.height, trade_day=row.trade_day)
 
 
@@ -149,7 +149,7 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
         assets = [asset_text(asset) for asset, _ in books.rows(Asset)]
         known = [*assets, *(each.partition("@")[0] for each in assets), *(row.name for _, row in books.rows(Party))]
         rows = islice(books.rows(InstructionRow), _MAX_SUGGESTED) if kind in ("", "instruction") else ()
-        references = {row.reference for key, row in rows if concerns(read, key, row)}
+        references = {row.name for key, row in rows if concerns(read, key, row)}
         hint = suggest_closest(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or a reference"
         what = (
             f"there is no {kind or 'instrument, party, instruction or contract'} {text!r} at height {read.place.height}"
@@ -211,7 +211,7 @@ def _agreed_height(past: Past, identifier: bytes, last: int) -> int:
 
 def _in_state(read: Reading, text: str) -> Iterator[bytes]:
     if text:
-        yield from (key for key, row in read.rows_with(InstructionRow, text) if row.reference == text)
+        yield from (key for key, row in read.rows_with(InstructionRow, text) if text in (row.name, row.own_reference))
     if re.fullmatch("[0-9a-fA-F]{4,64}", text):
         rows = read.books.rows(InstructionRow, bytes.fromhex(text[: len(text) // 2 * 2]))
         yield from (key for key, _ in rows if key.hex().startswith(text.lower()))

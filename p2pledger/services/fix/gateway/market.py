@@ -18,11 +18,13 @@ from p2pledger.client.api.names import fetch_node_names, rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.party_cache import PartyCache, fetch_names
 from p2pledger.client.api.signing import keys_for
+from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.reading.days import calendar_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
@@ -81,6 +83,7 @@ class Market:
         self._described: dict[tuple[object, ...], BookLine] = {}
         """Cached books, by a message's values of ``_OF_BOOKS``."""
         self._found: dict[str, bytes] = {}
+        self._rules_version = 0
         self._calendars: TableReader | None = None
         self._called = {account: name for name, account in names.accounts.items()}
         self.party = self._configured(config.party)
@@ -131,7 +134,7 @@ class Market:
         self._round_s, self._looked_up = trio.current_time(), set()
         if self._round_s > self._cleared_s + _CACHE_S:
             self._books, self._calendars, self._cleared_s = {}, None, self._round_s
-            self._described, self._found = {}, {}
+            self._described, self._found, self._rules_version = {}, {}, 0
 
     async def _fresh_names(self, text: str = "") -> Names:
         """Read the assets again, and look up one party's name."""
@@ -147,7 +150,7 @@ class Market:
                 )
             self._looked_up.add(text)
             self._called |= {account: name for name, account in self._names.accounts.items()}
-            self._described, self._found = {}, {}
+            self._described, self._found, self._rules_version = {}, {}, 0
         return self._names
 
     async def names_of_assets(self, fresh: bool) -> Names:
@@ -343,6 +346,10 @@ class Market:
     async def books_of(self, security: bytes) -> list[BookLine]:
         """Return a security's books at the tenant's venue."""
         return await self.listed(self._venue, "", asset_text(security)) if self._venue else []
+
+    async def has_own_references(self) -> bool:
+        self._rules_version = self._rules_version or (await read_standing(self.client)).in_force
+        return Gate.TRADES_SETTLE_ONCE.applies(self._rules_version)
 
     async def calendar(self, security: bytes, name: str = "") -> CalendarRow:
         """Return the calendar of this name, or else that of the security's register."""

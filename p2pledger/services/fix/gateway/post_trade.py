@@ -257,7 +257,11 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
         reference = report[Tag.TradeReportID]
     origin, counterparty = (Origin.VENUE, b"") if market.is_venue else (Origin.PARTY, seller if by == buyer else buyer)
     legs = Leg(seller, buyer, security, quantity), Leg(buyer, seller, money, cash)
-    return Instruct(by, salt, origin, counterparty, reference, trade_day, settle_day, calendar.name, 0, len(legs), legs)
+    own_reference = ""
+    if not market.is_venue and await market.has_own_references():
+        own_reference = report[Tag.TradeReportID].encode()[-_MAX_REFERENCE_BYTES:].decode(errors="ignore")
+    terms = reference, trade_day, settle_day, calendar.name
+    return Instruct(by, salt, origin, counterparty, *terms, 0, len(legs), legs, own_reference)
 
 
 def check_allocation(message: Message) -> str:

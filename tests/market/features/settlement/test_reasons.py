@@ -293,8 +293,16 @@ def test_a_bank_that_is_short_of_reserves_is_told_how_much(world: World) -> None
     assert task.sentence.endswith("waits for reserves of the payer's bank: icbc lacks 0.50 CNY@PBOC")
 
 
-def test_who_affirms_is_told_how_it_differs_from_his_own(world: World) -> None:
+def test_a_break_is_a_task_to_correct_and_not_to_affirm(world: World) -> None:
     mine = instruct("alice", dvp(), "bob", reference="T-1")
+    entered(world, mine, instruct("bob", dvp(price=1_027), "alice", reference="B-1"))
+    assert not waiting(world, "bob", "affirm")
+    [task] = waiting(world, "bob", "correct_instruction")
+    assert (
+        task.sentence
+        == "instruction B-1 differs from T-1 of alice: amounts 10.27 against 10.00; reference B-1 against T-1"
+    )
+    world = founded(rules_version=6)
     entered(world, mine, instruct("bob", dvp(price=1_027), "alice", reference="B-1"))
     [task] = waiting(world, "bob", "affirm")
     assert task.sentence == (

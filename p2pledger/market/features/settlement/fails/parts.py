@@ -208,10 +208,13 @@ def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int,
     suffix = f"/{number}"
     for source in filter(None, (identifier, row.pair)):
         whole, piece = require_instruction(books, source), part_id(source, number)
-        name = (whole.reference or source.hex()[:8]).encode()[: _REFERENCE_BYTES - len(suffix)].decode(errors="ignore")
+        name = (whole.name or source.hex()[:8]).encode()[: _REFERENCE_BYTES - len(suffix)].decode(errors="ignore")
         pair = whole.pair and part_id(whole.pair, number)
         write_legs(
-            books, piece, replace(whole, reference=name + suffix, pair=pair, cancels=0, due_kind=0, due_ms=0), legs
+            books,
+            piece,
+            replace(whole, reference=name + suffix, own_reference="", pair=pair, cancels=0, due_kind=0, due_ms=0),
+            legs,
         )
         for account, said in list(participants_of(books, source)):
             books.put(AffirmationRow, affirmation_key(piece, account), replace(said, cancels=False))

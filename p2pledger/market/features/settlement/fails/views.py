@@ -72,7 +72,7 @@ def _line(read: Reading, identifier: bytes, row: InstructionRow, penalty: Penalt
     if penalty.status is PenaltyStatus.CHARGED:
         status = "paid" if penalty.paid == penalty.amount else "owed"
     return PenaltyLine(
-        identifier, row.reference, row.calendar, penalty.day, rate_text(penalty.rate), penalty.rate_days,
+        identifier, row.name, row.calendar, penalty.day, rate_text(penalty.rate), penalty.rate_days,
         penalty.debtor, penalty.creditor, penalty.asset, read.decimals(penalty.asset), penalty.quantity,
         penalty.money, read.decimals(penalty.money), penalty.value, penalty.amount, penalty.paid, status,
     )  # fmt: skip

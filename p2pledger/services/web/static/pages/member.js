@@ -108,6 +108,7 @@ function taskTable({ party, lines, time: now }) {
 
 /** Task -> the kind of object in its reference, where that has a page. */
 const OBJECTS = {
+  correct_instruction: "instruction",
   add_legs: "instruction", affirm: "instruction", buy_in: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction",
   publish_value: "contract", release_collateral: "contract", secure_contract: "contract", transfer: "contract",
   resume_book: "book", close_out_repos: "repo", cover_repo: "repo", move_repo_margin: "repo",

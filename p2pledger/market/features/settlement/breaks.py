@@ -1,0 +1,155 @@
+"""Trade breaks: pairs the unmatched instructions of two accounts that nearly match, and shows how they differ.
+
+Each instruction is in at most one break, and both parties see the same pairs. The most alike are paired first. To keep
+the work linear, an instruction is compared only with its neighbours in a few sort orders.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final
+
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.market.features.settlement.agreement import statement_of
+from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.indexes import queued_instructions
+from p2pledger.market.features.settlement.match_index import waiting_counterparts
+from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
+from p2pledger.market.features.settlement.near_matches import Side, affirmed_sides, distance, is_booked
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing, require_instruction
+from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.reading.access import NoView, Reading, optional
+from p2pledger.market.reading.budget import page_of
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.responses.matching import Difference, InstructionTerms, TradeBreak, TradeBreaks
+from p2pledger.primitives.responses.views import LegLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text
+
+_NEIGHBOURS: Final = 2
+_ORDERS: Final[tuple[Callable[[Statement], Any], ...]] = (
+    lambda side: (side.reference, side.securities, side.trade_day),
+    lambda side: (side.securities, side.trade_day, side.quantities, side.amounts),
+    lambda side: (side.securities, side.trade_day, sum(side.amounts) / max(1, sum(side.quantities))),
+    lambda side: (side.amounts, side.quantities, side.securities),
+)
+
+
+def _pair(left: Sequence[Side], right: Sequence[Side], rounds: int = 6) -> dict[bytes, Side]:
+    """Return the other side of each instruction that has one."""
+    candidates, sides = set[tuple[bytes, bytes]](), dict((*left, *right))
+    for order in _ORDERS:
+        ordered, seen = sorted((order(side), identifier) for identifier, side in right), Counter[Any]()
+        for identifier, side in left:
+            at = bisect_left(ordered, (key := order(side), b""))
+            for middle in (at - seen[key], at + seen[key]):  # Equal trades spread over their counterparts.
+                window = ordered[max(0, middle - _NEIGHBOURS) : max(0, middle + _NEIGHBOURS)]
+                candidates.update((identifier, other) for _, other in window)
+            seen[key] += 1
+    ranked = sorted(
+        (apart, abs(sum(sides[one].amounts) - sum(sides[other].amounts)), one, other)
+        for one, other in candidates
+        if (apart := distance(sides[one], sides[other])) is not None
+    )
+    pairs: dict[bytes, Side] = {}
+    for _, _, one, other in ranked:
+        if one not in pairs and other not in pairs:
+            pairs[one], pairs[other] = (other, sides[other]), (one, sides[one])
+    if pairs and rounds > 1:  # The others now have new neighbours.
+        left, right = ([side for side in each if side[0] not in pairs] for each in (left, right))
+        pairs |= _pair(left, right, rounds - 1)
+    return pairs
+
+
+class Breaks:
+    """The breaks of one state. Each pair of accounts is read once."""
+
+    def __init__(self, read: Reading) -> None:
+        self._read = read
+        self._pairs: dict[object, dict[bytes, Side]] = {}
+
+    def line(self, identifier: bytes, row: InstructionRow) -> TradeBreak | None:
+        """Return the break of an instruction that the reader may see, as its sender sees it; None if it has none."""
+        if row.processing is not Processing.ACCEPTED or row.matched is Matched.MATCHED or not row.counterparty:
+            return None
+        if (parties := frozenset((row.by, row.counterparty))) not in self._pairs:
+            self._pairs[parties] = self._pair_accounts(statement_of(self._read.books, identifier, row))
+        if identifier not in (pairs := self._pairs[parties]):
+            return None
+        other, stated = pairs[identifier]
+        other_row = require_instruction(self._read.books, other)
+        is_duplicate = other_row.matched is Matched.MATCHED
+        if not concerns(self._read, other, other_row) or (is_duplicate and not row.own_reference):
+            return None
+        sides = terms_of(self._read, identifier, row), terms_of(self._read, other, other_row)
+        differences = tuple(
+            Difference(x.name, x.iso_reason.replace("NMAT", "IIND"), *(self._text(side, x.name) for side in sides))
+            for x in MATCHING_FIELDS
+            if not pairs[other][1].agrees(stated, x.name)
+        )
+        return TradeBreak(*sides, differences, is_duplicate)
+
+    def _pair_accounts(self, statement: Statement) -> dict[bytes, Side]:
+        books, accounts = self._read.books, sorted((statement.by, statement.counterparty))
+        left, right = (
+            list(waiting_counterparts(books, replace(statement, by=by, counterparty=other)))
+            for by, other in (accounts, accounts[::-1])
+        )
+        pairs = _pair(left, right) if left and right else {}
+        for sides in (left, right):
+            rest = [side for side in sides if side[0] not in pairs]
+            groups = {(side.securities, side.trade_day): side for _, side in rest}.values()
+            if affirmed := [x for side in groups for x in affirmed_sides(books, side) if is_booked(books, x[0])]:
+                pairs |= _pair(rest, affirmed)
+        return pairs
+
+    def _text(self, terms: InstructionTerms, field: str) -> str:
+        if field in ("trade_day", "settle_day"):
+            return day_text(getattr(terms, field))
+        if field in ("reference", "calendar"):
+            return getattr(terms, field) or "none"
+        kind = AssetKind.SECURITY if field in ("securities", "quantities") else AssetKind.MONEY
+        legs = [leg for leg in terms.legs if require_asset(self._read.books, leg.asset).kind is kind]
+        legs.sort(key=lambda leg: (leg.giver, leg.taker, leg.asset, leg.amount))
+        if field in ("quantities", "amounts"):
+            return "; ".join(amount_text(leg.amount, leg.decimals) for leg in legs) or "none"
+        name = self._read.called
+        return "; ".join(f"{asset_text(x.asset)} from {name(x.giver)} to {name(x.taker)}" for x in legs) or "none"
+
+
+def terms_of(read: Reading, identifier: bytes, row: InstructionRow) -> InstructionTerms:
+    legs = visible_legs(read.scope, read.books, identifier, row)
+    return InstructionTerms(
+        *(identifier, row.by, row.counterparty, row.own_reference, row.reference),
+        *(row.trade_day, row.settle_day, row.calendar, row.leg_count),
+        tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs),
+        row.first_digest if read.scope.may_read(row.by) else b"",  # A digest would betray hidden fees.
+    )
+
+
+def instruction_terms(read: Reading, fields: Fields) -> InstructionTerms:
+    """The terms of one instruction, with its sender's own reference."""
+    identifier = fields.binary("instruction", 32)
+    if (row := read.books.row(InstructionRow, identifier)) is None:
+        raise NoView("unknown_instruction", f"there is no instruction {identifier.hex()}")
+    if not concerns(read, identifier, row):
+        raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
+    return terms_of(read, identifier, row)
+
+
+def trade_breaks(read: Reading, fields: Fields) -> TradeBreaks:
+    """A party's unmatched instructions that nearly match one of the counterparty, with both sides' values."""
+    party, after = fields.binary("party", 32), optional(fields, "after")
+    accounts, breaks = set(read.accounts_for("the trades of", party)), Breaks(read)
+
+    def lines() -> Iterator[TradeBreak]:
+        for key in sorted(item.reference for item in queued_instructions(read, accounts) if item.reference > after):
+            row = read.books.row(InstructionRow, key)
+            if row is not None and row.by in accounts and (line := breaks.line(key, row)):
+                yield line
+
+    return TradeBreaks(*page_of(lines(), lambda line: line.ours.id, after))

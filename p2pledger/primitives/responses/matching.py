@@ -1,0 +1,57 @@
+"""Responses about the two sides of a trade: their terms, and the breaks between them."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.responses.views import LegLine
+
+
+@dataclass(frozen=True, slots=True)
+class InstructionTerms:
+    """One side's terms. ``first_digest`` is the digest of its dates and legs before any correction, or else empty.
+
+    ``legs`` has fewer than ``leg_count`` items if a closed network hides other parties' fees.
+    """
+
+    id: bytes
+    by: bytes
+    counterparty: bytes
+    own_reference: str
+    reference: str
+    trade_day: int
+    settle_day: int
+    calendar: str
+    leg_count: int
+    legs: tuple[LegLine, ...]
+    first_digest: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A matching field in which two sides differ, with its ISO 20022 reason code and both values as text."""
+
+    field: str
+    code: str
+    ours: str
+    theirs: str
+
+
+@dataclass(frozen=True, slots=True)
+class TradeBreak:
+    """An unmatched instruction, and the counterparty's instruction that nearly matches it.
+
+    With ``is_duplicate``, our side has already affirmed theirs, so ours is to be cancelled.
+    """
+
+    ours: InstructionTerms
+    theirs: InstructionTerms
+    differences: tuple[Difference, ...]
+    is_duplicate: bool
+
+
+@dataclass(frozen=True, slots=True)
+class TradeBreaks:
+    """A page of a party's breaks, by the identifier of its instruction."""
+
+    lines: tuple[TradeBreak, ...]
+    next: bytes
