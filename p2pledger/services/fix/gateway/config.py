@@ -26,7 +26,7 @@ VERSIONS: Final = {"4.4": FIX44, "5.0SP2": FIXT11}
 ALL: Final = "*"
 """In a venue's session, the wildcard that allows every account."""
 DEFAULT_PORT: Final = 9_880
-_MARKET_DATA: Final = frozenset("WX")
+_MARKET_DATA: Final = frozenset("WXf")
 _MIB: Final = 2**20
 _MAX_QUOTA_MIB: Final = 2**30
 _REQUEST_QUOTA_MIB: Final = 4_096

@@ -153,7 +153,8 @@ def _update_status(watch: _Watch, view: Viewed[BookDepth]) -> list[Message]:
     request, before = watch.request, watch.status
     watch.height, watch.status = view.height, status_fields(view.statement)
     body = {**request.values, **watch.instrument, Tag.UnsolicitedIndicator: bool(before), **watch.status}
-    return [Message("f", body, request.reply_header())] if watch.status != before else []
+    is_due, watch.needs_snapshot = watch.needs_snapshot or watch.status != before, False
+    return [Message("f", body, request.reply_header())] if is_due else []
 
 
 def _update(watch: _Watch, view: Viewed[BookDepth], tape: Sequence[TapeLine]) -> list[Message]:

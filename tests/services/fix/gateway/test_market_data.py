@@ -279,6 +279,20 @@ async def test_a_status_subscription_follows_halts_and_phases(site, version):
         await nothing_more(one)
 
 
+async def test_an_old_status_is_never_resent(site, monkeypatch):
+    monkeypatch.setattr("p2pledger.services.fix.session._ONLY_OF_SESSION", ())
+    async with site.gateway(viewers(site, "ONE")):
+        async with site.trader("ONE") as one:
+            one.ask("e", SecurityStatusReqID="S", SubscriptionRequestType=1, Symbol=site.symbol)
+            await one.expect("f", SecurityTradingStatus=17)
+            one.client.send(Message("2", {Tag.BeginSeqNo: 1, Tag.EndSeqNo: 0}))
+            assert not (await one.expect("f", SecurityTradingStatus=17)).header.flag(Tag.PossDupFlag)
+        (await site.ledger.do("halt_book", by=VENUE, book=site.book, on=True)).check()
+        async with site.trader("ONE", reset_on_logon=True) as one:
+            one.ask("e", SecurityStatusReqID="S", SubscriptionRequestType=1, Symbol=site.symbol)
+            await one.expect("f", SecurityTradingStatus=2)
+
+
 async def listed_entry(site, **settings):
     own = session("ONE", [], ["market_data"], "5.0SP2", portable_security_list=True, **settings)
     async with site.gateway(site.tenant(VENUE, own)), site.trader("ONE", version="5.0SP2") as one:
