@@ -41,7 +41,11 @@ NO_FACE_VALUE: Final[Doubt] = (
         'If the column counts units, set quantity_type = "units" in a mapping, and price_per = 100 if it applies'
     ),
 )
-_MAX_PRICE_OF_PAR: Final = 3
+_UNITS_OR_FACE: Final[Doubt] = (
+    "quantity",
+    'it may count units or face amount. Set quantity_type = "units" or "face" in a mapping',
+)
+MAX_PRICE_OF_PAR: Final = 3
 """A payment above this multiple of the quantity shows that the quantity is no face amount."""
 _COLUMNS: Final = {"net": "amount", "gross": "gross_amount", "charges": "charge"}
 
@@ -113,7 +117,7 @@ def resolve_legs(row: StatedAmounts, format: Format, face_value: Decimal | None 
         if reading.net is None:
             raise BadCell(*NO_FACE_VALUE)
         return _legs(row, format, reading, reading.net.value, decimals, NO_FACE_VALUE if format.check_amounts else None)
-    doubt: Doubt | None = (explained := _explain(row, failure))
+    doubt: Doubt | None = (explained := row.doubt or _explain(row, failure))
     if reading.net is None and format.check_amounts:
         raise BadCell(*explained)
     if not format.check_amounts:
@@ -148,7 +152,7 @@ def _choose_gross_or_net(row: StatedAmounts, format: Format, as_net: TradeAmount
 def _agrees(reading: TradeAmounts) -> bool:
     try:
         reading.check()
-    except Mismatch:
+    except (Mismatch, UnknownFaceValue):
         return False
     return True
 
@@ -161,7 +165,7 @@ def _notations(row: StatedAmounts, format: Format, face_value: Decimal | None) -
     )
     kind, is_known = row.quantity_type, face_value is not None
     if row.price is None and row.dirty_price is None:
-        is_near_par = row.amount is not None and Decimal(row.amount[0]) <= _MAX_PRICE_OF_PAR * plain.units()
+        is_near_par = row.amount is not None and Decimal(row.amount[0]) <= MAX_PRICE_OF_PAR * plain.units()
         if is_known and face_value != 1 and kind in (FACE, FACE_OR_UNITS) and not (is_near_par or format.quantity_type):
             raise BadCell("quantity", "the amount is far above this face amount. Set quantity_type in a mapping")
         is_paid = row.amount is not None and row.amount[0] != "0"
@@ -177,7 +181,7 @@ def _notations(row: StatedAmounts, format: Format, face_value: Decimal | None) -
         if not format.price_per:
             is_percent = row.price_type == PERCENT
             if (not kind if is_percent else kind == FACE_OR_UNITS and is_known) and face_value != 1:
-                raise BadCell("quantity", 'it may count units or face amount. Set quantity_type = "units" or "face"')
+                raise BadCell(*_UNITS_OR_FACE)
             yield plain._replace(is_face_amount=kind == FACE or (is_percent and kind != UNITS), is_percent=is_percent)
         return
     face_in_percent = [plain._replace(is_face_amount=True, is_percent=True)] * (row.price_type != PER_UNIT)
@@ -208,14 +212,6 @@ def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decima
     is_priced = row.price is not None or row.dirty_price is not None
     if amount is not None and not is_gross:
         ignored = [_money(each, decimals) for each in row.ignored_charges]
-        rates: list[Amount | None] = [None]
-        if row.exchange_rate is not None:  # A rate may be quoted in either direction.
-            rate, currency, rounding = (
-                Decimal(row.exchange_rate[0]),
-                row.exchange_rate[1],
-                price_rounding(max(4, row.exchange_rate[2])),
-            )
-            rates = [Amount(rate, currency, rounding), Amount(1 / rate, currency, rounding / rate**2)]
         interests = [interest]
         if interest is not None and row.is_outflow:
             interests.append(interest.negated())
@@ -227,16 +223,15 @@ def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decima
         costs = [*_signed_charges(charges, row.side, format)] if charges else [()]
         for further in [ignored, *([each] for each in ignored)] if ignored else ():
             costs += [(*costs[0], *each) for each in _signed_charges(further, "", format)]
-        for each_rate, each_interest, each_costs in product(rates, interests, costs):
+        for each_rate, each_interest, each_costs in product(_exchange_rates(row), interests, costs):
             reading = notation._replace(
                 net=amount, exchange_rate=each_rate, accrued_interest=each_interest, charges=each_costs
             )
             yield reading._replace(gross=gross) if gross else reading
             if gross is not None and each_rate is not None:
                 yield reading._replace(gross=gross._replace(currency=each_rate.currency))
-            if (
-                gross is not None and each_interest is not None and is_priced
-            ):  # A gross amount may include the interest.
+            # A gross amount may include the interest, unless the price alone gives it.
+            if gross is not None and each_interest is not None and is_priced and not _is_clean(notation, gross):
                 yield reading._replace(
                     gross=Amount(
                         gross.value - each_interest.value, gross.currency, gross.rounding + each_interest.rounding
@@ -244,7 +239,27 @@ def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decima
                 )
         if row.amount_type == NET or not is_priced or not (charges or interest):
             return
-    yield _as_gross(row, format, notation._replace(gross=amount), decimals)
+    reading = _as_gross(row, format, notation._replace(gross=amount), decimals)
+    # A rate only checks the price. No part of a payment is computed from it, since its direction is not stated.
+    is_stated = amount is not None and all(x.currency in ("", row.currency) for x in (*charges, interest) if x)
+    for rate in _exchange_rates(row) if is_stated else [None]:
+        yield reading._replace(exchange_rate=rate)
+
+
+def _exchange_rates(row: StatedAmounts) -> list[Amount | None]:
+    """Return a row's rate in both directions, since it may be quoted in either."""
+    if row.exchange_rate is None:
+        return [None]
+    text, currency, decimals = row.exchange_rate
+    rate, rounding = Decimal(text), price_rounding(max(4, decimals))
+    return [Amount(rate, currency, rounding), Amount(1 / rate, currency, rounding / rate**2)]
+
+
+def _is_clean(notation: TradeAmounts, gross: Amount) -> bool:
+    """Return whether the clean price, taken as exact, gives a gross amount."""
+    if notation.price is None:
+        return False
+    return _agrees(notation._replace(price=notation.price._replace(rounding=Decimal(0)), dirty_price=None, gross=gross))
 
 
 def _as_gross(row: StatedAmounts, format: Format, reading: TradeAmounts, decimals: int) -> TradeAmounts:
@@ -279,7 +294,15 @@ def _legs(
         payment = payment.quantize(Decimal(1).scaleb(-decimals), ROUND_HALF_UP, EXACT)
     if reading.is_face_amount and not reading.face_value:
         reading, doubt = reading._replace(face_value=Decimal(1)), doubt or NO_FACE_VALUE
+    if not (row.quantity_type or row.price or row.dirty_price) and _may_be_face_amount(reading, payment):
+        doubt = doubt or _UNITS_OR_FACE
     return Legs(convert_face_amount(reading), plain_text(payment), doubt, reading.is_face_amount)
+
+
+def _may_be_face_amount(in_units: TradeAmounts, payment: Decimal) -> bool:
+    """Return whether a payment would be nearer to par if the quantity were a face amount."""
+    size, face_value = in_units.units(), in_units.face_value or 1
+    return 1 < face_value <= size and payment <= MAX_PRICE_OF_PAR * size and (payment / size) ** 2 < face_value
 
 
 def _require_known_signs(row: StatedAmounts, format: Format, reading: TradeAmounts) -> None:

@@ -16,6 +16,7 @@ from p2pledger.services.importing.vocabulary import (
     CHARGE,
     CLASSIFIER,
     DESCRIBES,
+    FACE_OR_UNITS,
     GROSS,
     HEADERS,
     LOTS,
@@ -143,6 +144,8 @@ class Layout:
             "amount": ", or price_per or price_type in a mapping" * ("price" in self.places),
             "reference": f', or references = "{BY_CONTENT}" in a mapping',
             "settlement_date": ', or a default such as "T+2" in a mapping',
+            "instrument": '. A mapping can name it under [columns], as in "Symbol" = "instrument"',
+            "side": '. A mapping can name it under [columns], as in "Action" = "side"',
             **dict.fromkeys(("counterparty", "currency"), ", or a default in a mapping"),
         }
         for name in self.missing:
@@ -252,7 +255,7 @@ def _resolve_choices(names: Sequence[str], headings: Sequence[Heading]) -> list[
             heading = heading._replace(meaning="amount", notation=GROSS)
         elif heading.meaning == "quantity":
             notations = (notation for notation, pattern in QUANTITY_NOTATIONS.items() if pattern.search(name[:200]))
-            heading = heading._replace(notation=next(notations, ""))
+            heading = heading._replace(notation=next(notations, FACE_OR_UNITS if heading.unit.currencies else ""))
         resolved.append(heading)
     return resolved
 

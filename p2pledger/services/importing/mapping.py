@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, fields
+from datetime import date
 from pathlib import Path
 from typing import Any, Final
 
@@ -124,6 +125,8 @@ class Format:
                 "cannot read the mapping", where=where, why=error.strerror or "", hint=hint, code="usage"
             ) from None
         given = parse_toml_file(decode_text(data, where, code="usage"), where, "the mapping", code="usage")
+        if isinstance(given.get("settle_from"), date):
+            given["settle_from"] = given["settle_from"].isoformat()
         TomlTable(given, where, code="usage").check_types(
             {each.name: _TYPES.get(each.name, str) for each in fields(cls)}
         )

@@ -44,6 +44,7 @@ Files with the last two cannot be read, and are reported rather than skipped.
 _WORKBOOK_READERS: Final = {xlsx.SIGNATURE: xlsx.sheets, xls.SIGNATURE: xls.sheets}
 _NO_HEADER: Final = f"none of its first {MAX_HEADER_LINE} rows names the columns of {', '.join(TABLES)}"
 _MAX_HEADER_CELLS: Final = 1_024
+_HALF_QUOTED_NOTE: Final = re.compile(r'"[^",;|\t]+" [^",;|\t]+(, [^",;|\t]*)?')
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
 
 
@@ -182,7 +183,7 @@ class _Reader:
         if not layout.table:
             return self._refuse(source, Sheet(str(path)), [(line, row) for line, _, row in found], _NO_HEADER)
         above = [(line, row) for line, each, row in found if each == separator and line <= header]
-        below = rows_below(chain(first, lines), header, separator)
+        below = rows_below(map(_quote_note, chain(first, lines)), header, separator)
         rows = ((line, _strip_cells(row), "") for line, row in below)
         return self._read_table(source, Sheet(str(path)), above, layout, rows)
 
@@ -262,6 +263,11 @@ class _Reader:
             ):
                 cause = f"it looks like a row of {layout.table}, but is above the header"
                 self._staging.problem(source, line, "", cause)
+
+
+def _quote_note(line: str) -> str:
+    """Make one cell of a footer such as ``"Printed" 2 March, 9:11``, which is invalid CSV and too short for a row."""
+    return '"' + line.rstrip().replace('"', "") + '"\n' if _HALF_QUOTED_NOTE.fullmatch(line) else line
 
 
 def _strip_cells(row: list[str]) -> list[str]:

@@ -15,7 +15,14 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final
 
-from p2pledger.services.importing.arithmetic import Doubt, Number, StatedAmounts, plain_text, resolve_legs
+from p2pledger.services.importing.arithmetic import (
+    MAX_PRICE_OF_PAR,
+    Doubt,
+    Number,
+    StatedAmounts,
+    plain_text,
+    resolve_legs,
+)
 from p2pledger.services.importing.cells import Cell, Spelling, text_in
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.layout import Heading, Layout
@@ -136,7 +143,8 @@ class RowReader:
         if not is_cancelled and (side or quantity[0] == "-" or amount[0] == "-"):
             self._check_signs(line, side, quantity, amount)
         quantity, amount, deferred = quantity.lstrip("-"), amount.lstrip("-"), None
-        if not self._is_plain:
+        may_be_face_amount = not self._quantity_type and 0 < float(amount) <= MAX_PRICE_OF_PAR * float(quantity)
+        if may_be_face_amount or not self._is_plain:
             number = (amount, "", 2 - max(power, 0)) if self._has_amount else None
             stated = self._state_amounts(values, charges, quantity, number, currency.partition("@")[0], side)
             deferred = tuple(stated)

@@ -56,6 +56,7 @@ _MAX_KEPT_LINES: Final = 1_000
 _MAX_COMPARED_GROUPS: Final = 200
 _HALF_A_CENT: Final = Decimal("0.005")
 """The tolerance of a total, since spreadsheets add in binary floating point."""
+_NOTE: Final = re.compile(r"\D[:：]|^\W*end of ", re.IGNORECASE)
 _NO_NUMBER: Final = ("", NO_UNIT)
 
 
@@ -289,7 +290,8 @@ class TableReader:
                 )
                 self.unnamed |= {f"#{at + 1}": UNDECIDED for at in stray[:_MAX_LISTED_LINES]}
             elif self._is_csv and len(row) < min_width:
-                self._problem(line, "", f"the row ends after cell {len(row)} of {min_width}")
+                how = ". If it is a note, leave it out with --ignore" * (len(row) == 1)
+                self._problem(line, "", f"the row ends after cell {len(row)} of {min_width}{how}")
             else:
                 for at in numbers:
                     spelling.observe_number(cells[at])
@@ -344,7 +346,7 @@ class TableReader:
         if read.get("reference") and read.get("instrument"):
             return False
         is_sparse = 2 * sum(map(bool, read.values())) < sum(each.is_required for each in TABLES[self._table])
-        return is_sparse and (is_closed or any(re.search(r"\D[:：]", text) for text in texts[:1]))
+        return is_sparse and (is_closed or any(_NOTE.search(text) for text in texts[:1]))
 
     def _convert(self, pages: Iterable[list[Any]]) -> None:
         readers = [(name, self._reader(name)) for name in self._layout.places]
@@ -407,7 +409,10 @@ class TableReader:
             return lambda cell: cell
         if column.kind == "number":
             return number
-        return self._spelling.reader(column, self._headings.get(name, Heading(name)).note)
+        read = self._spelling.reader(column, self._headings.get(name, Heading(name)).note)
+        if name == "settlement_date" and (cycle := self._format.defaults.get(name, "")).upper().startswith("T"):
+            return lambda cell: read(cell or cycle)
+        return read
 
     def _number_or_none(self, cell: Cell) -> tuple[str, Unit]:
         try:

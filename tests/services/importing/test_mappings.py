@@ -149,6 +149,41 @@ def test_face_amounts_need_a_face_value_and_the_ledger_overrules_the_settings(de
         assert ledger.holdings(BO)["XS9900000027@CCDC"] == 5
 
 
+def test_a_face_amount_without_a_price_is_not_taken_for_units(desk):
+    desk.run().check()
+    load(desk, Format(), [f"{BOND};CCDC;Bond;20"], header="instrument;register;name;face_value").check()
+
+    def sell(reference, headers, cells, **settings):
+        rows, header = [f"{reference};{TODAY};Sell;{cells}"], f"Ref;Trade Date;B/S;{headers}"
+        return load(desk, Format(defaults=DEFAULTS, **settings), rows, header=header)
+
+    for row in ("Qty;Amount", "40;40.10"), ("Qty;Price;Amount", "40;;40.10"), ("Qty;Price;Amount", "40;;0"):
+        assert "units or face amount" in sell("A", *row).problems[0].cause
+    assert (entered(sell("A", "Qty (CNY);Amount", "40;40.10")), desk.holdings(BO)[0]) == (1, 2)
+    assert (entered(sell("B", "Qty;Amount", "20;401")), desk.holdings(BO)[0]) == (1, 22)
+    assert (entered(sell("C", "Qty;Amount", "20;20.10", quantity_type="units")), desk.holdings(BO)[0]) == (1, 42)
+    assert entered(sell("C", "Qty;Amount", "20;20.10")) == 0
+
+
+@pytest.mark.parametrize("footer", ["** End of report **", '\n"Printed on" 2 March 2026, 9:30'])
+def test_a_footer_is_left_out_only_below_the_rows(tmp_path, footer):
+    text = f"Ref,Trade Date,B/S,Qty,Amount\nA,{TODAY},Buy,1,20\n{footer}\n"
+    [(_, cells)] = read(tmp_path, text, defaults=DEFAULTS)
+    assert cells["reference"] == "A"
+    [(_, _, cause)] = problems(read(tmp_path, f"{text}B,{TODAY},Buy,1,20", defaults=DEFAULTS))
+    assert "stands between rows" in cause
+
+
+def test_the_settlement_cycle_fills_empty_cells(tmp_path):
+    text = f"Ref;{HEADER};Settle Date\nA;{sale(1)};\nB;{sale(1)};{TODAY}"
+    assert [cells["settlement_date"] for _, cells in read(tmp_path, text, defaults=DEFAULTS)] == ["T+0", str(TODAY)]
+
+
+def test_settle_from_may_be_a_toml_date(tmp_path):
+    (path := tmp_path / "mapping.toml").write_text("settle_from = 2026-03-02")
+    assert Format.load(path).settle_from == "2026-03-02"
+
+
 def test_problems_are_grouped_by_cause(desk):
     rows = [f"T{at};{TODAY};{TODAY};Sell;broker-2;CND100000017@CSDC;1;2;CNY" for at in range(1_200)]
     path = desk.folder / "blotter.csv"
