@@ -70,6 +70,8 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         **dict.fromkeys(("market", "calendar"), ("NET",)),
         **dict.fromkeys(("cycle", "number", "operation", "first", "levels", "interval_s"), ("1",)),
         **dict.fromkeys(("asset", "security"), tuple(map(asset_text, (BOND, CASH, COMMON, PREFERRED, BASE_CASH)))),
+        **dict.fromkeys(("request", "content", "transaction"), ()),
+        "key": ["00" * 16],
         "label": LABELS,
         "money": [asset_text(CASH)],
         "publisher": ["csdc"],

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 
 from p2pledger.client.api.drafts import operation_rows
+from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import Operation, Transfer, decode_operation
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.approvals import with_drafts_expanded
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg
 from p2pledger.primitives.names import asset_text

@@ -5,14 +5,12 @@ Rules: ``approvals/rules.py``; the manual: docs/integrating/approvals.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
 from typing import Annotated, ClassVar, Final
 
-from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import APPROVAL_STEP_TAG, APPROVAL_TAG, tagged_hash
-from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, MAX_DRAFT_OPERATIONS, PostDraft
+from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, MAX_DRAFT_OPERATIONS
 from p2pledger.primitives.policies import MAX_POLICY_KEYS
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import Blob, Operation, within
@@ -36,14 +34,6 @@ def to_bitmap(steps: int) -> bytes:
 
 def from_bitmap(bitmap: bytes) -> int:
     return int.from_bytes(bitmap, "little")
-
-
-def with_drafts_expanded(operations: Iterable[Operation]) -> Iterator[Operation]:
-    """Yield operations, each followed by those of the draft that it posts, if any."""
-    for operation in operations:
-        yield operation
-        if isinstance(operation, PostDraft):
-            yield from map(decode_operation, operation.operations)
 
 
 _ARTICLE: Final = ArticleTerms(61, "an account's keys prepare and approve its business", fixed=True)

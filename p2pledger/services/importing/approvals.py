@@ -15,10 +15,11 @@ from p2pledger.client.api.approval_text import operations_of
 from p2pledger.client.api.approvals import ApprovalQueue
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.outbox import OutboxEntry
+from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.approvals import MAX_STEPS, with_drafts_expanded
+from p2pledger.primitives.market.approvals import MAX_STEPS
 from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct, SetHold, Settle
 from p2pledger.primitives.notation.values import Names

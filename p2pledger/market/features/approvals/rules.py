@@ -23,6 +23,7 @@ from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN, decode_dr
 from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.reading.asset_indexes import ANY_ASSET
+from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer, decode_operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -37,7 +38,6 @@ from p2pledger.primitives.market.approvals import (
     from_bitmap,
     step_digest,
     to_bitmap,
-    with_drafts_expanded,
 )
 from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Affirm, Instruct

@@ -1,0 +1,16 @@
+"""Reads the operations that are encoded inside a posted draft."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from p2pledger.primitives.chain.transactions import Operation, decode_operation
+from p2pledger.primitives.market.drafts import PostDraft
+
+
+def with_drafts_expanded(operations: Iterable[Operation]) -> Iterator[Operation]:
+    """Yield operations, each followed by those of the draft that it posts, if any."""
+    for operation in operations:
+        yield operation
+        if isinstance(operation, PostDraft):
+            yield from map(decode_operation, operation.operations)
