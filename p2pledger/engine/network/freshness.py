@@ -2,7 +2,7 @@
 
 An idle network makes no blocks, so silence proves nothing. A node that wants to know sends a ``Probe`` with its own
 time. Each peer returns that time in a ``Confirmation``, with the greatest height that it may have helped to finalise:
-under Simplex its newest notarised block, in the chain family its final block. Once the node's final height has reached
+under Simplex its ``finality_bound``, in the chain family its final block. Once the node's final height has reached
 that claim, the peer *confirms* it as of the probe's time. The node counts itself in the same way. It is *current* while
 a quorum has confirmed it as of at most ``MAX_AGE_MS`` ago. This is the read index of Raft (Ongaro 2014, section 6.4),
 with a result that serves many reads. ``read_index.py`` has the strict form, for linearizable reads.
@@ -197,7 +197,10 @@ class Freshness(PeerProtocol):
             return node.final_height
         if node.pending_restart is not None:
             return node.genesis.restarts[-1].header.height
-        # A validator votes to finalise a block that it has not seen, and then does not know its height.
+        if node.validators.signer_index(self._own_key) is not None:
+            bound = node.simplex.finality_bound
+            return U64_MAX if bound is None else max(bound, node.final_height)
+        # An observer has no votes to lose, and its claim carries the confirmations that it relays.
         return U64_MAX if node.simplex.has_missing_blocks else max(node.tip.block.height, node.final_height)
 
     # --- messages -----------------------------------------------------------------------------------------------------

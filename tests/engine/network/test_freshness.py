@@ -1,5 +1,8 @@
 """A node is current only while a quorum has recently confirmed it."""
 
+from copy import deepcopy
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.engine.network.effects import CLIENT, Identity, ProbeWanted, SessionOpened
@@ -153,3 +156,20 @@ def test_a_released_client_is_refused_if_the_others_could_have_made_a_block(mino
     assert network.query(0, "holdings", ACCOUNTS["A"]).code == code
     assert network.query(0, "index").code == (code or "no_index")
     assert network.query(0, "status").code == ""
+
+
+def test_a_validator_that_has_lost_its_votes_confirms_nobody():
+    network = founded()
+    backups = {number: deepcopy(network.disks[number]) for number in (1, 2)}
+    split(network, 0)
+    network.submit(3, network.transfer())
+    network.run(60_000)
+    split(network, 3)
+    for number in backups:
+        network.crash(number)
+    network.run(2)
+    for number, backup in backups.items():
+        network.disks[number] = backup
+        network.restart(number, recovery=replace(backup.recovery(), may_vote=False))
+    assert reason(network, 0, rounds=3) == "behind"
+    assert network.peers[0].final_height < network.peers[3].final_height
