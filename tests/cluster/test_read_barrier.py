@@ -9,6 +9,7 @@ import trio.testing
 from p2pledger import InvalidInput, RequestFailed, StaleAnswer, TimedOut, aio, allow_stale, sync
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.rpc import failover
+from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.services.web import freshness
 from p2pledger.services.web.node_clients import Relay
 from tests.services.web.conftest import CNY, served
@@ -127,12 +128,21 @@ def test_http_gives_the_guarantee_or_an_error(cluster, monkeypatch):
             assert web.get(f"parties/broker-2/positions?{query.format(height)}")["at"]["height"] >= height
         for query in ("consistency=strong", "consistency=", "min_height=-1", "min_height=", "min_height=1&at=1"):
             assert web.get(f"status?{query}", 400)["code"] in ("bad_field", "bad_height")
-        assert web.get("proofs/blocks/1?consistency=linearizable", 400)["code"] == "unknown_field"
+        routes = f"proofs/holdings/broker-2/{CNY}?", "parties/broker-2/statement?first=2020-01-01&", "proofs/blocks/1?"
+        for query in "consistency=linearizable", "min_height={}":
+            query = query.format(height := pay(cluster))
+            assert check_holding(web.ask(f"/api/v1/{routes[0]}{query}")[1]).height >= height
+            assert height in [line["height"] for line in web.get(routes[1] + query)["lines"]]
+        newest = cluster.ledger("broker-2").read_barrier()  # No block certifies its state.
+        assert check_holding(web.ask(f"/api/v1/{routes[0]}min_height={newest}")[1]).height >= height
         monkeypatch.setattr(failover, "FAILOVER_TIMEOUT_S", 0.1)
         monkeypatch.setattr(freshness, "REACH_WITHIN_S", 0.1)
         cluster.cut(cluster.nodes[:1])
         assert web.get("status?consistency=linearizable", 503)["code"] == "stale"
         assert web.get(f"status?min_height={pay(cluster)}", 412)["code"] == "height_not_reached"
+        for route in routes:
+            assert web.get(f"{route}consistency=linearizable", 503)["code"] == "stale"
+            assert web.get(f"{route}min_height={10**9}", 412)["code"] == "height_not_reached"
         monkeypatch.setattr(Relay, "read_barrier", beyond_the_index)
         assert "the index is at" in web.get("status?consistency=linearizable", 503)["detail"]
 

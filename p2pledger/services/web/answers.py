@@ -61,13 +61,7 @@ class Answers:
     async def read(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Return a resource at the requested height."""
         given = parameters_of(request)
-        at, consistency, min_height = given.pop("at", ""), given.pop("consistency", None), given.pop("min_height", None)
-        if consistency not in (None, "linearizable"):
-            hint = "Give linearizable, or omit the parameter"
-            raise InvalidInput("the value is unknown", where="parameter consistency", hint=hint, code="bad_field")
-        if at and (consistency or min_height):
-            hint = "Omit at to read the newest state"
-            raise InvalidInput("at cannot be combined with consistency or min_height", hint=hint, code="bad_field")
+        at = given.pop("at", "")
 
         def answer(look: ReadContext) -> bytes:
             if at and (at == str(look.height) or look.height < look.past.index.height):
@@ -77,10 +71,7 @@ class Answers:
         register = given.get("asset", "").partition("@")[2].encode().ljust(4, b"\0")
         # The status names the network and the node, which one has to know to make a token.
         reader = _Reader(self, request, token, at, register, is_for_all=resource.name == "status")
-        if min_height is not None:
-            reader.require(_parse_height(min_height, "parameter min_height"))
-        if consistency:
-            reader.require(await (await self.desk.client()).read_barrier(), is_confirmed=True)
+        await reader.apply_consistency(given)
         body = await reader.look(answer)
         tag = f'"{sha256(body).hexdigest()[:32]}"'
         # Browsers ask each time: the past does not change, but the right to read it may.
@@ -96,11 +87,12 @@ class Answers:
     async def do(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Run a handler that does more than read, and return its response."""
         given, body, reader = parameters_of(request), await request.body(), _Reader(self, request, token)
+        required_height = await reader.apply_consistency(given) if resource.method == "GET" else 0
 
         def write(answer: Any, at: ReadContext | FinalBlock) -> bytes:
             return _written(resource, answer, at, given, request)
 
-        if resource.needs_names:
+        if resource.needs_names or required_height:
             values = await reader.look(lambda look: resource.values(look, given))
         else:
             if self.shelf.members_only:
@@ -109,6 +101,7 @@ class Answers:
         errand = Errand(
             self.desk, self._tray, body, reader.look, has_token=bool(token), write=write, reach=reader.reach
         )
+        errand.required_height = required_height
         answer = await resource.respond(errand, **values)
         headers = {"Cache-Control": "no-store"}
         if isinstance(answer, File):
@@ -158,11 +151,21 @@ class _Reader:
         self._required_height = self._confirmed_height = 0
         self._needs_freshness_check = True
 
-    def require(self, height: int, *, is_confirmed: bool = False) -> None:
-        """Make ``look`` fail rather than read below this height. ``is_confirmed``: a read barrier has returned it."""
-        self._required_height = max(self._required_height, height)
-        if is_confirmed:
-            self._confirmed_height, self._needs_freshness_check = height, False
+    async def apply_consistency(self, given: dict[str, str]) -> int:
+        """Take ``consistency`` and ``min_height`` from the parameters. Return the height below which ``look`` fails."""
+        consistency, min_height = given.pop("consistency", None), given.pop("min_height", None)
+        if consistency not in (None, "linearizable"):
+            hint = "Give linearizable, or omit the parameter"
+            raise InvalidInput("the value is unknown", where="parameter consistency", hint=hint, code="bad_field")
+        if self._at and (consistency or min_height):
+            hint = "Omit at to read the newest state"
+            raise InvalidInput("at cannot be combined with consistency or min_height", hint=hint, code="bad_field")
+        height = 0 if min_height is None else _parse_height(min_height, "parameter min_height")
+        if consistency:
+            self._confirmed_height = await (await self._answers.desk.client()).read_barrier()
+            self._needs_freshness_check = False
+        self._required_height = max(height, self._confirmed_height)
+        return self._required_height
 
     def reach(self, height: int) -> None:
         """Make the next ``look`` wait for this height."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -109,7 +110,8 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         async def respond(request: Request) -> Response:
             if not resource.is_errand:
                 return marked(request, await answers.read(resource, request, token_of(request)))
-            with allow_stale(partial(setattr, request.state, "stale")):
+            is_strict = "consistency" in request.query_params
+            with nullcontext() if is_strict else allow_stale(partial(setattr, request.state, "stale")):
                 return marked(request, await answers.do(resource, request, token_of(request)))
 
         return respond

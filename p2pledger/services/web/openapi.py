@@ -153,8 +153,10 @@ def _operation(one: Resource) -> dict[str, Any]:
         bodies = {JSON: _TRANSACTIONS} if one.respond is submit_many else _BODIES
         told["requestBody"] = {"required": True, "content": {kind: {"schema": bodies[kind]} for kind in one.takes}}
     if not one.is_errand:
-        told["parameters"] += [_AT_PARAMETER, *_CONSISTENCY_PARAMETERS]
+        told["parameters"] += [_AT_PARAMETER]
         told["responses"]["304"] = {"description": "Not modified."}
+    if one.method == "GET":
+        told["parameters"] += _CONSISTENCY_PARAMETERS
     return told
 
 

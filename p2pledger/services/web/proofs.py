@@ -9,9 +9,9 @@ from typing import Annotated, Final
 
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, check_finality
-from p2pledger.engine.ledger.proofs import proved_keys
+from p2pledger.engine.ledger.proofs import proved_keys, verify
 from p2pledger.market.index.record_proofs import record_proof as proof_of_record
-from p2pledger.market.proofs.holding_proof import HoldingProof
+from p2pledger.market.proofs.holding_proof import HoldingProof, check_holding
 from p2pledger.market.proofs.record_proof import check_record
 from p2pledger.oversight.reports.trail.rows import RetiredLine, retired_lines
 from p2pledger.primitives.chain.blocks import Block
@@ -46,11 +46,20 @@ async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
         turns = await errand.look(lambda look: errand.desk.turns.up_to(look, look.read.place.spec.epoch_of(soon)))
     try:
         data = await fetch_holding_proof(client, genesis, who, asset, turns)
+        # An idle network never certifies its last state, but an earlier one with the same rows is as good.
+        if errand.required_height and not await errand.look(partial(_has_proved_rows, data)):
+            data = await fetch_holding_proof(client, genesis, who, asset, turns, least_height=errand.required_height)
     except PeerFault as fault:
         raise InvalidInput(str(fault), code=fault.code) from None
     shown = [proved_keys(row) for row in HoldingProof.decode(data).rows]
     await errand.look(lambda look: look.scope.require_proofs(shown))  # The node gave them to its operator.
     return File(f"{who.hex()[:16]}.proof", data)
+
+
+def _has_proved_rows(data: bytes, look: ReadContext) -> bool:
+    root = check_holding(data).finality.header.parent_state_root
+    rows = [verify(root, row) for row in HoldingProof.decode(data).rows]
+    return all(look.read.version.get(table, key) == value for table, key, value in rows)
 
 
 async def block_proof(errand: Errand, block: BlockName) -> File:
