@@ -15,8 +15,11 @@ import trio
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import RemoteNetwork, table_rows
 from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.names import rows_of_kind
+from p2pledger.client.api.party_cache import PartyCache
 from p2pledger.cluster.validator_sets import sets_of
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.membership import MemberRow
 from p2pledger.market.conditions.parties import SUPERVISORY_ROLES
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.errors import P2PLedgerError
@@ -55,19 +58,22 @@ async def change_risks(
     genesis = remote.consortium.genesis
     has_fee = any(isinstance(one, to.SetParameter) and one.name == "least_fee" and one.value for one in changes)
     if has_fee and not genesis.issued and not genesis.parameters.block_reward and not await client.least_fee():
-        risks += await _unfunded(client, changes, names)
+        risks += await _unfunded(client, changes)
     if warn and any(isinstance(change, to.ExpelMember) for change in changes):
         await _warn_of_orphaned_registers(client, changes, warn)
     return risks
 
 
-async def _unfunded(client: Client, changes: Sequence[to.Change], names: Names) -> list[str]:
+async def _unfunded(client: Client, changes: Sequence[to.Change]) -> list[str]:
     """Return a sentence if a network's first fee would stop members that have no native money."""
     funded = {change.account for change in changes if isinstance(change, to.IssueNativeMoney)}
     with suppress(RequestFailed):  # A closed network shows balances to few readers.
         funded.update((await table_rows(client, (Table.NATIVE,)))[1][Table.NATIVE])
-    members = [name for name, account in names.accounts.items() if account == genesis_account_id(name)]
-    poor = sorted(name for name in members if genesis_account_id(name) not in funded)
+    admitted = [key[1:33] for key in await rows_of_kind(client, MemberRow.table, MemberRow.prefix())]
+    accounts = {*admitted, *(member.account for member in client.genesis.members)} - funded
+    parties = PartyCache(client.genesis)
+    await parties.look_up(client, accounts)
+    poor = sorted(parties.name_of(account) or account.hex() for account in accounts)
     shown = ", ".join(poor[:_MAX_NAMED]) + (f" and {len(poor) - _MAX_NAMED} more" if poor[_MAX_NAMED:] else "")
     return [f"members without native money could send no transaction: {shown}"] if poor else []
 

@@ -28,14 +28,12 @@ ALLOWED = {
     "client/access/on_demand_names.py": {"_all": "a command suggests a name, or needs many parties"},
     "client/access/remote.py": {"fetch_names": "a lookup would reveal the parties of a confidential command"},
     "cli/holdings/directory.py": {"*": "lists all parties"},
-    "services/importing/market.py": {"*": "checks a whole register against all names and LEIs"},
-    "services/venues/market.py": {"account": "suggests the nearest name for an unknown one"},
+    "services/importing/market.py": {"*": "checks a whole register against all names and LEIs, or suggests a name"},
     "services/fix/gateway/market.py": {"_fresh_names": "one round has many unknown names"},
 }
 ITERATING = {
     "primitives/notation/values.py:parse_scalar": "suggests the nearest name for an unknown one",
     "client/access/consortium.py:account": "suggests the nearest name for an unknown one",
-    "cluster/risks.py:_unfunded": "checks all members before a network's first fee",
 }
 """A command's names download all parties when their ``accounts`` are iterated."""
 OWN_NAMES = (

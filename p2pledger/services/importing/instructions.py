@@ -303,6 +303,8 @@ class Search:
     ) -> _Booking:
         line, delivery, payment = found.line, found.legs[0], found.legs[-1]
         status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
+        if not is_same:
+            await self._market.look_up([found.legs[0].giver, found.legs[0].taker])
         column, was = ("", "") if is_same else self._difference(trade, found)
         is_cut = column in ("quantity", "amount")  # After a partial settlement, the legs hold only the rest.
         may_undo = trade.action or self._options.correct

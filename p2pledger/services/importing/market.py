@@ -6,6 +6,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from decimal import Decimal
 from typing import Final, TypeAlias
 
@@ -14,6 +15,7 @@ from p2pledger.client.api.client import AssetLine, Client, RequestFailed
 from p2pledger.client.api.ledger import fetch_all_names
 from p2pledger.client.api.names import rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.party_cache import fetch_names, fetch_parties
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
@@ -115,12 +117,16 @@ class Market:
         directory = (await fetch_all_pages(self.client.directory)).statement
         self.parties.update((line.account, line) for line in directory.lines if line.name)
 
+    async def look_up(self, keys: Iterable[str | bytes], leis: Iterable[str] = ()) -> None:
+        """Know the parties with these accounts or LEIs, and those whose names look like these. This class knows all."""
+
     async def find_clerks_firm(self, party: str) -> bool:
         """Find the party of local keys that are not named after it, and return whether they are too few to sign.
 
         It is ``party``, the institution or a founder. ``own`` and ``keys_of`` then treat it as a local party.
         """
         names = party, self.remote.institution.card.name if self.remote.institution else ""
+        await self.look_up(names)
         for account in filter(None, (*map(self.find_party, names), *(x.account for x in self.client.genesis.members))):
             policy = Policy.decode((await self.client.party(account)).policy)
             if held := [key for key, _ in policy.keys if key in self.keypairs]:
@@ -221,6 +227,7 @@ class Market:
         Raises RequestFailed if it does not exist.
         """
         if account not in self._signing:
+            await self.look_up([account])
             policy = Policy.decode((await self.client.party(account)).policy)
             held = [key for key, _ in policy.keys if key in self.keypairs]
             self._signing[account] = tuple(self.keypairs[key] for key in held) if policy.satisfied_by(held) else ()
@@ -298,3 +305,34 @@ def units(column: str, number: str, asset: AssetLine) -> int:
     if (count := int(whole + fraction.ljust(asset.decimals, "0"))) > U64_MAX:
         raise BadCell(column, f"{number} is too large for the ledger's 64-bit amounts")
     return count
+
+
+class PartialMarket(Market):
+    """It knows only the founders, the parties of local keys, and those that are looked up."""
+
+    _is_complete = False
+
+    @property
+    def names(self) -> Names:
+        return self._names
+
+    async def _load_parties(self) -> None:
+        founders = [member.account for member in self.client.genesis.members]
+        await self.look_up([*founders, *self.remote.consortium.member_keys])
+
+    async def look_up(self, keys: Iterable[str | bytes], leis: Iterable[str] = ()) -> None:
+        keys = [key for key in keys if key and key not in self.parties]
+        self.parties |= await fetch_parties(self.client, keys, leis)
+        if not keys:
+            return
+        new, old = await fetch_names(self.client, (), keys), self._names
+        self._names = replace(new, accounts={**new.accounts, **old.accounts}, imitated={*new.imitated, *old.imitated})
+        self._accounts = {**self._names.accounts, **self._accounts}
+
+    async def account(self, column: str, name: str) -> bytes:
+        is_known = self._is_complete or name in self.bad_names
+        if not (is_known or self.find_party(name) or self._names.find_account(name)):
+            planned, self._is_complete = self._accounts, True
+            await super()._load_parties()  # The error suggests the nearest name.
+            self._accounts |= planned
+        return await super().account(column, name)

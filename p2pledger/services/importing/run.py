@@ -17,7 +17,7 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.client import ConnectionLost, TimedOut
+from p2pledger.client.api.client import Client, ConnectionLost, TimedOut
 from p2pledger.engine.rpc.arguments import copy_signature
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
@@ -26,7 +26,7 @@ from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.holdings import Holdings
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, SETTLED, Options
 from p2pledger.services.importing.mapping import Format
-from p2pledger.services.importing.market import Market, Position
+from p2pledger.services.importing.market import Market, PartialMarket, Position
 from p2pledger.services.importing.reading import Files, stage
 from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Problem, Report, group_problems
 from p2pledger.services.importing.sending import Sender
@@ -34,6 +34,13 @@ from p2pledger.services.importing.staging import PAGE, Progress, Staging, State
 from p2pledger.services.importing.standing import Standing
 from p2pledger.services.importing.trades import Trades
 
+_MAX_SMALL_ROWS: Final = 1_000
+_PARTY_COLUMNS: Final = {
+    "parties": ("name", "sponsor"),
+    "instruments": ("issuer",),
+    "holdings": ("party",),
+    "trades": ("seller", "buyer"),
+}
 _ATTEMPTS: Final = 3
 """How often to try reading holdings and trades without the ledger changing between the reads."""
 _LOCK_POLL_S: Final = 0.1
@@ -78,9 +85,7 @@ async def import_market(
             try:
                 async with remote.connect(node=node) as client:
                     client.max_cached_outcomes = 4 * PAGE  # No outcome is asked for after its page.
-                    market = Market(remote, client)
-                    market.on_unknown = staging.note_unknown
-                    await market.load()
+                    market = await _load_market(remote, client, staging)
                     is_clerk = not market.own and await market.find_clerks_firm(format.defaults.get("party", ""))
                     sender = (ApprovalSender if is_clerk else Sender)(
                         market, staging, is_dry_run=dry_run, timeout_s=timeout_s
@@ -92,6 +97,22 @@ async def import_market(
             for problem in staging.problems():
                 on_problem(problem)
             return report
+
+
+async def _load_market(remote: RemoteNetwork, client: Client, staging: Staging) -> Market:
+    """Load the standing data. A small import reads only the parties that it names."""
+    names, leis = set[str](), set[str]()
+    for table, columns in TABLES.items():
+        for row in islice(staging.rows(table, State.NEW), _MAX_SMALL_ROWS):
+            cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
+            names.update(cells[name] for name in _PARTY_COLUMNS[table])
+            leis.add(cells.get("lei", ""))
+    is_small = sum(staging.counts(table)[State.NEW] for table in TABLES) <= _MAX_SMALL_ROWS
+    market = (PartialMarket if is_small else Market)(remote, client)
+    market.on_unknown = staging.note_unknown
+    await market.load()
+    await market.look_up(names, leis)
+    return market
 
 
 @asynccontextmanager
@@ -203,6 +224,7 @@ class _Run:
             expected = (entered if starts_from_files(place) else opening).get(place, 0) + moved[place]
             if expected != (actual := sum(held.get(place, ()))):
                 amounts = (Decimal(f"{units}e-{market.assets[place[1]].decimals}") for units in (expected, actual))
+                await market.look_up(place[:1])
                 breaks.append(Break(market.name(place[0]), asset_text(place[1]), *amounts))
         return replace(
             self._report(is_valid=True),

@@ -155,6 +155,7 @@ class Standing:
         if present := market.assets.get(asset):
             _require_same("name", name, present.name)
             _require_same("decimals", decimals or str(present.decimals), str(present.decimals))
+            await market.look_up([present.issuer])
             _require_same("issuer", market.name(issuer if issuer_name else present.issuer), market.name(present.issuer))
             if setting:
                 return self._definitions.append(Job(row, salt_of("face value", asset), setting, (keeper,)))

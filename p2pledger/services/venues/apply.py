@@ -24,12 +24,12 @@ from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.importing.market import PartialMarket
 from p2pledger.services.importing.run import exclusive
 from p2pledger.services.importing.sending import DRAFT_DAYS, refusal, salt_of
 from p2pledger.services.importing.standing import free_key_path
 from p2pledger.services.venues.file import Problem, read_venue_file
 from p2pledger.services.venues.gateway import gateway_problems
-from p2pledger.services.venues.market import VenueMarket
 from p2pledger.services.venues.plan import Plan, require_exchange
 from p2pledger.services.venues.steps import Kind, Report, Status, Step
 
@@ -59,7 +59,7 @@ async def apply_venues(
         remote = RemoteNetwork(Path(directory))
         try:
             async with remote.connect(node=node) as client:
-                market = VenueMarket(remote, client)
+                market = PartialMarket(remote, client)
                 await market.load()
                 require_exchange(market)
                 plan = await Plan(file, market, prune=prune).make(entries.values())
@@ -78,7 +78,7 @@ async def apply_venues(
             raise
 
 
-async def _forbidden(steps: Sequence[Step], market: VenueMarket) -> list[Problem]:
+async def _forbidden(steps: Sequence[Step], market: PartialMarket) -> list[Problem]:
     """Return the local parties' steps that the rulebook or a permission forbids."""
     problems, causes = [], dict[tuple[bytes, int, bytes], str]()
     for step in steps:
@@ -110,7 +110,7 @@ class _Job(NamedTuple):
 
 
 class _Run:
-    def __init__(self, steps: Sequence[Step], market: VenueMarket, is_dry_run: bool, timeout_s: float) -> None:
+    def __init__(self, steps: Sequence[Step], market: PartialMarket, is_dry_run: bool, timeout_s: float) -> None:
         self._steps, self._market, self._is_dry_run, self._timeout_s = steps, market, is_dry_run, timeout_s
         self.lines = [step.line for step in steps]
         self._drafts: dict[bytes, list[DraftLine]] = {}

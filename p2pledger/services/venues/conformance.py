@@ -25,10 +25,10 @@ from p2pledger.primitives.market.trading import (
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.services.fix.gateway.config import ALL, TenantConfig
+from p2pledger.services.importing.market import PartialMarket
 from p2pledger.services.venues.checklist import Check, Checklist, Failed, Skipped
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile, read_venue_file
 from p2pledger.services.venues.fix_steps import FixOptions, FixSteps
-from p2pledger.services.venues.market import VenueMarket
 from p2pledger.services.venues.plan import Plan, require_exchange
 from p2pledger.services.venues.steps import Kind, Status, Step
 
@@ -76,7 +76,7 @@ def _listed(items: Sequence[object]) -> str:
 class _LedgerSteps:
     _remote: RemoteNetwork
     _client: Client
-    _market: VenueMarket
+    _market: PartialMarket
     _plan: Plan
 
     def __init__(self, file: VenueFile, entry: VenueEntry, directory: Path, node: str, nursery: trio.Nursery) -> None:
@@ -131,7 +131,7 @@ class _LedgerSteps:
     async def _network(self) -> str:
         if self._wrong_network is not None:
             raise self._wrong_network
-        self._market = VenueMarket(self._remote, self._client)
+        self._market = PartialMarket(self._remote, self._client)
         await self._market.load()
         await self._market.look_up([self._entry.name])
         return f"the node has this directory's genesis, {self._client.genesis.hash.hex()[:16]}"

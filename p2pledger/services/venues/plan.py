@@ -36,11 +36,10 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.trading import MAX_ACCOUNTS, BookLine
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.market import Market, PartialMarket
 from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile
-from p2pledger.services.venues.market import VenueMarket
 from p2pledger.services.venues.steps import Kind, Status, Step, StepLine
 from p2pledger.services.venues.terms import book_change, book_of, calendar_change, calendar_of
 
@@ -63,7 +62,7 @@ class Plan:
     Call ``make`` first. Every step that changes the ledger starts as READY, whether or not its key is local.
     """
 
-    def __init__(self, file: VenueFile, market: VenueMarket, *, prune: bool = False) -> None:
+    def __init__(self, file: VenueFile, market: PartialMarket, *, prune: bool = False) -> None:
         self._file, self._market, self._client, self._prune = file, market, market.client, prune
         self.steps: list[Step] = []
         self.problems = list(file.problems)

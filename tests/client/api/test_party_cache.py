@@ -13,8 +13,10 @@ from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.party_cache import fetch_names
 from p2pledger.client.api.queries import Queries
 from p2pledger.cluster.readers import decision
+from p2pledger.cluster.risks import change_risks
 from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import account_of_key, opened_account_id
 from p2pledger.primitives.policies import Policy
@@ -166,6 +168,23 @@ async def test_services_read_only_their_own_parties(tmp_path, views, p2pledger):
         assert fund in await apply(f"[venues.{VENUE}]"), "a member that the file lacks is shown by name"
         assert f"confused with {fund}" in await apply(f'[venues."{fund.upper()}"]')
         assert f"the LEI of {fund}" in await apply(f'[venues.New]\nsponsor = "CSDC"\ncountry = "CN"\nlei = "{lei}"')
+
+        async def imported(name, text):
+            (path := tmp_path / f"{name}.csv").write_text(text)
+            done = await run("import", path)
+            return done.data + done.talk
+
+        header = "name,roles,country,lei\n"
+        assert f"confused with {fund}" in await imported("parties", f"{header}{fund.upper()},investor,CN,")
+        assert f"the LEI of {fund}" in await imported("parties", f"{header}New,investor,CN,{lei}")
+        header = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency\n"
+        trade = f"{header}T-1,{time.strftime('%F,%F', time.gmtime())},broker-1,{{}},{BOND},1,0,{CASH}"
+        await imported("trades", trade.format(fund))
+        assert f"the buyer {fund}" in await imported("trades", trade.format("broker-2"))
+
+        remote, fee = RemoteNetwork(cluster.directory), [SetParameter("least_fee", 1)]
+        [risk] = await change_risks(remote, ledger.client, fee, await remote.fetch_names(ledger.client))
+        assert "broker-1, broker-2" in risk
 
         site = Site(cluster.directory, tmp_path, ledger)
         await site.list_book()
