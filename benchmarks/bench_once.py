@@ -10,7 +10,7 @@ from dataclasses import replace
 from statistics import median
 
 from p2pledger.lab.bench.chain import START_MS, Chain
-from p2pledger.market.features.idempotency.rules import UsedKey
+from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedKey
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import Define, Issue, SignedTransaction, Transfer
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
@@ -53,6 +53,9 @@ def main() -> None:
         print(f"{name}: {median(times_s) / count * 1e6:.2f} us of CPU time and {len(sent[0])} bytes for each transfer")
     rows = keyed.version.scan(UsedKey.table, UsedKey.prefix(), limit=count * options.blocks)
     print(f"state: {sum(len(key) + len(value) for key, value in rows) / len(rows):.0f} bytes for each key's row")
+    with keyed.version.branch() as branch:  # Skip the blocks of two periods.
+        branch.put(KeyPeriod.table, KeyPeriod.key(), KeyPeriod(3, START_MS, 0).encode())
+        keyed.version = branch.commit()
     before = keyed.version.count(UsedKey.table)
     _, taken_s = keyed.block(START_MS + 2 * DAY_MS)
     print(f"expiry: {before - keyed.version.count(UsedKey.table):,} of {len(rows):,} keys in {taken_s * 1e3:.1f} ms")

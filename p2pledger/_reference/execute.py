@@ -16,6 +16,7 @@ TABLE_REPLAY = 8
 TABLE_NATIVE = 9
 TABLE_SHARED = 63
 USED_KEY_KIND = 160
+KEY_PERIOD_KEY = bytes((161,)) + bytes(80)
 SUB_ACCOUNT_KIND = bytes((168,))
 FLAGGING_KEY = bytes((110,)) + bytes(80)
 
@@ -234,9 +235,13 @@ def _used_key_row(tables: Tables, row: Row, height: int, time_ms: int | None) ->
     width = len(FLAGGING_KEY)
     if time_ms is None or len(row.once) > ONCE_HEAD_BYTES or tables.widths[TABLE_SHARED] != width:
         raise Undecided
-    today = min(time_ms // 86_400_000, 2**32 - 1)
-    for day in max(today - 1, 0), today:
-        prefix = bytes((USED_KEY_KIND,)) + day.to_bytes(4, "big") + row.once[:16] + row.fee_payer
+    current = 0
+    if value := tables.get(TABLE_SHARED, KEY_PERIOD_KEY):
+        reader = Reader(value, 0, len(value))
+        reader.versioned(4)
+        current = reader.uint()
+    for period in max(current - 1, 0), current:
+        prefix = bytes((USED_KEY_KIND,)) + period.to_bytes(4, "big") + row.once[:16] + row.fee_payer
         if tables.scan(TABLE_SHARED, prefix, None, 1):
             raise Undecided
     digests = [bytes((0xC4, len(each))) + each for each in (row.once[32:48], row.id, row.public_keys[:16])]

@@ -26,7 +26,7 @@ from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.containment import BULK_OPERATIONS
 from p2pledger.market.execution.surcharges import FREE_REFUSALS, FREE_TRADING_REFUSALS
 from p2pledger.market.features.exchange import order_rules, rows, uncrossing
-from p2pledger.market.features.idempotency.rules import MAX_COMPARED, UsedKey
+from p2pledger.market.features.idempotency.rules import MAX_COMPARED, KeyPeriod, UsedKey
 from p2pledger.market.features.links.indexes import CROSSINGS
 from p2pledger.market.features.netting import cycles
 from p2pledger.market.features.netting.defaults import DefaultRow
@@ -235,7 +235,10 @@ def header() -> str:
         ("The kind of the rows of parked tasks", {"PARKED_TASK": Parked.kind}),
         ("The kind of the row that stands while flags of permissions are updated", {"FLAGGING": Flagging.kind}),
         ("The kind of the rows of ended offers", {"ENDED_OFFER": EndedOffer.kind}),
-        ("Idempotency keys", {"USED_KEY": UsedKey.kind, "USED_KEYS_COMPARED": MAX_COMPARED}),
+        (
+            "Idempotency keys",
+            {"USED_KEY": UsedKey.kind, "KEY_PERIOD": KeyPeriod.kind, "USED_KEYS_COMPARED": MAX_COMPARED},
+        ),
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),
         ("What allocations and crossings read. ALLOCATE_ROLES has a bit for each role", custody),
         ("Regulatory orders", freezes),

@@ -408,7 +408,7 @@ def _execute_one(
     except Exception as error:
         reason, at, rule = faults.contain(error, signed, place)
     has_payer_signed = at != WHOLE_TRANSACTION
-    if once and has_payer_signed and (refusal := check_key(state, place, transaction.fee_payer, once)):
+    if once and has_payer_signed and (refusal := check_key(state, transaction.fee_payer, once)):
         code, rule, books = int(refusal[0]), refusal[1], Books(state)
         books.write(Table.REPLAY, remembered, ReplayRow(place.height, code, WHOLE_TRANSACTION, rule).encode())
         return Receipt(signed.id, code, WHOLE_TRANSACTION), books, 0, rule

@@ -364,6 +364,7 @@ enum {
 /* Idempotency keys. */
 enum {
     USED_KEY = 160,
+    KEY_PERIOD = 161,
     USED_KEYS_COMPARED = 8,
 };
 

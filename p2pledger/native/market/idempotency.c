@@ -2,21 +2,33 @@
 
 #include "market/idempotency.h"
 
+#include "market/omnibus.h"
 #include "messagepack.h"
 #include "generated/numbers.h"
 
 enum { DIGEST = 16, ROW_KEY = 81, PREFIX = 1 + 4 + DIGEST + 32 };
 enum { OBJECTS_MAX = 32 * 256 }; /* a transaction with more is for Python */
 
-static void row_key(const uint8_t *data, const struct p2l_row *row, uint64_t time_ms, unsigned days_before, uint8_t key[ROW_KEY])
+/* Writes the key of a transaction's row in the current period, and returns that period. */
+static uint32_t row_key(const struct p2l_state *state, const uint8_t *data, const struct p2l_row *row, uint8_t key[ROW_KEY])
 {
-    const uint64_t day = time_ms / 86400000 < UINT32_MAX ? time_ms / 86400000 : UINT32_MAX;
+    int is_frozen;
+    const uint8_t *payer = data + row->fee_payer_at, *broker = p2l_sub_account_broker(state, payer, &is_frozen);
+    struct p2l_span value;
+    uint64_t period = 0;
     memset(key, 0, ROW_KEY);
+    key[0] = KEY_PERIOD;
+    if (p2l_state_get(state, SHARED, key, &value)) { /* Python has decoded this row at the start of the block. */
+        struct p2l_reader reader = p2l_reader_over(value);
+        if (p2l_read_versioned(&reader, 4))
+            p2l_read_uint(&reader, &period);
+    }
     key[0] = USED_KEY;
-    p2l_store32(key + 1, (uint32_t)(day > days_before ? day - days_before : 0));
+    p2l_store32(key + 1, (uint32_t)period);
     memcpy(key + 5, data + row->once_at, DIGEST);
-    memcpy(key + 5 + DIGEST, data + row->fee_payer_at, 32);
+    memcpy(key + 5 + DIGEST, broker != NULL ? broker : payer, 32);
     memcpy(key + PREFIX, data + row->once_at + DIGEST, DIGEST);
+    return (uint32_t)period;
 }
 
 static size_t objects_size(const struct p2l_row *row)
@@ -48,11 +60,12 @@ int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *colu
     if (!place->judges_rules || p2l_state_width(state, SHARED) != ROW_KEY || objects_size(row) > OBJECTS_MAX)
         return P2L_UNDECIDED;
     p2l_rule_clear(rule);
-    for (unsigned days_before = 2; days_before-- > 0;) {
-        uint8_t key[ROW_KEY];
+    uint8_t key[ROW_KEY];
+    const uint32_t period = row_key(state, columns->data, row, key);
+    for (unsigned age = period > 0 ? 2 : 1; age-- > 0;) {
         struct p2l_cursor cursor;
         struct p2l_span found, value, exact;
-        row_key(columns->data, row, place->time_ms, days_before, key);
+        p2l_store32(key + 1, period - age);
         p2l_cursor_open(&cursor, state, SHARED, key, PREFIX, NULL);
         for (size_t i = 0; i < USED_KEYS_COMPARED && p2l_cursor_next(&cursor, &found, &value); i++) {
             const int reason = i == 0 && p2l_state_get(state, SHARED, key, &exact) ? refuse_repeat(exact, NULL, rule)
@@ -89,6 +102,6 @@ int p2l_once_use(struct p2l_state *state, const struct p2l_columns *columns, siz
     out += p2l_write_uint(out, place->time_ms);
     out += p2l_write_uint(out, row->operation_count);
     out = write_binary(out, once + P2L_ONCE_HEAD, objects_size(row));
-    row_key(columns->data, row, place->time_ms, 0, key);
+    row_key(state, columns->data, row, key);
     return p2l_state_put(state, SHARED, key, value, (size_t)(out - value));
 }

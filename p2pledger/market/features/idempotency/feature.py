@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.feature import Feature, NotApplicable, View
-from p2pledger.market.features.idempotency.rules import UsedKey
+from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedKey
 from p2pledger.market.features.idempotency.views import key_uses
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import Account, Blob
@@ -15,7 +15,7 @@ _CALL: Final = Blob("request", 0, 16), Blob("content", 0, 16), Blob("transaction
 
 IDEMPOTENCY: Final = Feature(
     name="idempotency",
-    rows=(UsedKey,),
+    rows=(UsedKey, KeyPeriod),
     rules={},
     scheduled_tasks={},
     views=(View("key_uses", key_uses, (Account("account"), Blob("key", 0, 16), *_CALL), Tells.OWN),),

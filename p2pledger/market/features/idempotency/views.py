@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from p2pledger.market.features.idempotency.rules import UsedKey, find_first, live_days, uses_on
+from p2pledger.market.conditions.parties import signer_of
+from p2pledger.market.features.idempotency.rules import UsedKey, find_first, live_periods, uses_in
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once
 from p2pledger.primitives.chain.versions import Gate
@@ -13,7 +14,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
 
 _MAX_ACCOUNTS: Final = 16
-"""How many accounts with the same key are searched for each day, if the caller does not know the fee payer."""
+"""How many accounts with the same key are searched for each period, if the caller does not know the fee payer."""
 
 
 def key_uses(read: Reading, fields: Fields) -> KeyUses:
@@ -25,26 +26,31 @@ def key_uses(read: Reading, fields: Fields) -> KeyUses:
     account, key = fields.binary("account", 32), fields.binary("key", most=DIGEST_BYTES).ljust(DIGEST_BYTES, b"\0")
     request, content = fields.binary("request", most=DIGEST_BYTES), fields.binary("content", most=DIGEST_BYTES)
     named = fields.binary("transaction", most=32)
+    owner = signer_of(read.books, account)
     if not request:
         read.scope.require("the idempotency keys of", [account])
-        found = [(account, row) for day in live_days(read.place) for row in uses_on(read.version, day, key, account)]
-    elif first := find_first(read.version, read.place, account, Once(key, request, content)):
-        found = [(account, first)]
+        found = [(owner, row) for each in live_periods(read.books) for row in uses_in(read.version, each, key, owner)]
+    elif first := find_first(read.version, owner, Once(key, request, content)):
+        found = [(owner, first)]
     else:
         found = list(_search_accounts(read, key, request))
-    lines = [_line(payer, row) for payer, row in found if row.transaction == named or read.scope.may_read(payer)]
+    lines = [
+        _line(account if payer == owner else payer, row)
+        for payer, row in found
+        if row.transaction == named or read.scope.may_read(payer)
+    ]
     return KeyUses(read.place.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
 
 
 def _search_accounts(read: Reading, key: bytes, request: bytes) -> Iterator[tuple[bytes, UsedKey]]:
-    for day in live_days(read.place):
-        prefix, after = UsedKey.prefix(day, key), None
+    for period in live_periods(read.books):
+        prefix, after = UsedKey.prefix(period, key), None
         for _ in range(_MAX_ACCOUNTS):
             if not (page := read.version.scan(UsedKey.table, prefix, after, 1)):
                 break
             account = page[0][0][len(prefix) :][:32]
-            after = UsedKey.key(day, key, account, b"\xff" * DIGEST_BYTES)
-            if row := read.books.row(UsedKey, UsedKey.key(day, key, account, request)):
+            after = UsedKey.key(period, key, account, b"\xff" * DIGEST_BYTES)
+            if row := read.books.row(UsedKey, UsedKey.key(period, key, account, request)):
                 yield account, row
 
 

@@ -82,7 +82,7 @@ REASONS = {
         "programs": "Quota WakeUp",
         "cross_ledger": "ForeignSet ForeignHeaders",
         "channels": "ChannelRow",
-        "idempotency": "UsedKey",
+        "idempotency": "UsedKey KeyPeriod",
     },
 }
 

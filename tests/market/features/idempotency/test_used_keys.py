@@ -1,6 +1,7 @@
 """Idempotency keys in the ledger. Each block runs in the compiled core, in the reference core and in Python."""
 
 from dataclasses import replace
+from itertools import product
 
 import pytest
 
@@ -8,7 +9,7 @@ from p2pledger import _reference, core
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.market.execution.transition import execute_block, simulate
-from p2pledger.market.features.idempotency.rules import MAX_COMPARED, UsedKey, forget_keys
+from p2pledger.market.features.idempotency.rules import MAX_COMPARED, KeyPeriod, UsedKey, forget_keys
 from p2pledger.market.overview import views
 from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.idempotency import Once, key_digest
@@ -21,7 +22,8 @@ from p2pledger.primitives.responses.idempotency import KeyUses
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.market.closing import close
-from tests.market.market_world import CASH, account, founded
+from tests.market.features.parties.customers import BROKER, open_sub, with_customer
+from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.small_market import LIMITS, copy_into, key
 
 ALICE, BOB = account("alice"), account("bob")
@@ -31,7 +33,8 @@ ONCE = Once(*map(key_digest, ("INV-1", "request", "content")))
 
 def keyed(world, operations=PAY, signer="bob", payer=None, **changes):
     body = SignedTransaction.decode(world.signed(operations, signer, payer=payer)).transaction
-    return replace(body, max_fee=100, once=replace(ONCE, **changes)).sign([key(signer)])
+    valid_until = world.height + world.spec.parameters.replay_window
+    return replace(body, valid_until=valid_until, max_fee=100, once=replace(ONCE, **changes)).sign([key(signer)])
 
 
 def run(world, *transactions, at_ms=None):
@@ -40,6 +43,13 @@ def run(world, *transactions, at_ms=None):
     batches = [_reference.scan_batch(each.data, world.spec.network_id, LIMITS) for each in world.batches]
     assert execute_block(before, batches, header=world._header(), spec=world.spec).roots == outcome.roots
     return [receipt.reason.title for receipt in outcome.receipts()]
+
+
+def write_parameter(world, name, value):
+    with world.version.branch() as branch:
+        number = 1 + list(Parameters.__dataclass_fields__).index(name)
+        branch.put(Table.PARAMETERS, number.to_bytes(2, "big"), ParameterRow(value).encode())
+        world.keep(branch)
 
 
 def test_repeats_in_one_block_stay_on_the_bulk_path_and_name_the_first():
@@ -76,31 +86,58 @@ def test_neither_a_refusal_nor_a_stranger_uses_up_a_key():
 def test_a_repeat_needs_no_fee_and_no_other_signer():
     world = founded()
     run(world, keyed(world))
-    with world.version.branch() as branch:
-        number = 1 + list(Parameters.__dataclass_fields__).index("least_fee")
-        branch.put(Table.PARAMETERS, number.to_bytes(2, "big"), ParameterRow(7).encode())
-        world.keep(branch)
+    write_parameter(world, "least_fee", 7)
     sent = keyed(world), keyed(world, Transfer(ALICE, BOB, CASH, 1)), keyed(world, key=bytes(16))
     assert run(world, *sent) == ["already_done", "already_done", "cannot_pay_fee"]
 
 
-def test_a_key_lasts_until_the_next_day_ends_and_its_repeats_never_settle():
+@pytest.mark.parametrize("earlier_blocks", range(0, 9, 2))
+def test_a_key_outlasts_every_transaction_that_is_signed_within_a_day(earlier_blocks):
     world = founded()
-    midnight_ms, repeat = (world.now_ms // DAY_MS + 1) * DAY_MS, keyed(world)
-    assert run(world, keyed(world), at_ms=midnight_ms - 1) == ["ok"]
-    assert run(world, repeat, at_ms=midnight_ms + DAY_MS - 1) == ["already_done"]
-    assert run(world, repeat, at_ms=midnight_ms + DAY_MS) == ["duplicate"]
-    assert not list(world.books.rows(UsedKey))
+    world.spec = replace(world.spec, parameters=replace(world.spec.parameters, replay_window=4))
+    write_parameter(world, "replay_window", 4)
+    for number in range(earlier_blocks):
+        run(world, keyed(world, key=bytes([number]) * 16), at_ms=world.now_ms + DAY_MS)
     assert run(world, keyed(world)) == ["ok"]
+    for _ in range(12):
+        run(world, at_ms=world.now_ms + DAY_MS // 12)
+    reasons = [run(world, each, at_ms=world.now_ms + 3 * DAY_MS)[0] for each in [keyed(world) for _ in range(5)]]
+    assert reasons == ["already_done"] * 4 + ["expired"]
+    for _ in range(10):
+        run(world, at_ms=world.now_ms + DAY_MS)
+    assert not [*world.books.rows(UsedKey), *world.books.rows(KeyPeriod)]
+    assert run(world, keyed(world)) == ["ok"]
+
+
+def test_a_repeat_never_settles_later():
+    world = founded()
+    assert run(world, keyed(world), repeat := keyed(world), repeat) == ["ok", "already_done", "duplicate"]
+
+
+def test_a_sub_account_shares_its_brokers_keys():
+    hers = open_sub(world := with_customer())
+
+    def paid_by(payer, name):
+        data = keyed(world, Transfer(hers, BOB, BOND, 1), "broker", key=name)
+        return replace(SignedTransaction.decode(data).transaction, fee_payer=payer).sign([key("broker")])
+
+    for payers in (hers, BROKER), (BROKER, hers):
+        name = payers[0][:16]
+        assert run(world, *(paid_by(each, name) for each in payers)) == ["ok", "already_done"]
+        for payer, request in product(payers, (b"", ONCE.request)):
+            query = payer, name, request, b"", b""
+            data = views.view(world.version, world.place, key("broker").public_key, "key_uses", query)
+            assert [line.account for line in unpack(KeyUses, data).lines] == [payer]
 
 
 def test_a_block_deletes_a_bounded_number_of_keys():
     world = founded()
-    for day in range(2):
-        run(world, *(keyed(world, key=bytes([day, n]) * 8) for n in range(3)), at_ms=world.now_ms + DAY_MS)
+    for period in range(2):
+        run(world, *(keyed(world, key=bytes([period, n]) * 8) for n in range(3)))
     with world.version.branch() as branch:
+        branch.put(Table.SHARED, KeyPeriod.key(), KeyPeriod(3, world.now_ms, 0).encode())
         for left in 2, 0:
-            forget_keys(branch, replace(world.place, time_ms=world.now_ms + 2 * DAY_MS), 4)
+            forget_keys(branch, world.place, 4)
             assert len(branch.scan(UsedKey.table, UsedKey.prefix())) == left
 
 
