@@ -84,6 +84,9 @@ def import_files(
     all_problems: Annotated[
         bool, typer.Option("--all-problems", help="Print every problem, instead of a few rows for each cause.")
     ] = False,
+    own_side: Annotated[
+        bool, typer.Option("--own-side", help="Enter only the party's side of each trade, for the ledger to match.")
+    ] = False,
     *,
     sending: PlainSending,
 ) -> None:
@@ -109,7 +112,14 @@ def import_files(
         return
     draft = mapping if mapping and dry_run and not show and not mapping.exists() else None
     format = importing.Format.load(mapping) if mapping and not draft else importing.Format()
-    given = {"decimal": decimal, "dates": dates, "encoding": encoding, "zone": zone, "hidden": hidden}
+    given = {
+        "decimal": decimal,
+        "dates": dates,
+        "encoding": encoding,
+        "zone": zone,
+        "hidden": hidden,
+        "own_side": own_side,
+    }
     changes: dict[str, Any] = {key: value for key, value in given.items() if value}
     defaults = {**format.defaults, "party": party} if party else format.defaults
     format = replace(format, ignore=(*format.ignore, *(ignore or ())), defaults=defaults, **changes)
@@ -142,6 +152,8 @@ def import_files(
         if not all_problems:
             _print_groups(report.problem_groups, report.problem_count, print)
         _print(report)
+        if format.own_side and report.trades.get("pending") and not dry_run:
+            say("A trade settles once both sides agree. 'p2pledger instruction breaks WHO' lists those that differ.")
     has_unknown = report.unknown or any("?" in each.columns.values() for each in report.sheets)
     if draft:
         with draft.open("x", encoding="utf-8") as file:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final, NamedTuple
 
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, own_reference_salt
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import plain_reference
@@ -19,6 +19,7 @@ from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.vocabulary import CANCEL
 
 MAX_VERSION: Final = 64
+CORRECT: Final = "correct"
 REPLACE: Final = "replace"
 """The action that cancels a trade because a row with another reference replaces it.
 
@@ -46,6 +47,11 @@ def reference_salt(reference: str, day: int | None = None) -> bytes:
     return salt_of("trade", key) if day is None else salt_of("trade", key, day)
 
 
+def side_key(party: bytes, salt: bytes) -> bytes:
+    """Return the key of a party's own side among an import's rows, since two parties may use the same reference."""
+    return salt_of("side", party, salt)
+
+
 def version_salt(salt: bytes, version: int) -> bytes:
     return salt_of("version", salt, version) if version else salt
 
@@ -56,6 +62,9 @@ class Trade(NamedTuple):
     ``action``: "", ``AMEND``, ``CANCEL`` or ``REPLACE``. With ``needs_original``, the trade that it corrects must be
     on the ledger. ``written``: the reference as the file has it, if that is not its plain form. ``doubt``: a column,
     and the cause for which the row cannot enter as a new trade.
+
+    With ``by``, the row is only that party's side, and ``salt`` is its ``side_key``. ``as_both`` then has the salt and
+    the calendar that an import of both sides gives the row, and ``is_daily`` says that references restart each day.
     """
 
     salt: bytes
@@ -74,9 +83,18 @@ class Trade(NamedTuple):
     written: str = ""
     version: int = 0
     doubt: tuple[str, str] | None = None
+    by: bytes = b""
+    common_reference: str = ""
+    is_daily: bool = False
+    as_both: tuple[bytes, str] = (b"", "")
+
+    def both_sides(self) -> Trade:
+        return self._replace(by=b"", salt=self.as_both[0], calendar=self.as_both[1]) if self.by else self
 
     @property
     def id(self) -> bytes:
+        if self.by:
+            return self.instruct().id
         return object_id(Instruct.code, self.seller, version_salt(self.salt, self.version))
 
     @property
@@ -102,6 +120,11 @@ class Trade(NamedTuple):
         legs = (Leg(self.seller, self.buyer, self.asset, self.quantity),) + (
             (Leg(self.buyer, self.seller, self.money, self.amount),) if self.amount else ()
         )
+        if self.by:
+            salt = self.salt if self.is_daily else own_reference_salt(self.reference)
+            other = self.buyer if self.by == self.seller else self.seller
+            terms = (self.common_reference, self.trade_day, self.settle_day, self.calendar)
+            return Instruct(self.by, salt, Origin.PARTY, other, *terms, 0, len(legs), legs, self.reference)
         salt = version_salt(self.salt, self.version)
         terms = (self.reference, self.trade_day, self.settle_day, self.calendar)
         return Instruct(self.seller, salt, Origin.PARTY, self.buyer, *terms, 0, len(legs), legs)
@@ -117,14 +140,15 @@ class Trade(NamedTuple):
         changes = [((seller, asset), -quantity), ((buyer, asset), quantity)]
         if amount:
             changes += ((buyer, money), -amount), ((seller, money), amount)
-        return changes
+        return [each for each in changes if each[0][0] == self.by] if self.by else changes
 
 
 class Plan(NamedTuple):
     """The plan by which a row undoes the trade ``booked`` on the ledger.
 
     ``step`` is ``cancel``, ``reverse``, or "" if the trade is undone already. ``was`` is the first term that the row
-    changes. ``cancellers`` are the ``participants`` that have yet to cancel.
+    changes. ``cancellers`` are the ``participants`` that have yet to cancel. For an own side, ``step`` may be
+    ``CORRECT``, and ``cancellers`` has only the counterparty of a matched trade.
     """
 
     booked: Trade

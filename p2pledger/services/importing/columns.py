@@ -77,6 +77,7 @@ _FURTHER: Final = {
         Column("action", "word", is_required=False),
         Column("status", "word", is_required=False),
         Column("cancelled", "word", is_required=False),
+        Column("common_reference", "reference", is_required=False, max_bytes=35),
         Column("replaces", "reference", is_required=False, max_bytes=35),
     ),
 }

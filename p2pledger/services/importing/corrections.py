@@ -15,8 +15,8 @@ from typing import Final
 
 from p2pledger.client.api.client import Outcome, Refused
 from p2pledger.primitives.chain.transactions import Operation
-from p2pledger.primitives.market.instructions import Cancel, Instruct, SetHold, Settle
-from p2pledger.services.importing.booking import Plan, Trade, reference_salt
+from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, SetHold, Settle
+from p2pledger.services.importing.booking import CORRECT, Plan, Trade, reference_salt
 from p2pledger.services.importing.instructions import CANCELLED, PENDING
 from p2pledger.services.importing.market import Market, Position
 from p2pledger.services.importing.report import MAX_LISTED, Correction
@@ -60,13 +60,15 @@ class Corrections:
     async def enter(self, sender: Sender) -> None:
         """Send the corrections. Call it before any new trade is sent."""
         staging, unstopped = self._staging, set[object]()
+        requested = {row.id for row, plan in self.plans(State.NEW) if plan.cancellers and Trade(*row.data).by}
 
         def done(job: Job, outcome: Outcome) -> None:
             if not outcome.ok:
                 return staging.fail(job.row, "", f"the trade is unchanged: {refusal(outcome)}")
             if not sender.is_dry_run:
                 trade = Trade(*job.row.data)
-                staging.set_status(job.row, *((CANCELLED, []) if trade.is_cancellation else (PENDING, None)))
+                is_cancelled = trade.is_cancellation and job.row.id not in requested
+                staging.set_status(job.row, *((CANCELLED, []) if is_cancelled else (PENDING, None)))
             return staging.mark(job.row, State.ENTERED)
 
         def held(job: Job, outcome: Outcome) -> None:
@@ -99,7 +101,7 @@ class Corrections:
         """
         for row in self._staging.rows("trades", State.PRESENT, State.NEW):
             trade = Trade(*row.data)
-            salts = set(map(reference_salt, trade.spellings())) - {trade.salt}
+            salts = set() if trade.by else set(map(reference_salt, trade.spellings())) - {trade.salt}
             try:
                 for salt in (*salts, *[trade.salt] * trade.is_cancellation):
                     await sender.withdraw(row, salt)
@@ -113,6 +115,8 @@ class Corrections:
 
     def _job(self, row: Row, plan: Plan) -> Job:
         trade = Trade(*row.data)
+        if trade.by:
+            return Job(row, trade.salt, _own_correction(trade, plan), (trade.by,), (trade.asset, trade.money))
         operations: list[Operation] = [Cancel(plan.instruction, account) for account in plan.cancellers]
         signers, needs = list(plan.cancellers), list[bytes]()
         if plan.step == "reverse":
@@ -135,11 +139,18 @@ class Corrections:
         """Return the corrections for a report, in the order of the files."""
         found = []
         for row, plan in islice(self.plans(), MAX_LISTED):
-            steps = (plan.step, "rebook" * (not Trade(*row.data).is_cancellation))
+            steps = (plan.step, "rebook" * (plan.step != CORRECT and not Trade(*row.data).is_cancellation))
             state = _STATES.get(State(row.state), "planned")
             state = "planned" if state == "done" and not is_sent else state
             found.append(Correction(plan.booked.reference, tuple(filter(None, steps)), plan.was, state))
         return tuple(reversed(found))
+
+
+def _own_correction(trade: Trade, plan: Plan) -> tuple[Operation, ...]:
+    if trade.is_cancellation:  # The hold stops a matched trade until the counterparty cancels too.
+        return SetHold(plan.instruction, trade.by, True), Cancel(plan.instruction, trade.by)
+    terms = trade.common_reference, trade.trade_day, trade.settle_day, trade.calendar
+    return (CorrectInstruction(plan.instruction, trade.by, *terms, trade.instruct().legs),)
 
 
 def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:

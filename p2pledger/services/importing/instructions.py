@@ -30,6 +30,7 @@ from p2pledger.services.importing.booking import (
     Plan,
     Trade,
     reference_salt,
+    side_key,
     version_salt,
 )
 from p2pledger.services.importing.cells import plain_reference
@@ -170,22 +171,28 @@ class Search:
             lines = (await client.rows(InstructionRow.table, after=after, limit=_PAGE)).lines
             for identifier, data in lines:
                 found = InstructionRow.decode(data)
-                if not (row := self._staging.find("trades", self._options.salt(found.reference, found.trade_day))):
-                    continue
-                if row.state not in _SEARCHED:
-                    continue
-                trade = Trade(*row.data)
-                status = _status(found.processing.name.lower(), found.settlement.name.lower())
-                is_first = not trade.action and not trade.version and identifier == trade.id
-                if is_first and status != CANCELLED and found.legs_digest == trade.instruct().digest:
-                    self._present(row, status)
-                else:
-                    self._staging.note_namesake(row, identifier)
+                for key in self._keys(found):
+                    if (row := self._staging.find("trades", key)) and row.state in _SEARCHED:
+                        self._compare_scanned(row, identifier, found)
             if len(lines) < _PAGE:
                 return True
             after = lines[-1][0]
             self._progress("looking up", (number + 1) * _PAGE, 0)
         return False
+
+    def _keys(self, found: InstructionRow) -> list[bytes]:
+        """Return the keys of the rows that may be this instruction."""
+        return [self._options.salt(each, found.trade_day) for each in {found.reference, found.own_reference} if each]
+
+    def _compare_scanned(self, row: Row, identifier: bytes, found: InstructionRow) -> None:
+        trade = Trade(*row.data)
+        status = _status(found.processing.name.lower(), found.settlement.name.lower())
+        is_first = not trade.action and not trade.version and identifier == trade.id
+        is_first &= not trade.by or found.reference == trade.common_reference
+        if is_first and status != CANCELLED and found.legs_digest == trade.instruct().digest:
+            self._present(row, status)
+        else:
+            self._staging.note_namesake(row, identifier)
 
     async def _follow_scan(self, past: Queries | None) -> None:
         for row in self._staging.with_namesakes():
@@ -196,9 +203,9 @@ class Search:
         trade, client, is_retired = Trade(*row.data), self._market.client, False
         found: dict[bytes, tuple[Queries, InstructionStatement]] = {}
         spellings = trade.spellings()
-        salts = {trade.salt: None} | dict.fromkeys(map(reference_salt, spellings))
+        salts = {trade.both_sides().salt: None} | dict.fromkeys(map(reference_salt, spellings))
         firsts = [object_id(Instruct.code, trade.seller, salt) for salt in salts]
-        for identifier in dict.fromkeys((*firsts, *self._staging.namesakes(row))):
+        for identifier in dict.fromkeys((*[trade.id] * bool(trade.by), *firsts, *self._staging.namesakes(row))):
             for asked in (client, past) if past else (client,):
                 try:
                     found[identifier] = asked, await _instruction(asked, identifier)
@@ -206,9 +213,12 @@ class Search:
                 except RequestFailed as error:
                     if error.code not in _NOT_THERE:
                         raise
-                    is_own = identifier == firsts[0] or (identifier in firsts and not self._options.is_daily)
+                    is_own = identifier in (firsts[0], trade.by and trade.id) or (
+                        identifier in firsts and not self._options.is_daily
+                    )
                     is_retired |= error.code == "retired" and is_own
-        for reference in dict.fromkeys((*spellings, *(each.line.reference for _, each in found.values()))):
+        stored = [each.line.reference for key, (_, each) in found.items() if not trade.by or key in firsts]
+        for reference in filter(None, dict.fromkeys((*spellings, *stored))):
             for asked, line in await self._referenced(reference, past, by_reference=by_reference):
                 if line.id not in found and not (self._options.is_daily and line.settle_day < trade.trade_day):
                     found[line.id] = asked, await _instruction(asked, line.id)
@@ -294,7 +304,14 @@ class Search:
             known = {*self._own, *(trade.seller, trade.buyer) * bool(trade.action)}
             if version % 2 or line.by == trade.seller or not known.isdisjoint((line.by, line.counterparty)):
                 return not version % 2 and bool(found.legs)
-        return (line.by == trade.seller or line.matching == "matched") and any(
+        is_buyers_side = (
+            line.by == trade.buyer
+            and line.id
+            == trade._replace(
+                by=trade.buyer, salt=side_key(trade.buyer, trade.salt), is_daily=self._options.is_daily
+            ).id
+        )
+        return (line.by == trade.seller or line.matching == "matched" or is_buyers_side) and any(
             (leg.giver, leg.taker, leg.asset) == (trade.seller, trade.buyer, trade.asset) for leg in found.legs[:1]
         )
 
@@ -323,6 +340,8 @@ class Search:
         found, options = booking.found, self._options
         if not self._may_plan:
             return "It has changed during this import. Run the import again"
+        if not found.line.reference:
+            return "It was entered as one side. Give --own-side"
         if live_count > 1:
             return f"{live_count} instructions have this reference. Cancel the wrong ones with 'instruction cancel'"
         if booking.has_pieces:

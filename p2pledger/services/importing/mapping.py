@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.client.api.zones import load_zone
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggest_name
@@ -73,8 +74,11 @@ class Format:
     round_amounts: bool = False
     tolerance: str = ""
     check_amounts: bool = True
+    own_side: bool = False
 
     def __post_init__(self) -> None:
+        if self.own_side and self.references == BY_CONTENT:
+            raise InvalidInput("own_side needs a reference in each row", code="usage")
         if self.decimal not in ("", ".", ","):
             raise InvalidInput(f"{self.decimal!r} is not a decimal separator", hint="Give '.' or ','", code="usage")
         if self.dates not in ("", "dmy", "mdy", "ymd"):
@@ -139,7 +143,7 @@ class Format:
 
 _TYPES: Final[Mapping[str, Any]] = {
     **dict.fromkeys(("ignore", "negative"), list[str]),
-    **dict.fromkeys(("signed", "whole_days", "round_amounts", "check_amounts"), bool),
+    **dict.fromkeys(("own_side", "signed", "whole_days", "round_amounts", "check_amounts"), bool),
     "skip": dict[str, list[str]],
     "price_per": int,
     "columns": dict[str, str],
@@ -159,6 +163,7 @@ def _require(key: str, given: Iterable[object], known: Collection[object]) -> No
 
 _SETTINGS: Final = (
     ("table", '"trades"', "or holdings, instruments or parties"),
+    ("own_side", "true", "each row is only the party's side, which the counterparty's must match"),
     ("decimal", '","', "the decimal separator, where 1.234 is ambiguous"),
     ("dates", '"dmy"', "or mdy or ymd, where 01/02/26 is ambiguous"),
     ("encoding", '"gb18030"', "of CSV files that are not Unicode"),
@@ -186,12 +191,17 @@ def draft_mapping(report: Report, format: Format | None = None) -> str:
     format = format or Format()
     lines = [f'# How to read these files. Replace each "{UNDECIDED}", and remove the # of the settings that apply.', ""]
     tables, unset = {sheet.table for sheet in report.sheets if sheet.table}, Format()
-    drafted = {
+    drafted: dict[str, Any] = {
         "table": tables.pop() if len(tables) == 1 and not any("table" in x.missing for x in report.sheets) else "",
         # An unknown header may yet turn out to be the reference.
         "references": BY_CONTENT
         * any("reference" in x.missing and UNDECIDED not in x.columns.values() for x in report.sheets),
     }
+    drafted["own_side"] = (
+        Gate.TRADES_SETTLE_ONCE.applies(report.rules_version)
+        and BY_CONTENT not in (format.references, drafted["references"])
+        and any({"counterparty", "reference"} <= set(sheet.columns.values()) for sheet in report.sheets)
+    )
     for key, example, meaning in _SETTINGS:
         value = drafted[key] if key in drafted and not getattr(format, key) else getattr(format, key)
         if key in ("ignore", "negative"):

@@ -199,6 +199,9 @@ class Market:
             count -= (day + 3) % 7 < 5  # Day 0 was a Thursday.
         return day
 
+    def register_calendar(self, asset: bytes) -> CalendarRow:
+        return self._register_calendars[asset[12:]]
+
     def has_asset(self, code: str) -> bool:
         return bool(self._by_code.get(code))
 

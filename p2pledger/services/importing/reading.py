@@ -65,14 +65,14 @@ def read_rows(
             for row in staging.rows(table, State.NEW):
                 cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
                 if table == "trades":
-                    action, replaces, _, _, amounts = row.data[len(columns) :]
+                    action, replaces, _, _, amounts, common = row.data[len(columns) :]
                     try:
                         cells |= _show_legs(StatedAmounts(*amounts), format or Format()) if amounts else {}
                     except BadCell as bad:
                         staging.fail(row, bad.column, bad.cause)
                         continue
                     cells["reference"] = plain_reference(cells["reference"])
-                    further = {"action": action, "replaces": plain_reference(replaces)}
+                    further = {"action": action, "replaces": plain_reference(replaces), "common_reference": common}
                     cells |= {name: cell for name, cell in further.items() if cell}
                 elif table == "instruments" and row.data[-1]:
                     cells["face_value"] = row.data[-1]

@@ -133,7 +133,8 @@ class Sheet:
 class Correction:
     """A row's correction of a trade on the ledger.
 
-    ``steps`` are ``cancel`` or ``reverse``, and ``rebook``. ``was`` is the first term that changes, with its former
+    ``steps`` are ``cancel`` or ``reverse``, and ``rebook``; or ``correct``, for an own side.
+    ``was`` is the first term that changes, with its former
     value. ``state`` is ``done``; ``planned`` if nothing was sent; or ``drafted``, ``waiting`` or ``failed``.
     """
 
@@ -171,6 +172,8 @@ class Report:
     unknown: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     problem_groups: tuple[ProblemGroup, ...] = ()
     approvals: Mapping[str, int] = field(default_factory=dict)
+    warnings: tuple[str, ...] = ()
+    rules_version: int = 0
 
     @property
     def ok(self) -> bool:

@@ -3,6 +3,7 @@
 A staged row has the cells of ``TABLES``. An instrument then has its face value, and a holding the type of its quantity.
 A trade has its action, the reference that it replaces, its currency as written if that was translated, its party, and
 its ``StatedAmounts`` if it has more numbers than units and a payment. These are resolved once the face value is known.
+The common reference comes last.
 """
 
 from __future__ import annotations
@@ -155,7 +156,18 @@ class RowReader:
         reference, traded, settles = values["reference"], values["trade_date"], values["settlement_date"]
         translated = values["currency"] * (values["currency"] != currency)
         terms = seller, buyer, code, quantity, amount, currency, values["calendar"]
-        return [reference, traded, settles, *terms, action, values["replaces"], translated, party, deferred]
+        return [
+            reference,
+            traded,
+            settles,
+            *terms,
+            action,
+            values["replaces"],
+            translated,
+            party,
+            deferred,
+            values["common_reference"],
+        ]
 
     def _amount(self, values: dict[str, Any]) -> tuple[str, str, int]:
         """Return the amount as written, its currency, and the power of ten that gives whole units of that."""

@@ -43,6 +43,10 @@ _PARTY_COLUMNS: Final = {
 }
 _ATTEMPTS: Final = 3
 """How often to try reading holdings and trades without the ledger changing between the reads."""
+_BOTH_SIDES: Final = (
+    "each row books both sides, so a trade settles twice if the counterparty states it under another reference. "
+    "--own-side prevents that"
+)
 _LOCK_POLL_S: Final = 0.1
 _ON_LEDGER: Final = (State.PRESENT, State.ENTERED)
 _STATED: Final = (*_ON_LEDGER, State.NEW, State.DRAFTED, State.WAITING)
@@ -148,6 +152,7 @@ class _Run:
         self._standing, self._holdings = Standing(market, staging), Holdings(market, staging)
         self._trades = Trades(market, staging, progress, options, format)
         self._accounts: set[bytes] = set()
+        self._warnings: tuple[str, ...] = ()
 
     async def run(self) -> Report:
         market, holdings, trades = self._market, self._holdings, self._trades
@@ -164,6 +169,7 @@ class _Run:
         opening = Counter({place: sum(units) for place, units in held.items()})
         opening.subtract(await trades.moved())
         await holdings.check_empty(opening)
+        trades.adopt_drafts(self._sender)
         await trades.check_new(self._sender.has_draft)
         if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
             free = Counter({place: units for place, (units, _) in held.items()})
@@ -174,6 +180,9 @@ class _Run:
         if isinstance(self._sender, ApprovalSender) and self._staging.counts("parties")[State.NEW]:
             why = "she alone would hold their keys"
             raise InvalidInput("one clerk cannot import new parties", why=why, code="no_key")
+        if trades.has_blotter and self._staging.counts("trades")[State.NEW]:
+            self._warnings = (_BOTH_SIDES,)
+            self._progress(f"warning: {_BOTH_SIDES}", 0, 0)
 
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)
@@ -248,6 +257,8 @@ class _Run:
             *(is_valid, sender.is_dry_run, tables, trades, problems, staging.problem_count, sender.drafts),
             problem_groups=group_problems(staging.problems()),
             approvals=dict(sender.approvals),
+            rules_version=self._market.rules_version,
+            warnings=self._warnings,
             sheets=tuple(staging.sheets),
             corrections=self._trades.corrections.listed(is_sent=not sender.is_dry_run),
             unknown={kind: tuple(values) for kind, values in staging.unknown.items()},

@@ -22,7 +22,7 @@ from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.codec import Value, encode
-from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
@@ -132,6 +132,14 @@ class Sender:
             return job
         here = [account for account in job.signers if market.keys_of(account)]
         missing = tuple(account for account in job.signers if account not in here)
+        theirs = self._drafted_by_others(job.salt, job.operations)
+        if (
+            theirs and here and missing and set(missing) <= set(theirs.signed)
+        ):  # The counterparty has imported the same row.
+            await self.withdraw(job.row, job.salt)
+            return job._replace(
+                salt=theirs.id[:16], operations=(ExecuteDraft(theirs.id, here[0]), *job.operations), signers=tuple(here)
+            )
         for line in sorted(self._posted.pop(job.salt, ()), key=lambda line: line.status != "open"):
             if (
                 not missing
@@ -219,6 +227,17 @@ class Sender:
             operation = decode_operation(bytes.fromhex(line.operations[0]))
             if isinstance(operation, Instruct) and operation.salt.hex() == line.salt and operation.legs:
                 yield operation
+
+    def _drafted_by_others(self, salt: bytes, operations: Sequence[Operation]) -> DraftLine | None:
+        for line in self._asked.get(salt, ()):
+            if tuple(map(bytes.fromhex, line.operations)) == encode_operations(operations):
+                return line
+        return None
+
+    def has_open_draft(self, salt: bytes, operations: Sequence[Operation]) -> bool:
+        """Return whether an earlier run's draft for a row is open, or another party's with the same operations."""
+        is_declined = salt in self._posted and all(line.status != "open" for line in self._posted[salt])
+        return (self.has_draft(salt) and not is_declined) or self._drafted_by_others(salt, operations) is not None
 
     def has_draft(self, salt: bytes) -> bool:
         """Return whether an earlier run has posted a draft for a row, which is open or was declined."""

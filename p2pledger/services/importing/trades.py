@@ -23,12 +23,13 @@ from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.importing.arithmetic import StatedAmounts, resolve_legs
-from p2pledger.services.importing.booking import REPLACE, Trade
+from p2pledger.services.importing.booking import REPLACE, Trade, side_key
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
 from p2pledger.services.importing.instructions import CANCELLED, PENDING, RETIRED, SETTLED, Options, Search
 from p2pledger.services.importing.mapping import BY_CONTENT, Format
 from p2pledger.services.importing.market import Market, Position, units
+from p2pledger.services.importing.own_sides import OwnSideSearch
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import BadCell, Changes, Progress, Row, Staging, State
 from p2pledger.services.importing.unreferenced import UnreferencedTrades
@@ -53,7 +54,10 @@ class Trades:
         self._are_plain = not options.correct
         """Whether no row has an action or a doubt."""
         self.unreferenced = UnreferencedTrades(market, staging, format, cancels_missing=options.correct)
-        self.search, self.corrections = Search(market, staging, progress, options), Corrections(market, staging)
+        self.search = (OwnSideSearch if format.own_side else Search)(market, staging, progress, options)
+        self.corrections = Corrections(market, staging)
+        self.has_blotter = False
+        """Whether a row is written from one party's view, and yet books both sides."""
         self.positions: set[Position] = set()
         """The holdings that the trades change."""
 
@@ -76,6 +80,11 @@ class Trades:
         salt, earlier = self._options.salt(written, trade_day), None
         if replaces and self._options.salt(replaces, trade_day) == salt:
             action, replaces = AMEND, ""
+        by, both_salt = await self._own_party(party) if self._format.own_side else b"", salt
+        if by:
+            salt = side_key(by, salt)
+        elif party:
+            self.has_blotter = True
         try:
             self._staging.claim("trades", salt, row, "reference")
         except BadCell:
@@ -86,6 +95,16 @@ class Trades:
         needs_original = action == CANCEL or (action == AMEND and self._options.is_daily and not replaces)
         action, written = CANCEL if action == VOID else action, written * (written != reference)
         trade = await self._read_trade(row, salt, reference, (action, needs_original, written))
+        if by:
+            if by not in (trade.seller, trade.buyer):
+                raise BadCell("party", "it is neither the seller nor the buyer")
+            trade = trade._replace(
+                by=by,
+                calendar=trade.calendar or self._market.register_calendar(trade.asset).name,
+                common_reference=plain_reference(row.data[15]),
+                is_daily=self._options.is_daily,
+                as_both=(both_salt, trade.calendar),
+            )
         self.positions.update(dict(trade.changes()))
         self._by_dates[trade.trade_day, trade.settle_day, trade.calendar] = trade
         if action or replaces or trade.doubt:
@@ -96,13 +115,27 @@ class Trades:
             self._replace(row, trade, replaces)
         self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
 
+    async def _own_party(self, party: str) -> bytes:
+        if not Gate.TRADES_SETTLE_ONCE.applies(self._market.rules_version):
+            raise BadCell("", "own_side needs rules version 7. Upgrade the network, or remove that setting")
+        if not party:
+            raise BadCell("party", "own_side needs the party whose side this is. Give --party")
+        return await self._market.account("party", party)
+
+    def adopt_drafts(self, sender: Sender) -> None:
+        """Turn each own side that an open draft would book too into a row of both sides."""
+        for row in self._staging.rows("trades", State.NEW) if self._format.own_side and sender.has_drafts else ():
+            both = Trade(*row.data).both_sides()
+            if not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
+                self._staging.set_data(row, tuple(both))
+
     async def _read_trade(
         self, row: Row, salt: bytes = b"", reference: str = "", marks: tuple[str, bool, str] = ("", False, "")
     ) -> Trade:
         """Return a row's trade. ``marks`` are its ``action``, ``needs_original`` and ``written``."""
         market = self._market
         traded, settles, seller, buyer, code, quantity, amount, currency, calendar = row.data[1:10]
-        translated, _, amounts = row.data[12:]
+        translated, _, amounts = row.data[12:15]
         if translated and market.has_asset(translated):
             raise BadCell("currency", f"{translated} may mean {currency}, or the asset {translated}. Add its register")
         sides = await market.account("seller", seller), await market.account("buyer", buyer)
@@ -161,6 +194,8 @@ class Trades:
     def _replace(self, row: Row, trade: Trade, written: str) -> None:
         """Add a row that cancels the trade which ``trade`` replaces, unless the files already cancel it."""
         salt, reference = self._options.salt(written, trade.trade_day), plain_reference(written)
+        if trade.by:
+            salt, trade = side_key(trade.by, salt), trade._replace(as_both=(salt, trade.as_both[1]))
         earlier = self._staging.find("trades", salt)
         if earlier is not None and earlier.state == State.FAILED:
             raise BadCell("replaces", "")
@@ -291,7 +326,7 @@ class Trades:
             staging.fail(row, column, f"{cause} {market.amount(asset, left[account, asset])}")
 
     def _is_due(self, trade: Trade) -> bool:
-        return not trade.calendar and trade.settle_day <= self._today and not trade.is_cancellation
+        return not (trade.calendar or trade.by) and trade.settle_day <= self._today and not trade.is_cancellation
 
     def _pending(self) -> Iterator[list[Row]]:
         """Yield pages of the trades that are on the ledger and could settle now."""
@@ -306,7 +341,7 @@ class Trades:
 
         def done(job: Job, outcome: Outcome) -> None:
             nonlocal settled_count, sent_count
-            is_new, settles = len(job.operations) > 1, isinstance(job.operations[-1], Settle)
+            is_new, settles = not isinstance(job.operations[0], Settle), isinstance(job.operations[-1], Settle)
             if outcome.ok and not sender.is_dry_run:
                 settled_count += settles
                 staging.set_status(job.row, SETTLED if settles else PENDING)
@@ -353,6 +388,9 @@ class Trades:
 
     def _job(self, row: Row) -> Job:
         trade, market = Trade._make(row.data), self._market
+        if trade.by:
+            needs = trade.seller, trade.buyer, trade.asset, trade.money
+            return Job(row, trade.salt, (trade.instruct(),), (trade.by,), needs)
         (instruct, affirm), sides = trade.operations(), (trade.seller, trade.buyer)
         operations: tuple[Operation, ...] = (instruct, affirm)
         if self._is_due(trade) and all(map(market.keys_of, sides)):  # A draft must not depend on the day or on funds.
@@ -383,7 +421,8 @@ class Trades:
             for row, status, changes in page:
                 if changes is None and status in (SETTLED, RETIRED):
                     changes = Trade._make(row.data).changes()
+                by = self._format.own_side and Trade._make(row.data).by
                 for place, change in changes or ():
-                    moved[place] += change
+                    moved[place] += change * (not by or place[0] == by)
             await trio.lowlevel.checkpoint()
         return moved

@@ -157,6 +157,7 @@ HEADERS: Final = {
         action="action, Aktion, 操作, 操作类型",
         status="status, trade status, 状态, 成交状态, 交易状态",
         cancelled="cancelled, canceled, cancel flag, Storno, storniert, Stornokennzeichen, 撤销标志, 是否撤销",
+        common_reference="common reference, common ref",
         replaces="replaces, original reference, original ref, orig ref, original trade id, previous reference, "
         "Ursprungsreferenz, Originalreferenz, ersetzt, 原成交编号, 原交易编号, 原编号",
         charge="charge, commission, comm, brokerage, fee, fees, charges, tax, stamp duty, levy, "

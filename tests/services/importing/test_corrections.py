@@ -480,6 +480,8 @@ def test_a_dry_run_drafts_the_mapping(desk: Desk) -> None:
     assert "[values.side]" in command(desk, *options).stdout
     with mapping.open("a", encoding="utf-8") as file:
         file.write(f'[values.side]\nVente = "sell"\n[values.party]\n"QT 基金" = "{BO}"\n')
+    assert Format.load(mapping).own_side
+    mapping.write_bytes(mapping.read_bytes().replace(b"own_side = true", b""))
     assert command(desk, path, "--mapping", mapping).exit_code == 0
     assert desk.holdings(BO) == (4, Decimal("479.50"))
 

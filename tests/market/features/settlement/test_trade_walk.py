@@ -40,6 +40,7 @@ from p2pledger.primitives.market.instructions import (
     Affirm,
     AuthoriseVenue,
     Cancel,
+    CorrectInstruction,
     Instruct,
     Leg,
     LockInstruction,
@@ -160,6 +161,11 @@ class Walker:
         digest = target.digest if row is None or self.chance.random() < 0.1 else row.legs_digest
         return Affirm(target.id, self.somebody(target, silent=True), digest)
 
+    def correct(self) -> Operation:
+        own, other = self.some(), self.some()
+        terms = other.reference, other.trade_day, other.settle_day, other.calendar
+        return CorrectInstruction(own.id, own.by, *terms, other.legs or (self.leg(),))
+
     def on_one(self, make: Callable[[bytes, bytes], Operation], *, ready: bool = False) -> Operation:
         target = self.some(ready=ready)
         return make(target.id, self.somebody(target))
@@ -215,8 +221,9 @@ class Walker:
                     late=chance.choice(list(Lateness)),
                 ),
                 self.on_day,
+                self.correct,
             ),
-            weights=(9, 7, 6, 14, 5, 5, 6, 10, 5, 5, 3, 2, 1, 3),
+            weights=(9, 7, 6, 14, 5, 5, 6, 10, 5, 5, 3, 2, 1, 3, 3),
         )[0]()
 
     def step(self) -> None:

@@ -1,0 +1,83 @@
+"""Finds the rows of an own-side import on the ledger, and plans their corrections.
+
+Such a row is one instruction of its party, which the ledger matches with the counterparty's. A row that an import of
+both sides has booked is turned back into a row of that kind, so that it never enters again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from p2pledger.client.api.queries import Queries
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, side_key
+from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, Search
+from p2pledger.services.importing.staging import Row
+
+
+class OwnSideSearch(Search):
+    def _keys(self, found: InstructionRow) -> list[bytes]:
+        keys = [side_key(found.by, salt) for salt in super()._keys(found)]
+        if found.reference:
+            keys.append(side_key(found.counterparty, self._options.salt(found.reference, found.trade_day)))
+        return keys
+
+    async def _decide(self, row: Row, trade: Trade, found: Sequence[tuple[Queries, InstructionStatement]]) -> bool:
+        if not trade.by:
+            return await super()._decide(row, trade, [each for each in found if each[1].line.reference])
+        both, own, agreed = trade.both_sides(), [], []
+        for asked, each in found:
+            line = each.line
+            if line.id == trade.id or self._options.salt(line.reference, each.trade_day) != both.salt:
+                own += [(asked, each)] * (line.by == trade.by)
+            elif not each.pair or line.by == trade.by:
+                agreed += [(asked, each)] * any(x.account == trade.by and x.affirmed for x in each.participants)
+        if own:
+            await self._compare(row, trade, *min(own, key=lambda each: each[1].line.id != trade.id))
+            return True
+        if agreed:
+            self._staging.set_data(row, tuple(both))
+            if await super()._decide(row, both, agreed):
+                return True
+            self._staging.set_data(row, tuple(trade))
+        return False
+
+    async def _compare(self, row: Row, trade: Trade, asked: Queries, found: InstructionStatement) -> None:
+        booking, line = await self._booking(trade, asked, found, 0), found.line
+        column, was, status = booking.column, booking.was, booking.status
+        is_unmatched = status == PENDING and line.matching != "matched"
+        if not was and is_unmatched and line.reference != trade.common_reference:
+            column, was = "common_reference", f"the common reference {line.reference or 'none'}"
+        if was and asked is self._market.client and not (is_unmatched and self._options.correct):
+            # A correction on the ledger is newer than the row that it corrected.
+            if (await asked.instruction_terms(line.id)).statement.first_digest == trade.instruct().digest:
+                column = was = ""
+        has_cancelled = any(each.account == trade.by and each.wants_to_cancel for each in found.participants)
+        is_done = has_cancelled or booking.is_undone if trade.is_cancellation else not was
+        if is_done:
+            return self._present(row, status, booking.changes)
+        if not self._may_plan:
+            cause = "It has changed during this import. Run the import again"
+        elif trade.action != REPLACE and trade.is_cancellation and was:
+            cause = "A cancellation repeats its terms"
+        elif status == CANCELLED:
+            cause = "It is cancelled. Give the row a new reference"
+        elif status != PENDING or booking.has_pieces or found.rules_version:
+            cause = "It has settled, or is locked or divided. To undo it, both sides import an opposite trade"
+        elif trade.is_cancellation:
+            cause = ""
+        elif not is_unmatched or line.counterparty != trade.instruct().counterparty:
+            cause = "It is matched, or has another counterparty. Cancel it, and give the row a new reference"
+        elif not trade.action and trade.trade_day != found.trade_day and self._options.references != "unique":
+            cause = 'If references restart each day, set references = "daily" in a mapping; to correct it, "unique"'
+        else:
+            cause = "" if trade.action or self._options.correct else "To correct it, give --correct"
+        if cause:
+            there = f"trade {trade.reference} is on the ledger{f' with {was}' * bool(was)}"
+            return self._staging.fail(row, column, f"{there}. {cause}")
+        step, booked = "cancel" if trade.is_cancellation else CORRECT, booking.trade._replace(reference=trade.reference)
+        waits_for = () if is_unmatched else (line.counterparty,)
+        self._staging.rewrite(row, tuple(trade), day=row.day)
+        self._staging.set_plan(row, Plan(booked, step, was, line.id, cancellers=waits_for).stored())
+        return self._staging.set_status(row, CANCELLING, [])

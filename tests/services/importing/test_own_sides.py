@@ -1,0 +1,112 @@
+"""Each firm imports its own blotter."""
+
+from datetime import timedelta
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.services.importing import Format, draft_mapping, import_market_sync
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.services.importing.imports import TODAY, started
+from tests.services.venues.files import directory_of
+
+pytestmark = pytest.mark.slow
+SELLER, BUYER, BOND = "broker-1", "broker-2", "CND100000017@CSDC"
+HEADER = "party,counterparty,side,trade_date,settlement_date,instrument,currency,"
+HEADER += "reference,quantity,amount,action,replaces,common_reference"
+
+
+class Firms:
+    def __init__(self, cluster, folder):
+        self.cluster, self.folder = cluster, folder
+        self.homes = {name: directory_of(cluster, folder / name, name) for name in (SELLER, BUYER)}
+        self.opening = cluster.ledger().holdings(BUYER)[BOND]
+
+    def file(self, party, *rows):
+        sides = f"{SELLER},{BUYER},sell" if party == SELLER else f"{BUYER},{SELLER},buy"
+        lines = [
+            f"{sides},{TODAY},{TODAY + timedelta(2)},{BOND},CNY@ICBC,{row}{',' * (5 - row.count(','))}" for row in rows
+        ]
+        (path := self.folder / f"{party}.csv").write_text("\n".join([HEADER, *lines]))
+        return path
+
+    def load(self, party, *rows, own_side=True, **options):
+        return import_market_sync(
+            self.file(party, *rows), self.homes[party], format=Format(own_side=own_side), **options
+        )
+
+    def delivered(self):
+        self.cluster.advance(timedelta(4))
+        self.cluster.ledger().transfer(BUYER, SELLER, "CNY@ICBC", "0.01").check()
+        return self.cluster.ledger().holdings(BUYER)[BOND] - self.opening
+
+
+@pytest.fixture(params=["by a scan", "one by one"])
+def firms(tmp_path, monkeypatch, request):
+    if request.param == "one by one":
+        monkeypatch.setattr("p2pledger.services.importing.instructions._PAGE", 1)
+    with started(tmp_path) as cluster:
+        yield Firms(cluster, tmp_path)
+
+
+def entered(report):
+    return report.check().tables["trades"].new
+
+
+def test_breaks_are_corrected_and_files_enter_once(firms, p2pledger):
+    sales = "1,1,10", "2,1,10", "3,4,44", "4,8,96", "5,16,208", "6,32,448", "7,64,960"
+    purchases = "2,1,10", "3,1,10", "4,4,45", "5,9,108", "6,16,209", "7,32,448"
+    assert (entered(firms.load(SELLER, *sales)), entered(firms.load(BUYER, *purchases))) == (7, 6)
+    home = "--directory", firms.homes[BUYER]
+    table = [line.split() for line in p2pledger("instruction", "breaks", BUYER, *home).data.splitlines()]
+    assert ["4", SELLER, "3", "amounts", "45.00", "44.00"] in table
+    assert ["5", SELLER, "4", "quantities", "9", "8"] in table
+
+    assert "give --correct" in firms.load(BUYER, "4,4,44").problems[0].cause
+    assert firms.load(BUYER, "4,4,44", correct=True).check().corrections[0].steps == ("correct",)
+    correct = "instruction", "correct", "--instruction", "5", "--by", BUYER, *home
+    assert p2pledger(*correct, "--reference", "COMMON").code == 0
+    assert p2pledger(*correct, "--legs", f"{SELLER},{BUYER},{BOND},8; {BUYER},{SELLER},CNY@ICBC,96").code == 0
+    with sync.connect(firms.homes[SELLER]) as ledger:
+        ledger.market.correct_instruction(instruction="5", by=SELLER, reference="OTHER").check()
+        [last] = ledger.trade_breaks(SELLER)
+        assert [(each.ours, each.theirs) for each in last.differences] == [("208.00", "209.00")]
+        ledger.accept_break(last).check()
+        assert ledger.trade_breaks(SELLER) == []
+    assert "It is matched" in firms.load(BUYER, "7,32,449,amend").problems[0].cause
+    assert [entered(firms.load(BUYER, "7,32,448,cancel")) for _ in range(2)] == [1, 0]
+
+    assert firms.delivered() == 1 + 1 + 4 + 8 + 16
+    assert entered(firms.load(SELLER, "6,32,448,cancel")) == 1
+    assert entered(firms.load(SELLER, *sales)) == 0
+    assert firms.load(BUYER, *purchases).check().trades == {"settled": 5, "pending": 0, "cancelled": 1}
+
+
+def test_common_references_and_replacements(firms):
+    firms.load(SELLER, "A,1,10,,,X", "B,2,30,,,Y", "C,4,80,,,Z", "D,9,9").check()
+    firms.load(BUYER, "X,1,10,,,X", "F,2,30", "G,4,80,,,W", "H,8,800").check()
+    assert [entered(firms.load(SELLER, "D2,8,800,,D")) for _ in range(2)] == [2, 0]
+    assert firms.delivered() == 1 + 2 + 8
+
+
+def test_an_operator_loads_both_files(firms):
+    files = firms.file(SELLER, "1,7,70", "2,7,70"), firms.file(BUYER, "2,7,70", "3,7,70")
+    trial = import_market_sync(files[0], firms.cluster.directory, dry_run=True)
+    assert "settles twice" in trial.warnings[0]
+    (mapping := firms.folder / "day.toml").write_text(draft_mapping(trial))
+    for new in (4, 0):
+        report = import_market_sync(files, firms.cluster.directory, format=Format.load(mapping))
+        assert (entered(report), report.warnings) == (new, ())
+        assert firms.delivered() == 14
+
+
+def test_no_row_enters_in_both_ways(firms):
+    assert len(firms.load(SELLER, "X,1,10", "Y,2,30", own_side=False).drafts) == 2
+    assert entered(firms.load(BUYER, "X,1,10", own_side=False)) == 1  # It signs the seller's draft.
+    report = firms.load(SELLER, "X,1,10", "Y,2,30")
+    assert (entered(report), len(report.drafts)) == (0, 1)
+    assert entered(firms.load(BUYER, "X,1,10", "Y,2,30", "Z,4,80")) == 2
+    assert firms.load(BUYER, "Z,4,80", own_side=False).check().tables["trades"].present == 1
+    assert entered(firms.load(SELLER, "X,1,10", "Y,2,30", "W,4,80")) == 1
+    assert firms.load(SELLER, "W,4,80", own_side=False).check().tables["trades"].present == 1
+    assert firms.delivered() == 7
