@@ -13,6 +13,7 @@ from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from decimal import Decimal
+from functools import partial
 from http.client import HTTPConnection, HTTPException
 
 import pytest
@@ -32,14 +33,14 @@ MONEY = "CNY@ICBC"
 
 
 @contextmanager
-def serve(server, directory, log):
+def serve(server, directory, log, *more):
     environment = os.environ | {
         "P2PLEDGER_DIRECTORY": str(directory),
         "PYTHONPATH": str(FOLDER),
         "HOME": str(log.parent),
     }
     with socket.create_server(("127.0.0.1", 0)) as listener, log.open("w") as output:
-        command = [sys.executable, "-m", server, *SERVERS[server].format(listener.fileno()).split()]
+        command = [sys.executable, "-m", server, *SERVERS[server].format(listener.fileno()).split(), *more]
         options = {"cwd": log.parent, "env": environment, "pass_fds": [listener.fileno()], "start_new_session": True}
         with subprocess.Popen(command, stderr=output, **options) as process:
             try:
@@ -51,17 +52,26 @@ def serve(server, directory, log):
                     os.killpg(process.pid, signal.SIGKILL)
 
 
+def request(port, invoice, amount, payee="broker-2"):
+    body = json.dumps({"payee": payee, "amount": str(amount)})
+    with closing(HTTPConnection("127.0.0.1", port, timeout=90)) as connection:
+        connection.request("PUT", f"/payments/INV-{invoice}", body, {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        return response.status, json.loads(response.read())
+
+
+def workers_in(log):
+    return map(int, re.findall(r"(?:Started server process \[|worker with pid: )(\d+)", log.read_text()))
+
+
 def put(port, invoice, amount, failures):
     """Repeat a request until its outcome is known, as the guide tells callers to."""
-    body, deadline_s = json.dumps({"payee": "broker-2", "amount": str(amount)}), time.monotonic() + 120
+    deadline_s = time.monotonic() + 120
     while time.monotonic() < deadline_s:
         try:
-            with closing(HTTPConnection("127.0.0.1", port, timeout=90)) as connection:
-                connection.request("PUT", f"/payments/INV-{invoice}", body, {"Content-Type": "application/json"})
-                response = connection.getresponse()
-                answer = json.loads(response.read())
-            if response.status != 503:
-                return response.status, answer
+            status, answer = request(port, invoice, amount)
+            if status != 503:
+                return status, answer
             failures[answer["code"]] += 1
         except (OSError, HTTPException):
             failures["no response"] += 1
@@ -85,8 +95,7 @@ def test_each_invoice_is_paid_once(server, tmp_path):
                 part, node = requests[turn * size : (turn + 1) * size], cluster.nodes[turn % 4]
                 futures = [pool.submit(put, port, number, amounts[number], failures) for number in part]
                 futures[size // 3].result()
-                workers = map(int, re.findall(r"(?:Started server process \[|worker with pid: )(\d+)", log.read_text()))
-                killed.add(oldest := next(each for each in workers if each not in killed))
+                killed.add(oldest := next(each for each in workers_in(log) if each not in killed))
                 os.kill(oldest, signal.SIGKILL)
                 cluster.kill(node)
                 for number, future in zip(part, futures, strict=True):
@@ -105,3 +114,25 @@ def test_each_invoice_is_paid_once(server, tmp_path):
     print(
         f"{server}: {INVOICES:,} invoices, {KILLS} kills of a worker and a validator, repeated after {dict(failures)}"
     )
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_workers_that_start_during_an_outage_ask_for_a_repeat(server, tmp_path):
+    directory, log = tmp_path / "cluster", tmp_path / "server.log"
+    cluster = partial(sync.Cluster, 1, seed=7, directory=directory, processes=False, index=False)
+    with cluster() as running, serve(server, directory, log, "--workers", "2") as port:
+        status, paid = request(port, 1, 5)
+        assert status == 201
+        running.close()
+        (directory / "cluster.json").unlink()  # It names this process, so the cluster would count as running.
+        for worker in workers_in(log):
+            os.kill(worker, signal.SIGKILL)
+        try:
+            answer = request(port, 1, 5)
+        except ConnectionError:  # A dying worker took it.
+            answer = request(port, 1, 5)
+        assert answer == (503, {"code": "not_running"})
+        with cluster():
+            assert request(port, 1, 5) == (200, paid)
+            for terms in (1, 6), (2, "1,5"), (2, 5, ""), (2, 5, "nobody"), (2, 5, "broker-2/nobody"):
+                assert request(port, *terms)[0] == 422, terms

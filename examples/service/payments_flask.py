@@ -8,10 +8,11 @@ import os
 from flask import Flask, request
 from flask.typing import ResponseReturnValue
 
-from p2pledger import InvalidInput, P2PLedgerError, Refused, RequestFailed, TimedOut, sync
+from p2pledger import P2PLedgerError, Refused, sync
 
 DIRECTORY = os.environ.get("P2PLEDGER_DIRECTORY", "p2pledger-cluster")
 PAYER, MONEY = "broker-1", "CNY@ICBC"
+CALLER_ERRORS = {"bad_amount", "bad_field", "unknown_account", "name_reused"}
 
 app = Flask(__name__)
 ledger = sync.connect(DIRECTORY, member=PAYER, strict_once=True)  # Each forked worker connects again by itself.
@@ -33,6 +34,6 @@ def explain(error: P2PLedgerError) -> ResponseReturnValue:
     """Unless the request is refused or wrong, its outcome is unknown, so the caller must repeat it."""
     if isinstance(error, Refused):
         return {"code": error.code}, 409
-    if isinstance(error, InvalidInput) and not isinstance(error, TimedOut | RequestFailed) and error.code != "closed":
+    if error.code in CALLER_ERRORS:
         return {"code": error.code, "detail": str(error)}, 422
     return {"code": error.code}, 503, {"Retry-After": "1"}
