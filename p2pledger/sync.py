@@ -44,6 +44,7 @@ from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.services.wrappers.bridge import (
     bridge_of,
     forked_error,
+    is_gevent_patched,
     is_inherited,
     require_blocking_allowed,
     start_portal,
@@ -185,6 +186,8 @@ class Blocking(Generic[_Inner]):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        if is_gevent_patched():  # No thread can be awaited any more, so it ends with the process.
+            return
         opened, self._opened = self._opened, None
         atexit.unregister(self.close)
         if opened is not None:

@@ -15,6 +15,7 @@ atomic, so there is no lock that an interrupt or a fork could leave held.
 from __future__ import annotations
 
 import os
+import queue
 import sys
 import threading
 from collections.abc import Awaitable, Callable
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 _SIGNAL_POLL_S: Final = 0.1
 """A signal that reaches another thread, or comes just before the wait, does not wake a blocked caller."""
+_HAS_GEVENT_QUEUE: Final = queue.SimpleQueue.__module__.startswith("gevent")
+"""Trio binds this class when it is imported, so a later patch of it does no harm."""
 _bridges: dict[BlockingPortal, Bridge] = {}
 """The bridges of the running portals."""
 _inherited: dict[BlockingPortal, Bridge] = {}
@@ -263,13 +266,18 @@ def is_inherited(portal: BlockingPortal) -> bool:
     return portal in _inherited
 
 
-def require_real_threads() -> None:
-    """Raise InvalidInput if gevent has replaced the parts of Python that Trio needs."""
+def is_gevent_patched() -> bool:
+    """Return whether gevent has replaced the parts of Python that Trio needs."""
     monkey = sys.modules.get("gevent.monkey")
-    if monkey is not None and (monkey.is_module_patched("threading") or monkey.is_module_patched("select")):
+    return monkey is not None and (_HAS_GEVENT_QUEUE or any(map(monkey.is_module_patched, ("threading", "select"))))
+
+
+def require_real_threads() -> None:
+    """Raise InvalidInput under gevent."""
+    if is_gevent_patched():
         raise InvalidInput(
             "p2pledger cannot run in a process that gevent has patched",
-            why="it needs real threads and the original select module",
+            why="it needs the original threading, select and queue modules",
             hint="Use threads (gunicorn --worker-class gthread), asyncio, or the HTTP API",
             code="gevent_unsupported",
         )

@@ -127,10 +127,14 @@ def test_a_blocking_call_from_its_own_thread_is_refused(blocking):
         blocking.run_trio(reenter)
 
 
-@pytest.mark.parametrize("patched", ["threading", "select"])
+@pytest.mark.parametrize("patched", ["threading", "select", "queue"])
 def test_gevent_is_refused_at_once(blocking, monkeypatch, tmp_path, patched):
     monkeypatch.setitem(sys.modules, "gevent.monkey", SimpleNamespace(is_module_patched=patched.__eq__))
+    monkeypatch.setattr("p2pledger.services.wrappers.bridge._HAS_GEVENT_QUEUE", patched == "queue")
     for call in sync.connect, sync.run_node, aio.run_node, partial(blocking.run_trio, echo):
         with pytest.raises(InvalidInput) as caught:
             call(tmp_path)
         assert caught.value.code == "gevent_unsupported"
+    blocking.close()  # It must not wait for the thread.
+    monkeypatch.undo()
+    assert blocking.run_trio(echo, 1) == 1
