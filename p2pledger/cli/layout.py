@@ -493,6 +493,7 @@ ROOT: Final = _group("p2pledger", "", *(entry for section in SECTIONS.values() f
 AFTER_REFUSAL: Final = {
     "expired": "Send it again: a signed transaction is valid only for a window of heights",
     "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",
+    "key_reused": "'p2pledger tx find' shows the first use. Give only a new transaction a new key",
     "fee_too_low": "Allow more with --max-fee",
     "unauthorised": "Omit --sign, so that all required signers sign, or name all of them",
     "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",

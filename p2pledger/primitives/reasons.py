@@ -352,6 +352,7 @@ _TRANSACTION_RULE_NAMES: Final = {
     Reason.EXPIRED: "validity of transactions",
     Reason.TOO_FAR_AHEAD: "validity of transactions",
     Reason.DUPLICATE: "replay of transactions",
+    Reason.KEY_REUSED: "idempotency keys",
     Reason.BLOCK_FULL: "capacity of blocks",
     Reason.INTERNAL_FAULT: "containment of faults",
     Reason.FEE_TOO_LOW: "fees of transactions",

@@ -6,7 +6,7 @@ from decimal import Decimal
 import pytest
 import trio
 
-from p2pledger import InvalidInput, Reason, RequestFailed, sync
+from p2pledger import Client, InvalidInput, P2PLedgerError, Reason, RequestFailed, sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.idempotency import request_digest
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER
@@ -45,7 +45,8 @@ def test_the_digest_of_a_request_never_changes():
     assert {request_digest([("do-it", each)]).hex()[:16] for each in spellings} == {"5c8031a1afbea6e0"}
 
 
-async def test_concurrent_bulk_calls_pay_each_item_once():
+async def test_concurrent_bulk_calls_pay_each_item_once(monkeypatch):
+    monkeypatch.setattr(Client, "lookup", None)  # It would cost each repeat a round trip.
     async with local_cluster() as cluster:
         workers = [await cluster.ledger() for _ in range(3)]
         before, items = await bonds(workers[0], "broker-2"), [transfer_call(once=f"B-{n}") for n in range(200)]
@@ -63,7 +64,8 @@ def test_spellings_and_commands_share_a_key(cluster, run):
     )
     again = run(f"tx transfer broker-1 broker-2 {CASH} 100.00 --once S-1")
     assert (again["id"], again["is_repeat"]) == (first.id.hex(), True)
-    assert run(f"tx transfer broker-1 broker-2 {CASH} 1 --once S-1", code=1)["reason"] == "key_reused"
+    other = run(f"tx transfer broker-1 broker-2 {CASH} 1 --once S-1", code=1)
+    assert (other["reason"], other["rule"]) == ("key_reused", "idempotency keys")
     assert run("tx find broker-1 S-1")["outcomes"][0]["id"] == first.id.hex()
     assert [cluster.ledger().find_outcome(who, "S-1") for who in ("broker-1", "broker-2")] == [first, None]
 
@@ -157,12 +159,19 @@ def test_a_connection_warns_under_older_rules_and_notices_the_upgrade(p2pledger,
         ledger, terms = cluster.ledger(), ("broker-1", "broker-2", CASH, 1)
         local = ledger.transfer(*terms, once="U").check()
         assert "rules version 7" in p2pledger("tx", "transfer", *terms, "--once", "U", "-d", cluster.directory).talk
+        strict, before = cluster.ledger(), ledger.holdings("broker-1")
+        strict.client.use_strict_once()
+        with pytest.raises(InvalidInput, match="needs rules version 7"):
+            strict.transfer(*terms, once="U")
+        with pytest.raises(P2PLedgerError, match="needs rules version 7"):
+            strict.each_of([transfer_call(once="V")])
+        assert (strict.holdings("broker-1"), strict.client.unfinished) == (before, {})
         file = tmp_path / "rules.json"
         for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
             assert p2pledger("network", "rules", *step, "-d", cluster.directory).code == 0
         for number in range(60):
             last = ledger.transfer(*terms, once=f"U-{number}").check()
-        assert cluster.ledger().transfer(*terms, once="U-59") == last
+        assert cluster.ledger().transfer(*terms, once="U-59") == last == strict.transfer(*terms, once="U-59")
         assert (ledger.transfer(*terms, once="U"), ledger.find_outcome("broker-1", "U")) == (local, None)
         assert caplog.text.count("'once' is local") == 1
 

@@ -181,7 +181,7 @@ class ReliableSubmitter(Submissions):
         self._is_once_strict = True
 
     async def _check_key_enforcement(self) -> bool:
-        """Return whether the ledger enforces idempotency keys, which an upgrade may change. If not, warn once."""
+        """Return whether the ledger enforces idempotency keys, which an upgrade may change. If not, warn or raise."""
         while not self._are_keys_enforced and (session := self._session) is not self._session_without_keys:
             try:
                 with allow_stale_while_preparing():
@@ -192,6 +192,9 @@ class ReliableSubmitter(Submissions):
                 self._are_keys_enforced |= bool(is_enforced)
                 self._session_without_keys = session if is_enforced is None else None
                 break
+        if self._is_once_strict and not self._are_keys_enforced:
+            why, hint = "another connection could repeat the call", "See 'p2pledger docs upgrading'"
+            raise InvalidInput("strict_once needs rules version 7", why=why, hint=hint, code="not_in_force")
         if not (self._are_keys_enforced or self._has_warned_of_local_keys):
             self._has_warned_of_local_keys = True
             logging.getLogger("p2pledger").warning(

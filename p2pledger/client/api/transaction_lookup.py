@@ -101,7 +101,7 @@ async def classify_refusal(
 
     If another submission of the same transaction was executed earlier or later, return that outcome instead.
     """
-    if outcome.ok or not outcome.height:
+    if outcome.ok or not outcome.height or outcome.code == Reason.ALREADY_DONE:  # A repeat is always recorded.
         return outcome
     search = search or OutcomeSearch(client)
     if outcome.code == Reason.EXPIRED:
