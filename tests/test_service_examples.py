@@ -124,7 +124,8 @@ def test_workers_that_start_during_an_outage_ask_for_a_repeat(server, tmp_path):
         status, paid = request(port, 1, 5)
         assert status == 201
         running.close()
-        (directory / "cluster.json").unlink()  # It names this process, so the cluster would count as running.
+        state = directory / "cluster.json"  # It names this process, so the cluster would count as running.
+        hidden = state.rename(tmp_path / state.name)
         for worker in workers_in(log):
             os.kill(worker, signal.SIGKILL)
         try:
@@ -132,6 +133,7 @@ def test_workers_that_start_during_an_outage_ask_for_a_repeat(server, tmp_path):
         except ConnectionError:  # A dying worker took it.
             answer = request(port, 1, 5)
         assert answer == (503, {"code": "not_running"})
+        hidden.rename(state)
         with cluster():
             assert request(port, 1, 5) == (200, paid)
             for terms in (1, 6), (2, "1,5"), (2, 5, ""), (2, 5, "nobody"), (2, 5, "broker-2/nobody"):

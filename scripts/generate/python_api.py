@@ -232,8 +232,8 @@ process: the child would keep their ports and locks.
 
 Errors and results can be pickled, so a worker can return them. Connections and streams cannot.
 
-gevent is not supported. Once it has patched `threading` or `select` (or `queue`, before the import), connecting and blocking calls raise
-`InvalidInput` `gevent_unsupported`. An earlier connection then stays open until the process ends.
+gevent is not supported. Once it has patched `threading` or `select` (or `queue`, before the import), connecting and
+blocking calls raise `InvalidInput` `gevent_unsupported`. An earlier connection then stays open until the process ends.
 Use gunicorn's `sync` or `gthread` workers.
 
 ### Losing a node
