@@ -6,9 +6,10 @@ import pytest
 
 from p2pledger import Cluster
 from p2pledger.client.api import ledger_base
-from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.transactions import OPERATIONS, SetPolicy
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import Salt, operation_name
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, register, requests_of, transfer_call
 from tests.primitives.written_fields import mutate, written_fields
@@ -89,3 +90,21 @@ async def test_concurrent_orders_each_get_their_own_order_back():
         assert (refused.ok, refused.order) == (False, None)
         assert [(each.order.quantity - 1, each.order.account) for each in outcomes] == list(enumerate(buyers))
         assert outcomes[0].order == await ledger.trading_order(outcomes[0].made)
+
+
+async def test_both_paths_know_a_sub_accounts_key_and_its_brokers_current_policy(monkeypatch):
+    async with Cluster(1, seed=7, index=False, processes=False) as cluster:
+        ledger, other, own = await cluster.ledger(), await cluster.ledger(), {"account": "broker-1"}
+        terms = {"owner": "broker-1", "custodian": "CSDC", "tier": "broker", "kind": "omnibus"}
+        (await ledger.do("register_account", **own, **terms)).check()
+        (await ledger.do("allocate", **own, source="", target="broker-3", asset=BOND, amount=9)).check()
+        hers = (await ledger.do("open_sub_account", **own, customer="broker-3")).check().made
+        first = (await ledger.transfer(hers, "broker-2", BOND, 1, once="T-1")).check()
+        policy = Policy.of(cluster.consortium.keypair("broker-4").public_key, version=2)
+        change = [SetPolicy(cluster.consortium.account("broker-1"), policy)]
+        (await other.client.transact(change, *await other.signing(change))).check()
+        (await ledger.transfer(hers, "broker-2", BOND, 1)).check()
+        monkeypatch.setattr(ledger_base, "is_eligible", lambda *_: False)
+        monkeypatch.setattr(ledger_base, "named_signers", lambda *_: [])
+        assert (await other.transfer(hers, "broker-2", BOND, 1, once="T-1")).id == first.id
+        assert (await other.find_outcome(hers, "T-1")).id == first.id
