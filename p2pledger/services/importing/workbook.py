@@ -28,6 +28,14 @@ _LOCAL_DATE_FORMATS: Final = frozenset((*range(27, 37), *range(50, 59), *range(7
 _FORMAT_PART: Final = re.compile(r'"([^"]*)"|\\(.)|!(.)|\[\$([^\]-]*)[^\]]*\]|\[[^\]]*\]|[_*].|General|E[+-]|(.)', re.I)
 HIDDEN: Final = "hidden"
 STRUCK_CELL: Final = "fault", "it is struck through, in whole or in part"
+UNCALCULATED_CELL: Final = (
+    "fault",
+    "it is a formula without a stored result. Open and save the workbook in a spreadsheet",
+)
+STALE_CELL: Final = (
+    "fault",
+    "it is a formula, and the workbook is saved without calculating. Turn on automatic calculation",
+)
 
 MergedRanges: TypeAlias = dict[int, dict[int, int]]
 """The last row of each merged range, by its first row and column. Rows count from 1, and columns from 0."""

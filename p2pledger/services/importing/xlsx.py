@@ -19,7 +19,9 @@ from typing import IO, Any, Final, NamedTuple
 from p2pledger.primitives.text.parsers import MAX_DEPTH, MAX_DOCUMENT_BYTES, MAX_TABLE_BYTES
 from p2pledger.services.importing.cells import Cell
 from p2pledger.services.importing.workbook import (
+    STALE_CELL,
     STRUCK_CELL,
+    UNCALCULATED_CELL,
     MergedRanges,
     StoredRow,
     Style,
@@ -226,10 +228,9 @@ def _read_cell(book: _Book, element: Any, style: Style) -> Cell:
     if element.find(_FORMULA) is not None:  # Tools that cannot calculate store no result, or 0.
         is_absent = value is None and (kind == "n" or element.find(_VALUE) is None)
         if is_absent or (value == 0 and book.calculation.get("fullCalcOnLoad") in _TRUE):
-            return "fault", "it is a formula without a stored result. Open and save the workbook in a spreadsheet"
+            return UNCALCULATED_CELL
         if book.calculation.get("calcMode") == "manual" and book.calculation.get("calcOnSave", "1") not in _TRUE:
-            why = "it is a formula, and the workbook is saved without calculating. Turn on automatic calculation"
-            return "fault", why
+            return STALE_CELL
     return STRUCK_CELL if value == _STRUCK_TEXT else make_cell(value, style)
 
 

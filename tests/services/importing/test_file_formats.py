@@ -1,5 +1,6 @@
 """A table is found in CSV, xlsx and xls files, however its sheet was formatted."""
 
+import struct
 import tracemalloc
 from datetime import date
 
@@ -100,7 +101,7 @@ def test_xls_is_read_like_csv(tmp_path, expected, is_1904, capfd):
         (lambda sheet: sheet.write_rich_text(2, 0, ["K-", ("7", STRUCK), "8"]), "in part"),
         (lambda sheet: sheet.row(2).set_cell_error(6, "#DIV/0!"), "#DIV/0!"),
         (lambda sheet: sheet.write(2, 6, True), "TRUE"),
-        (lambda sheet: sheet.write(2, 7, xlwt.Formula("G3*99.99")), "empty"),
+        (lambda sheet: sheet.write(2, 7, xlwt.Formula("G3*99.99")), "without a stored result"),
         (lambda sheet: sheet.merge(1, 2, 3, 3), "merged"),
         (lambda sheet: setattr(sheet, "visibility", 1), "the sheet is hidden"),
     ],
@@ -122,3 +123,47 @@ def test_a_truncated_xls_is_refused(tmp_path, capfd):
     for size in range(8, len(data), 509):
         assert "cannot be read as an xls workbook" in read(tmp_path, data[:size])[0].cause
     assert capfd.readouterr() == ("", "")
+
+
+NO_RESULT = bytes.fromhex("030000000000ffff")
+
+
+@pytest.mark.parametrize("header", ["Accrued", "Fee", "Status"])
+@pytest.mark.parametrize("placeholder", [NO_RESULT, bytes(8)], ids=["empty", "zero"])
+def test_an_uncalculated_xls_formula_is_not_an_empty_cell(tmp_path, header, placeholder):
+    def edit(sheet):
+        sheet.write(1, 7, "Gross Amount (EUR)")
+        sheet.write(1, 8, header)
+        sheet.write(2, 8, xlwt.Formula("G3*0.5"))
+
+    xls(tmp_path, edit)
+    [(row, _, cause)] = problems(read(tmp_path, (tmp_path / "t.xls").read_bytes().replace(NO_RESULT, placeholder)))
+    assert (row, "without a stored result" in cause) == (3, True)
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
+def test_xls_formulas_are_read_only_if_their_results_are_current(tmp_path, expected, is_automatic):
+    def edit(sheet):
+        sheet.calc_mode = int(is_automatic)
+        sheet.write(2, 7, xlwt.Formula("G3*99.99"))
+        sheet.write(1, 8, "Status")
+        sheet.write(2, 8, xlwt.Formula('IF(G3>0;"";"Cancelled")'))
+
+    xls(tmp_path, edit)
+    found = read(tmp_path, (tmp_path / "t.xls").read_bytes().replace(NO_RESULT, struct.pack("<d", 3999.6), 1))
+    assert found == expected if is_automatic else "saved without calculating" in found[0].cause
+
+
+def test_an_xls_whose_short_sectors_form_a_loop_is_refused(tmp_path):
+    def entry(name, kind, child, start):
+        return struct.pack(
+            "<64sHBx3i36x2i4x", name.encode("utf-16le"), 2 * len(name) + 2, kind, -1, -1, child, start, 64
+        )
+
+    header = bytes.fromhex("d0cf11e0a1b11ae1") + struct.pack(
+        "<16x5H10x9i", 62, 3, 0xFFFE, 9, 6, 1, 1, 0, 4096, 2, 1, -2, 0, 0
+    )
+    directory = entry("Root Entry", 5, 1, 3) + entry("Workbook", 2, -1, 0) + bytes(256)
+    sectors = header, struct.pack("<4i", -3, -2, -2, -2), directory, struct.pack("<i", 0), b""
+    [problem] = read(tmp_path, b"".join(each.ljust(512, b"\xff") for each in sectors))
+    assert "form a loop" in problem.cause
