@@ -45,6 +45,11 @@ The suffix is a unit, a note on the column's dates, or the same name in another 
 _POSITION: Final = re.compile(r"#([1-9][0-9]{0,2})")
 _OF_TRADES: Final = ("side", "trade_date", "seller", "buyer", "counterparty")
 """The columns that suggest trades even if they are ignored."""
+_CHARGE_WORDS: Final = re.compile(
+    r"fee|comm(?!ent)|charge|tax|levy|duty|stamp|\bvat\b|accr|interest|spesen|gebühr|entgelt|steuer|provision|zins|[费税佣息]",
+    re.IGNORECASE,
+)
+"""Matches an unknown header whose column, though ignored, may explain an amount."""
 _MAX_SPLIT_LENGTH: Final = 100
 _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]+mm(dd|tt)"))
 
@@ -189,7 +194,9 @@ class Layout:
 
     def _is_charge(self, at: int) -> bool:
         if (meaning := self.headings[at].meaning) == IGNORE:
-            return _known_heading("trades", self.names[at]).meaning in (CHARGE, "accrued_interest")
+            if (known := _known_heading("trades", self.names[at]).meaning) == UNDECIDED:
+                return bool(_CHARGE_WORDS.search(self.names[at]))
+            return known in (CHARGE, "accrued_interest")
         return meaning == CHARGE
 
     def _read(self, table: str) -> list[Heading]:
@@ -257,6 +264,17 @@ def _resolve_choices(names: Sequence[str], headings: Sequence[Heading]) -> list[
             notations = (notation for notation, pattern in QUANTITY_NOTATIONS.items() if pattern.search(name[:200]))
             heading = heading._replace(notation=next(notations, FACE_OR_UNITS if heading.unit.currencies else ""))
         resolved.append(heading)
+    # Of several columns that only check the payment, one is enough. If they computed it, the choice would matter.
+    has_net = any(each.notation == NET for each in resolved)
+    for meaning in ("dirty_price",) * has_amount + ("gross_amount", "accrued_interest") * has_net:
+        same = [
+            (not x.is_mapped, x.states_unit or bool(x.notation), at)
+            for at, x in enumerate(resolved)
+            if x.meaning == meaning
+        ]
+        for is_unmapped, _, at in sorted(same)[1:]:
+            if is_unmapped:
+                resolved[at] = Heading(DESCRIBES)
     return resolved
 
 

@@ -47,6 +47,7 @@ from p2pledger.services.trade_amounts import EXACT
 TERMS: Final[tuple[str, ...]] = ("price", "dirty_price", "gross_amount", "accrued_interest", "exchange_rate")
 """The columns that explain an amount. Their cells reach ``RowReader`` unconverted."""
 _PRICES: Final = TERMS[:2]
+_ALL_CHARGES: Final = re.compile(r"fees|charges|gebühren|spesen|费用", re.IGNORECASE)
 _FRACTION: Final = re.compile(r"[.,](\d+)\D*$")
 _BLANK: Final = re.compile(r"[-\u2013\u2014 ]*|n/?a|none|null", re.IGNORECASE)
 
@@ -195,6 +196,10 @@ class RowReader:
         def read(name: str, cell: Cell, heading: Heading, code: str) -> Number | None:
             try:
                 return self._number(name, cell, heading, code, own)
+            except BadCell:
+                if heading.meaning == IGNORE:
+                    return None
+                raise
             except ValueError as error:
                 if heading.meaning == IGNORE:
                     return None
@@ -241,7 +246,7 @@ class RowReader:
                     raise BadCell(name, "a rate of charges needs a net amount. Leave it out if it is paid apart")
                 basis = Decimal(gross[0]) if gross else Decimal(quantity) * Decimal(price[0] if price else 0)
                 ignored.append((plain_text(basis * Decimal(number[0]) / 100), "", 2))
-            elif heading.meaning == IGNORE:
+            elif heading.meaning == IGNORE or (amount_type == NET and _may_be_total(name, number, charges)):
                 ignored.append(number)
             else:
                 charges.append(number)
@@ -337,6 +342,11 @@ def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
             raise BadCell(column, f"it is shown in {shown}, but the currency is {name or 'not stated'}")
         name = found
     return (MINOR_UNITS[name] + at + register, -2) if name in MINOR_UNITS else (name + at + register, 0)
+
+
+def _may_be_total(header: str, number: Number, earlier: Sequence[Number]) -> bool:
+    """Return whether a charge has a general name, and repeats the sum of the charges before it."""
+    return bool(_ALL_CHARGES.match(header)) and Decimal(number[0]) == sum(Decimal(each[0]) for each in earlier)
 
 
 def _currency_code(text: str) -> str:

@@ -66,6 +66,21 @@ def blotter(folder, headers, *rows, **format):
         ("Qty,Price,Price Ccy,Exchange Rate,Gross Amount,Fee (USD)", "Buy,10,50,USD,8,4000,3", PAID, "shown in USD"),
         ("Qty,Price,Gross Amount,Accrued,Net Amount", "Buy,9000,100,900000,12,900000", {}, "= 900,012, not 900,000"),
         ("Qty,Price,Gross Amount,Accrued,Net Amount", "Buy,9000,100,900012,12,900012", {}, ("9000", "900012")),
+        ("Qty,Gross Amount,Kurswert,Net Amount", "Buy,10,1000,1000,1000", {}, ("10", "1000")),
+        ("Qty,Gross Amount,Kurswert,Net Amount", "Buy,10,900,900,1000", {}, "= 900, not 1,000"),
+        ("Qty,Price,Accrued,Stückzinsen,Net Amount", "Buy,10,100,2,2,1002", {}, ("10", "1002")),
+        ("Qty,Price,Accrued %,Accrued,Net Amount", "Buy,10,1000,1,100,10100", {}, ("10", "10100")),
+        ("Qty,Price,Dirty Price,全价,Amount", "Buy,10,100,101,101,1010", {}, ("10", "1010")),
+        ("Qty,Price,Commission,Tax,Fees,Net Amount", "Buy,10,100,2,1,3,1003", {}, ("10", "1003")),
+        ("Qty,Price,Commission,Tax,Fees,Net Amount", "Sell,10,100,2,0,2,998", {}, ("10", "998")),
+        ("Qty,Price,Commission,Tax,Fees,Net Amount", "Buy,10,100,2,1,4,1004", {}, "= 1,007, not 1,004"),
+        ("Qty,Price,Tax,SEC Fee,Net Amount", "Sell,10,100,1,2,997", {"ignore": ["SEC Fee"]}, ("10", "997")),
+        ("Qty,Price,Fee Code,Net Amount", "Sell,10,100,A,1000", {"ignore": ["Fee Code"]}, ("10", "1000")),
+        ("Qty,Price,Commission,Tax,Net Amount", "Buy,10,100,2,2,1002", {}, "= 1,004, not 1,002"),
+        ("Qty,Price,Commission,Fees,Net Amount", "Buy,10,100,2,2,1004", {}, ("10", "1004")),
+        ("Qty,Price,Tax Id,Net Amount", 'Buy,10,1.5,"1,5",15.00', {"ignore": ["Tax Id"]}, ("10", "15")),
+        ("Qty,Price,SEC Fee,Net Amount", "Buy,10,100,$2,1000", {"ignore": ["SEC Fee"]}, ("10", "1000")),
+        ("Qty,Price,Batch,Net Amount", "Buy,10,100,2,1002", {"ignore": ["Batch"]}, "= 1,000, not 1,002"),
         ("Qty,Price", "Buy,3,0.3350", BY_PRICE | {"round_amounts": True}, ("3", "1.01")),
         ("Qty,Price", "Buy,300,99.5", {"price_type": "percent"}, "Set quantity_type"),
         ("Qty,Amount", "Sell,10,-1000", {"negative": ["proceeds"]}, ("10", "1000")),
@@ -94,3 +109,8 @@ def test_a_row_is_read_as_meant_or_refused(tmp_path, headers, row, format, expec
 )
 def test_a_row_with_the_opposite_sign_of_its_side_is_refused(tmp_path, rows, column):
     assert [each[:2] for each in problems(blotter(tmp_path, "Qty,Net Amount", *rows))] == [(4, column)]
+
+
+def test_a_payment_is_not_computed_from_one_of_two_columns(tmp_path):
+    found = blotter(tmp_path, "Qty,Gross Amount,Accrued,Stückzinsen", "Buy,10,1000,2,3")
+    assert [each[:2] for each in problems(found)] == [(1, "Stückzinsen")]

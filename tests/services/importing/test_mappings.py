@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 from typer.testing import CliRunner
@@ -10,8 +11,9 @@ from p2pledger.cli.app import app
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
 from tests.services.importing.files import problems, read
-from tests.services.importing.imports import ANN, BO, BOND, TODAY
+from tests.services.importing.imports import ANN, BO, BOND, TODAY, Desk, started
 from tests.services.importing.imports import desk as desk
+from tests.services.venues.files import directory_of
 
 DEFAULTS = {"party": ANN, "counterparty": BO, "instrument": BOND, "currency": "CNY", "settlement_date": "T+0"}
 UNREFERENCED = Format(table="trades", references="content", defaults=DEFAULTS)
@@ -111,6 +113,42 @@ def test_a_changed_or_missing_row_is_a_break_until_it_is_corrected(desk):
     assert (entered(load(desk, WHOLE_DAYS, changed)), desk.holdings(BO)[0]) == (0, 11)
     back = load(desk, WHOLE_DAYS, [sale(1, 2), sale(2, 1), sale(7, 1), sale(3)])
     assert "was cancelled" in back.problems[0].cause
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("index", [False, True])
+def test_retired_rows_without_references_do_not_enter_again(tmp_path, index):
+    with started(tmp_path, index=index, overrides={"retention_days": 1, "duplicate_window_days": 9}) as cluster:
+        (desk := Desk(cluster, tmp_path)).run().check()
+        rows = [sale(1), sale(1), sale(2)]
+        load(desk, WHOLE_DAYS, rows).check()
+        cluster.advance(timedelta(3))
+        with desk.ledger() as ledger:
+            for _ in range(3):
+                ledger.transfer("broker-1", "broker-2", "CNY@ICBC", 1).check()
+            assert not ledger.portal.call(ledger.inner.client.instructions).statement.lines
+        for format in (UNREFERENCED, WHOLE_DAYS):
+            assert entered(load(desk, format, rows)) == 0
+            assert "retired" in load(desk, format, [*rows[:2], sale(5)]).problems[0].cause
+        assert (entered(load(desk, WHOLE_DAYS, [*rows, sale(3, -3)])), desk.holdings(BO)[0]) == (1, 7)
+
+
+@pytest.mark.slow
+def test_a_side_finds_its_rows_without_references_on_a_closed_network(desk):
+    desk.run(holdings=[f"broker-1;{BOND};100"]).check()
+    assert CliRunner().invoke(app, ["network", "readers", "close", "-d", str(desk.cluster.directory)]).exit_code == 0
+    home = directory_of(desk.cluster, desk.folder / "office", "broker-1")
+    (home / "nodes").unlink()  # A node's key reads everything.
+    side = Desk(SimpleNamespace(directory=home), home)
+    format = replace(WHOLE_DAYS, defaults=DEFAULTS | {"party": "broker-1", "counterparty": "broker-2"})
+    [draft] = load(side, format, [sale(1)]).check().drafts
+    assert "break: " in load(side, format, [sale(2)]).problems[0].cause
+    with desk.ledger() as ledger:
+        ledger.sign_posted(draft, by="broker-2")
+    assert load(side, format, [sale(1)]).check().tables["trades"].present == 1
+    assert "break: " in load(side, format, [sale(2)]).problems[0].cause
+    assert "whole_days = true" in load(side, replace(format, whole_days=False), [sale(2)]).problems[0].cause
+    assert "closed network" in load(side, WHOLE_DAYS, [sale(1)]).problems[0].cause
 
 
 def test_a_changed_row_does_not_leave_two_drafts(desk):
