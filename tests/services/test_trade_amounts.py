@@ -84,6 +84,15 @@ async def by_fix(t, site):
             references.append(name := f"F{t.seed}-{len(references)}")
             trader.trade(name, own | {"GrossTradeAmt": gross}, other, Symbol=BOND, TrdMatchID=name, **notation)
             await trader.expect("AR", TrdRptStatus=0)
+        fees = [{"MiscFeeAmt": CENT, "MiscFeeType": 2}, {"MiscFeeAmt": 9 * CENT, "MiscFeeCurr": "CNY"}]
+        itemised = own | {"Commission": t.fee - 10 * CENT, "NoMiscFees": fees}
+        references.append(name := f"F{t.seed}-FEES")
+        trader.trade(name, itemised, other, Symbol=BOND, TrdMatchID=name, **notations[1])
+        await trader.expect("AR", TrdRptStatus=0)
+        for field, value, text in ("MiscFeeCurr", "USD", "the trade's currency"), ("MiscFeeBasis", 2, "MiscFeeBasis"):
+            wrong = itemised | {"NoMiscFees": [fees[0], fees[1] | {field: value}]}
+            trader.trade(field, wrong, other, Symbol=BOND, **notations[1])
+            await trader.expect("AR", text, TrdRptStatus=1)
         trader.trade("BAD", own | {"AccruedInterestAmt": -t.interest}, other, Symbol=BOND, **notations[1])
         await trader.expect("AR", f"{abs(t.interest).normalize():,f} interest", TrdRptStatus=1)
     return references
@@ -132,7 +141,7 @@ async def test_every_notation_gives_the_same_legs(office, tmp_path, seed):
         (await ledger.do("set_face_value", by="CSDC", asset=BOND, face_value=str(t.face))).check()
         references = await by_import(t, office, tmp_path) + await by_fix(t, Site(office.directory, tmp_path, ledger))
         references += await trio.to_thread.run_sync(by_iso, t, office)
-        assert len(references) == 40
+        assert len(references) == 41
         accounts = (await ledger.names()).accounts
         seller, buyer = (accounts["broker-1"], accounts["broker-2"])[:: 1 if t.sells else -1]
         for reference in references:

@@ -28,7 +28,7 @@ _TYPES: Final = {
         TotNumReports TotalAffectedOrders SecurityListRequestType SecurityRequestResult TotNoRelatedSym""",
     "QTY": "CumQty LastQty OrderQty Quantity AllocQty MinQty MaxFloor LeavesQty CashOrderQty DisplayQty MDEntrySize",
     "PRICE": "AvgPx LastPx Price StopPx AllocAvgPx AllocPrice MDEntryPx",
-    "AMT": "Commission NetMoney AllocNetMoney GrossTradeAmt AccruedInterestAmt",
+    "AMT": "Commission NetMoney AllocNetMoney GrossTradeAmt AccruedInterestAmt MiscFeeAmt",
     "CHAR": """CommType HandlInst LastCapacity OrdStatus OrdType Side TimeInForce AllocTransType ExecType MsgDirection
         CxlRejResponseTo PartyIDSource NestedPartyIDSource RootPartyIDSource OrderCapacity MatchStatus""",
     "BOOLEAN": """PossDupFlag PossResend GapFillFlag ResetSeqNumFlag TestMessageIndicator PreviouslyReported
@@ -76,7 +76,7 @@ _ORDER: Final = f"""{_REQUEST} TransactTime! OrdType! {_TERMS} LocateReqd ForexR
 _SIDE: Final = f"""SecondaryOrderID ClOrdID {_PARTIES} Account OrderCapacity Commission CommType NetMoney
     AccruedInterestAmt AccruedInterestRate ProcessCode SettlCurrAmt SettlCurrFxRate TradeAllocIndicator 5:BookingType
     5:SideLastQty 5:SideCurrency 5:SideSettlCurrency 5:SideGrossTradeAmt 5:AggressorIndicator
-    NoAllocs( AllocAccount IndividualAllocID AllocQty )"""
+    NoMiscFees( MiscFeeAmt MiscFeeCurr MiscFeeType MiscFeeBasis ) NoAllocs( AllocAccount IndividualAllocID AllocQty )"""
 _TRADE: Final = f"""TradeReportID!4 5:TradeID TradeReportTransType TradeReportType TradeReportRefID TrdType TrdMatchID
     ExecID {_ROOT_PARTIES} {_INSTRUMENT}"""
 

@@ -100,6 +100,9 @@ class Tag(IntEnum):
     DeliverToCompID = 128
     DeliverToSubID = 129
     NoMiscFees = 136
+    MiscFeeAmt = 137
+    MiscFeeCurr = 138
+    MiscFeeType = 139
     ResetSeqNumFlag = 141
     SenderLocationID = 142
     TargetLocationID = 143
@@ -267,6 +270,7 @@ class Tag(IntEnum):
     TradeReportType = 856
     AllocNoOrdersType = 857
     TrdMatchID = 880
+    MiscFeeBasis = 891
     TotNoAllocs = 892
     LastFragment = 893
     TotNumReports = 911

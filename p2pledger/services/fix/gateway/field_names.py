@@ -99,5 +99,5 @@ ClearingPortfolioID=2870 NoTransactionAttributes=2871 TerminationDate=2878 Relat
 RelatedOrderQty=2889 OrderRelationship=2890 TertiaryTrdType=2896 SideCurrencyCodeSource=2901
 SideSettlCurrencyCodeSource=2902 StrikeCurrencyCodeSource=2904 UnitOfMeasureCurrencyCodeSource=2905
 PriceUnitOfMeasureCurrencyCodeSource=2906 PriceQuoteCurrencyCodeSource=2907 AllocSettlCurrencyCodeSource=2927
-AgreementCurrencyCodeSource=2952
+AgreementCurrencyCodeSource=2952 MiscFeeRate=2216 MiscFeeAmountDue=2217 NoMiscFeeSubTypes=2633 MiscFeeQualifier=2712
 """

@@ -248,6 +248,7 @@ _TRADE: Final[dict[int, Choice]] = {
     Tag.ExecType: _only("0 F 4 H"),
     Tag.TradeHandlingInstr: _only("0 1 2"),  # A confirmation, or a report of two parties or of one.
     Tag.TradeAllocIndicator: _only("0 1"),
+    Tag.MiscFeeBasis: _only("0"),  # An absolute amount.
 }
 _ALLOCATION: Final[dict[int, Choice]] = {
     **_POST_TRADE,
@@ -316,10 +317,10 @@ TABLES: Final[Mapping[str, FieldTable]] = {
         | _AMOUNTS
         | tags(
             """TradeReportID TradeReportRefID TrdMatchID LastQty LastPx NoSides SideLastQty SideCurrency
-            SideSettlCurrency SideGrossTradeAmt SettlCurrAmt Commission"""
+            SideSettlCurrency SideGrossTradeAmt SettlCurrAmt Commission NoMiscFees MiscFeeAmt MiscFeeCurr"""
         ),
         _TRADE,
-        _OF_DEALS | _OF_EXECUTIONS | _OF_TRADES,
+        _OF_DEALS | _OF_EXECUTIONS | _OF_TRADES | tags("MiscFeeType MiscFeeDesc=2713"),
     ),
     "J": FieldTable(
         _INSTRUMENT

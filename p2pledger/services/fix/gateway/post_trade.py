@@ -117,7 +117,8 @@ def _currency(message: Message) -> str:
 async def _notation(market: Market, message: Message, security: bytes, book: BookLine | None) -> TradeAmounts:
     """Return the meaning of a message's quantities and prices, as amounts without any.
 
-    Beside a price in percent, a quantity is a face amount. A security without a face value counts 1 for each unit.
+    Beside a price in percent, a quantity is a face amount. Released clients count 1 for each unit of a security
+    without a face value, so that is assumed unless lots or a book's price suggest otherwise.
     """
     lot_size = Decimal(1)
     if message.get(Tag.QtyType) == "1":
@@ -129,20 +130,32 @@ async def _notation(market: Market, message: Message, security: bytes, book: Boo
     notation, price_type = TradeAmounts(Decimal(0), lot_size=lot_size), message.get(Tag.PriceType)
     if price_type == "2" or not (price_type or Tag.LastPx in message or Tag.AvgPx in message):
         return notation
-    if price_type and (face_value := await market.face_value(security)) in (None, 1):
+    if price_type and (face_value := await market.face_value(security)) == 1:
         return notation._replace(price_per=100)
-    quoted = {each.quoted_per for each in ([book] if book else await market.books_of(security))}
+    books = [book] if book else await market.books_of(security)
+    quoted = {each.quoted_per for each in books}
     if not price_type:
         if len(quoted) > 1:
             why = "because the security's books quote prices for different quantities"
             raise Refusal(Cause.PRICE, f"{named(Tag.PriceType)} is needed, {why}")
         return notation._replace(price_per=quoted.pop() if quoted else 1)
+    if face_value is None:
+        if 100 not in quoted and (lot_size != 1 or any(_is_far_below_book(message, each) for each in books)):
+            what = f"{named(Tag.PriceType)} = 1 needs the face value of one unit"
+            raise Refusal(Cause.QUANTITY, f"{what}. {SET_FACE_VALUE_HINT}")
+        return notation._replace(price_per=100)
     if not face_value:
         raise Refusal(Cause.QUANTITY, f"the face value is unknown since a split. {SET_FACE_VALUE_HINT}")
     if 100 in quoted:
         what = f"{named(Tag.PriceType)} = 1 may mean percent of the face value, or 100 units as in the security's book"
         raise Refusal(Cause.PRICE, what)
     return notation._replace(is_face_amount=True, is_percent=True, face_value=face_value)
+
+
+def _is_far_below_book(message: Message, book: BookLine) -> bool:
+    """Return whether a price, if it is for 100 units, is less than a fifth of the book's reference price."""
+    reference = Decimal(book.reference_price or 0) * 100 / book.quoted_per
+    return Tag.LastPx in message and 5 * message.decimal(Tag.LastPx) < reference
 
 
 def _quantity(fields: Fields, tag: Tag, notation: TradeAmounts, decimals: int) -> int:
@@ -155,21 +168,24 @@ def _quantity(fields: Fields, tag: Tag, notation: TradeAmounts, decimals: int) -
     return int(count)
 
 
-def _commissions(market: Market, report: Message, currency: str) -> tuple[Amount, ...]:
-    """Return the commissions that a trade's net money includes: a buyer's is added, and a seller's deducted."""
+def _charges(market: Market, report: Message, currency: str) -> tuple[Amount, ...]:
+    """Return the commissions and fees that the net money includes: a buyer's are added, and a seller's deducted."""
     found = []
+    is_foreign = any(text != currency for tag, text in walk(report) if tag in (_COMM_CURRENCY, Tag.MiscFeeCurr))
     for side in (report, *report.group(Tag.NoSides)):
-        if Tag.Commission in side and (value := side.decimal(Tag.Commission)):
-            is_absolute = side.get(Tag.CommType) == "3" and all(
-                text == currency for tag, text in walk(report) if tag == _COMM_CURRENCY
-            )
-            if market.is_venue or side is report or not is_absolute or Tag.NetMoney not in side:
-                needs = f"{named(Tag.CommType)} = 3, the trade's currency and the side's {named(Tag.NetMoney)}"
-                what = (
-                    f"{named(Tag.Commission)} is supported only between the two sides of a broker's trade, with {needs}"
-                )
-                raise Refusal(Cause.UNSUPPORTED, what, Tag.Commission)
+        for fields, tag in (side, Tag.Commission), *((each, Tag.MiscFeeAmt) for each in side.group(Tag.NoMiscFees)):
+            if tag not in fields or not (value := fields.decimal(tag)):
+                continue
+            is_commission = tag == Tag.Commission
+            is_absolute = not is_commission or side.get(Tag.CommType) == "3"
+            if market.is_venue or side is report or not is_absolute or is_foreign or Tag.NetMoney not in side:
+                needs = f"{named(Tag.CommType)} = 3, " * is_commission
+                needs += f"the trade's currency and the side's {named(Tag.NetMoney)}"
+                what = f"{named(tag)} is supported only between the two sides of a broker's trade, with {needs}"
+                raise Refusal(Cause.UNSUPPORTED, what, tag)
             found.append(Amount(value) if SIDES[side[Tag.Side]] is Side.BUY else Amount(value).negated())
+    if len(found) != sum(tag in (Tag.Commission, Tag.MiscFeeAmt) and bool(x.strip("-0.")) for tag, x in walk(report)):
+        raise Refusal(Cause.UNSUPPORTED, "a commission or fee is outside its repeating group")
     return tuple(found)
 
 
@@ -241,9 +257,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     if not (currency := _currency(report) or (code_of(book.money) if book else "")):
         raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Currency)} is missing")
     money = await market.asset(currency, [book.money] if book else [])
-    notation = (await _notation(market, report, security, book))._replace(
-        charges=_commissions(market, report, currency)
-    )
+    notation = (await _notation(market, report, security, book))._replace(charges=_charges(market, report, currency))
     quantity = _quantity(report, Tag.LastQty, notation, market.decimals(security))
     cash = _cash(report, Tag.LastQty, Tag.LastPx, notation, market.decimals(money))
     calendar, trade_day = await market.calendar(security), day(report, Tag.TradeDate)

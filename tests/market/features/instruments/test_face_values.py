@@ -26,7 +26,8 @@ def test_only_the_depository_sets_it_and_only_for_a_security():
 
 
 @pytest.mark.parametrize(
-    ("kind", "ratio", "face_value"), [(Kind.SPLIT, "4", 25), (Kind.SPLIT, "3", 0), (Kind.STOCK_DIVIDEND, "0.1", 100)]
+    ("kind", "ratio", "face_value"),
+    [(Kind.SPLIT, "4", 25), (Kind.SPLIT, "0.1", 1_000), (Kind.SPLIT, "3", 0), (Kind.STOCK_DIVIDEND, "0.1", 100)],
 )
 def test_a_split_divides_it(kind, ratio, face_value):
     world = with_outturns(founded())

@@ -53,6 +53,8 @@ async def test_a_venue_reports_a_trade(site, version):
             ((BUYER, BUYER), {}, 99, "a buyer and a seller"),
             ((BUYER, SELLER | {"Side": 5}), {}, 4, "Side (54) = 5"),
             ((BUYER | {"Commission": 1}, SELLER), {}, 4, "Commission (12)"),
+            ((BUYER | {"NetMoney": 1026, "NoMiscFees": [{"MiscFeeAmt": 1}]}, SELLER), {}, 4, "MiscFeeAmt (137)"),
+            ((BUYER, SELLER), {"PriceType": 1}, 99, "needs the face value"),
             ((BUYER, SELLER), {"TrdType": 47}, 4, "TrdType (828)"),
             ((BUYER, SELLER), {"TradeReportTransType": 2}, 4, "TradeReportTransType (487)"),
             ((BUYER, SELLER), {"SettlType": None}, 99, "SettlDate (64) is missing"),
