@@ -7,6 +7,7 @@ import pytest
 
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.contracts.rows import ContractStatus, LateReceipt
+from p2pledger.market.features.repo.rows import require_repo
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, PublishValue, SecureContract
 from p2pledger.primitives.market.orders import Power
@@ -36,15 +37,24 @@ def ranked(contract, rank):
     return next(each for each in salted if each.id[0] // 64 == rank)
 
 
-def on_the_morning(contracts, rules_version=7, **cash):
-    """Return the world before the payments of the second day, in which these people have only so much."""
+def before_trading(rules_version=7):
     world = founded(rules_version=rules_version)
     world.do([calendar(), PublishValue(account("sse"), asset_text(BOND), TODAY, "1")], "operator", "sse")
-    for each in contracts:
-        world.do(each, *(name for name in PEOPLE if account(name) in (each.by, each.other)))
+    return world
+
+
+def spend(world, **cash):
+    """Go to the morning of the second day, and leave these people only so much."""
     world.pass_days(2)
     for name, left in cash.items():
         world.do(Transfer(account(name), account("broker"), CASH, world.free(name, CASH) - left), name)
+
+
+def on_the_morning(contracts, rules_version=7, **cash):
+    world = before_trading(rules_version)
+    for each in contracts:
+        world.do(each, *(name for name in PEOPLE if account(name) in (each.by, each.other)))
+    spend(world, **cash)
     return world
 
 
@@ -113,3 +123,40 @@ def test_a_circle_that_is_stuck_under_version_6_settles_after_the_upgrade():
     assert {row_of(world, each.id).status for each in loans} == {ContractStatus.LATE}
     world.rules_version = 7
     assert statuses(world, loans) == [RUNNING] * 3
+
+
+def repo(world, seller, buyer, start, end, kind=RepoKind.TITLE_TRANSFER):
+    """Agree a repo of all 1,000 of the seller's bonds, for 100.00 and without grace."""
+    sides = account(seller), account(buyer)
+    eligible = (Eligible(BOND, NO_RATE),)
+    master = AgreeRepoTerms(*sides, CASH, eligible, (account("sse"),), 30, 10**6, 0, calendar="TARGET")
+    made = OpenRepo(*sides, salt(), kind, BOND, 1_000, CASH, 10_000, start_day=TODAY + start, end_day=TODAY + end)
+    world.do([master, made], seller, buyer)
+    return made
+
+
+def repo_statuses(world, *repos):
+    return [require_repo(world.books, each.id).status.name for each in repos]
+
+
+@pytest.mark.parametrize("kind", [RepoKind.TITLE_TRANSFER, RepoKind.PLEDGED_REPO])
+@pytest.mark.parametrize("obstacle", ["", "version 6", "short lender", "freeze"])
+def test_a_repo_is_refinanced_with_its_own_collateral(kind, obstacle):
+    world = before_trading(6 if obstacle == "version 6" else 7)
+    repos = repo(world, "bob", "alice", 1, 2, kind), repo(world, "bob", "carol", 2, 7, kind)
+    spend(world, alice=0, bob=0, carol=10_000 - (obstacle == "short lender"))
+    if obstacle == "freeze":
+        freeze = by_authority(power=Power.FREEZE, party=account("bob"), asset=CASH, catches_later=True)
+        world.do(freeze, "regulator", "court")
+    statuses(world, [])
+    assert repo_statuses(world, *repos) == (["RUNNING", "CANCELLED"] if obstacle else ["ENDED", "RUNNING"])
+    assert world.free("alice", CASH) == (0 if obstacle else 10_000)
+
+
+def test_a_repo_joins_a_circle_of_loans():
+    world, loans = before_trading(), [lent("alice", "carol", 2, 30), lent("carol", "bob", 2, 30)]
+    world.do(loans, "alice", "bob", "carol")
+    ending = repo(world, "bob", "alice", 1, 2)
+    spend(world, alice=0, bob=0, carol=0)
+    assert statuses(world, loans) == [RUNNING] * 2
+    assert (repo_statuses(world, ending), world.free("bob", BOND)) == (["ENDED"], 1_000)

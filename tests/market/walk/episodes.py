@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
+from itertools import pairwise
 
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release, Transfer
@@ -170,6 +171,19 @@ def loan(episode: Episode) -> None:
         episode.run_short(room.pick(episode.parties[:2]), episode.at(1, 13), episode.at(room.pick((2, 3)), 15))
     episode.critical_ms += [episode.at(days, 14) for days in (1, 1, 2)]
     episode.send(episode.at(3, 17))
+
+
+def circle(episode: Episode) -> None:
+    """Three parties without money lend to each other."""
+    room, parties = episode.room, episode.parties
+    terms = Terms.read(contract_terms.loan(room, episode.day, episode.day + 3, MARKET)).encode()
+    for sides in pairwise([*parties, parties[0]]):
+        episode.send(0, AgreeContract(*sides, room.salt(), terms))
+        episode.run_short(sides[0], episode.at(0, 13), episode.at(room.pick((1, 2, 3)), 14.5))
+    for days in range(4):
+        episode.critical_ms.append(episode.at(days, 14))
+        for hour in (14, 15, 17):
+            episode.send(episode.at(days, hour))
 
 
 def forward(episode: Episode) -> None:
@@ -427,7 +441,7 @@ def stop(episode: Episode) -> None:
         episode.send(end_ms + after_ms)
 
 
-BUSINESSES = (loan, loan, forward, income, chain, cycle, repo, clawback, custody, rights)
+BUSINESSES = (loan, circle, forward, income, chain, cycle, repo, clawback, custody, rights)
 DISTURBANCES = (
     closure,
     new_calendar,

@@ -1,4 +1,4 @@
-"""Settles late payments of several contracts that are covered together, but not one by one (rules version 7).
+"""Settles late payments of contracts and repos that are covered together, but not one by one (rules version 7).
 
 A desk repays one loan out of the next, whose lender may be waiting for a third. So nobody defaults at the first
 attempt, and each retry starts here:
@@ -8,14 +8,18 @@ attempt, and each retry starts here:
 3. Make each payment after those that fund it. Payments that form a circle are set off by their smallest amount.
 
 Units therefore move only between the two sides of a contract, and pass all guards. No guard sees a set-off, so an
-account that an order or a debt concerns takes part in none.
+account that an order or a debt concerns takes part in none. A repo counts as a contract here, and its own task brings
+it in (``repo/legs.py``).
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
 from itertools import islice
-from typing import Final
+from typing import Final, TypeAlias
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
@@ -42,43 +46,84 @@ _COST: Final = 4
 """The cost of reading one further contract, in settled legs."""
 
 
+@dataclass(frozen=True, slots=True)
+class DueStep:
+    """The movements that a contract must make together, and the function that records them as made."""
+
+    id: bytes
+    movements: Sequence[Movement]
+    record: Callable[[], None]
+
+    def debits(self) -> list[tuple[bytes, bytes]]:
+        """Return (account, asset) for each movement that needs free units."""
+        return [(x.source, x.asset) for x in self.movements if x.source and x.source_spot == FREE_SPOT]
+
+
+Candidates: TypeAlias = Iterator[tuple[bytes, Callable[[], DueStep | None]]]
+"""The late contracts that may bring an account an asset: each identifier, and the function that reads its step."""
+
+
 def settle_jointly(books: Books, place: BlockContext, row: ContractRow) -> tuple[bool, int]:
     """Make the covered payments among a late contract and those that fund it. Return whether any were, and the cost.
 
     If so, the tasks of the paid contracts and of this one are due at once.
     """
-    gathered, count = _gather(books, row)
-    cost, mark = _COST * count, books.savepoint()
-    group = _covered(books, place, [_charged(books, place, each) for each in gathered.values()]) if count else []
-    if all(each.terms.id == row.terms.id for each in group):
-        return False, cost
+    if not _is_plain(books, row):
+        return False, 0
+    paid, cost = settle_steps(books, place, _step_of(books, place, row), partial(late_contracts, books, place))
+    if paid and row.terms.id not in paid:
+        wake(books, row.terms.id, row, place.time_ms)
+    return bool(paid), cost
+
+
+def settle_steps(
+    books: Books, place: BlockContext, first: DueStep, find: Callable[[bytes, bytes], Candidates]
+) -> tuple[list[bytes], int]:
+    """Make the covered steps among ``first`` and those that fund it. Return their identifiers, and the cost."""
+    steps, seen = [first], {first.id}
+    for account, asset in (debit for step in steps for debit in step.debits()):
+        unseen = (each for each in find(account, asset) if each[0] not in seen)
+        for identifier, read in islice(unseen, MAX_CONTRACTS - len(seen)):
+            seen.add(identifier)
+            if step := read():
+                steps.append(step)
+    cost, mark = _COST * (len(seen) - 1), books.savepoint()
+    group = _covered(books, place, steps) if steps[1:] else []
+    if all(each is first for each in group):
+        return [], cost
     try:
-        _pay(books, place, group)
+        for each in group:
+            each.record()
+        _make(books, place, [movement for each in group for movement in each.movements])
     except Refused:
         books.roll_back_to(mark)
-        return False, cost
-    wake(books, row.terms.id, row, place.time_ms)
-    for each in (gathered[each.terms.id] for each in group):
-        due_ms = calendar_of(books, each.decoded_terms()).settlement_ms(each.owed_at // DAY)
-        note_late_income(books, place, each, due_ms)
-        paid = replace(each, status=ContractStatus.RUNNING, owed=(), deliveries=(), blocked="")
-        wake(books, each.terms.id, paid, place.time_ms)
-    return True, cost
+        return [], cost
+    return [each.id for each in group], cost
 
 
-def _gather(books: Books, first: ContractRow) -> tuple[dict[bytes, ContractRow], int]:
-    """Return the candidates in breadth-first order, by identifier, and the number of further contracts read."""
-    rows, seen = [first] if _is_plain(books, first) else [], {first.terms.id}
-    for row in rows:
-        for owed in row.owed:
-            keys = (key for key, _ in books.rows(LateReceipt, LateReceipt.prefix(owed.payer, owed.asset)))
-            for identifier in islice((key[49:] for key in keys if key[49:] not in seen), MAX_CONTRACTS - len(seen)):
-                seen.add(identifier)
-                other = require_contract(books, identifier)
-                is_queued = books.row(Due, due_key(other.next_ms, DueKind.CONTRACT, identifier)) is not None
-                if is_queued and _is_plain(books, other):
-                    rows.append(other)
-    return {row.terms.id: row for row in rows}, len(seen) - 1
+def late_contracts(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
+    def read(identifier: bytes) -> DueStep | None:
+        row = require_contract(books, identifier)
+        is_queued = books.row(Due, due_key(row.next_ms, DueKind.CONTRACT, identifier)) is not None
+        return _step_of(books, place, row) if is_queued and _is_plain(books, row) else None
+
+    for key, _ in books.rows(LateReceipt, LateReceipt.prefix(account, asset)):
+        yield key[49:], partial(read, key[49:])
+
+
+def _step_of(books: Books, place: BlockContext, row: ContractRow) -> DueStep:
+    def record() -> None:
+        due_ms = calendar_of(books, row.decoded_terms()).settlement_ms(row.owed_at // DAY)
+        note_late_income(books, place, row, due_ms)
+        paid = replace(row, status=ContractStatus.RUNNING, owed=(), deliveries=(), blocked="")
+        wake(books, row.terms.id, paid, place.time_ms)
+
+    charged, movements = _charged(books, place, row), []
+    for each in charged.owed:
+        terms = each.asset, each.payer, FREE_SPOT, row.other(each.payer), FREE_SPOT, each.total, Cause.OWNER, 0
+        is_outturn = row.is_outturn(books, place, each.asset)
+        movements.append(Movement(*terms, Purpose(charged, row.terms.id), is_owed=True, is_outturn=is_outturn))
+    return DueStep(row.terms.id, movements, record)
 
 
 def _is_plain(books: Books, row: ContractRow) -> bool:
@@ -96,44 +141,42 @@ def _charged(books: Books, place: BlockContext, row: ContractRow) -> ContractRow
     return row.owing(place, with_penalties(books, row, terms, patience))
 
 
-def _covered(books: Books, place: BlockContext, rows: list[ContractRow]) -> list[ContractRow]:
-    positions = Counter[tuple[bytes, bytes]]()
-    for account, asset in dict.fromkeys((each.payer, each.asset) for row in rows for each in row.owed):
+def _covered(books: Books, place: BlockContext, steps: list[DueStep]) -> list[DueStep]:
+    positions = Counter[tuple[bytes | None, bytes]]()
+    for account, asset in dict.fromkeys(debit for step in steps for debit in step.debits()):
         free = disposable(books, place, asset, account) - reserved_for_debts(books, place, account, asset)
         positions[account, asset] = max(0, free)
 
-    def book(row: ContractRow, sign: int) -> None:
-        for each in row.owed:
-            positions[each.payer, each.asset] -= sign * each.total
-            positions[row.other(each.payer), each.asset] += sign * each.total
+    def book(step: DueStep, sign: int) -> None:
+        for each in step.movements:
+            positions[each.source, each.asset] -= sign * each.amount * (each.source_spot == FREE_SPOT)
+            positions[each.target, each.asset] += sign * each.amount * (each.target_spot == FREE_SPOT)
 
-    for row in rows:
-        book(row, 1)
-    while short := [at for at, row in enumerate(rows) if any(positions[x.payer, x.asset] < 0 for x in row.owed)]:
-        book(rows.pop(short[-1]), -1)
-    return rows
+    for step in steps:
+        book(step, 1)
+    while short := [at for at, step in enumerate(steps) if any(positions[each] < 0 for each in step.debits())]:
+        book(steps.pop(short[-1]), -1)
+    return steps
 
 
-def _pay(books: Books, place: BlockContext, rows: list[ContractRow]) -> None:
-    payments = [(row, each.asset, each.payer, row.other(each.payer)) for row in rows for each in row.owed]
-    unpaid = dict(enumerate(each.total for row in rows for each in row.owed))
+def _make(books: Books, place: BlockContext, movements: list[Movement]) -> None:
+    sources = [(each.asset, each.source, each.source_spot) for each in movements]
+    targets = [(each.asset, each.target, each.target_spot) for each in movements]
+    unpaid = dict(enumerate(each.amount for each in movements))
     while unpaid:
         # Follow the funding backwards, to a payer who expects nothing more, or around a circle.
-        receipts = {(payments[at][1], payments[at][3]): at for at in unpaid}
+        receipts = {targets[at]: at for at in unpaid}
         path = [next(iter(unpaid))]
-        while (funding := receipts.get(payments[path[-1]][1:3])) is not None and funding not in path:
+        while (funding := receipts.get(sources[path[-1]])) is not None and funding not in path:
             path.append(funding)
         if funding is None:
-            row, asset, payer, payee = payments[path[-1]]
-            terms = asset, payer, FREE_SPOT, payee, FREE_SPOT, unpaid.pop(path[-1]), Cause.OWNER, 0
-            purpose, is_outturn = Purpose(row, row.terms.id), row.is_outturn(books, place, asset)
-            move(books, place, Movement(*terms, purpose, is_owed=True, is_outturn=is_outturn))
+            move(books, place, replace(movements[path[-1]], amount=unpaid.pop(path[-1])))
             continue
         circle = path[path.index(funding) :]
         amount = min(unpaid[at] for at in circle)
         for at in circle:
-            _, asset, payer, _ = payments[at]
-            if is_concerned(books, require_account(books, payer).flags, asset, payer):
+            asset, payer, _ = sources[at]
+            if payer and is_concerned(books, require_account(books, payer).flags, asset, payer):
                 raise Refused(Reason.ORDER_STOPS)
             unpaid[at] -= amount
         unpaid = {at: rest for at, rest in unpaid.items() if rest}

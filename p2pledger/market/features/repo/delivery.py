@@ -66,7 +66,7 @@ class Delivery:
 
     def make(self, books: Books, place: BlockContext) -> None:
         """Make all movements, or refuse. For use in transactions."""
-        for movement in self._movements(books):
+        for movement in self.movements(books):
             move(books, place, movement)
 
     def attempt(self, books: Books, place: BlockContext) -> Delay | None:
@@ -74,7 +74,7 @@ class Delivery:
         are short.
         """
         mark, why, short, is_forbidden = books.savepoint(), "", set(), False
-        for movement in self._movements(books):
+        for movement in self.movements(books):
             try:
                 move(books, place, movement)
             except Refused as refusal:
@@ -100,7 +100,7 @@ class Delivery:
                 found.add(row.money)
         return found
 
-    def _movements(self, books: Books) -> Iterator[Movement]:
+    def movements(self, books: Books) -> Iterator[Movement]:
         """Yield the net movements: releases first and new pledges last, so that the same units can serve both."""
         pledged, code, purpose = sorted(self.pledged.items()), self.operation, Purpose(self)
         for (asset, account, reference), amount in pledged:

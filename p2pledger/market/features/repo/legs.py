@@ -5,12 +5,15 @@
                    only while the seller alone is short
 
 Paired-off repos settle atomically. The two halves of a novation attempt that first, so the central counterparty needs
-no assets of its own. If that fails, each half settles separately.
+no assets of its own. If that fails, each half settles separately. From rules version 7 on, an unpaired repo whose side
+is short settles together with the late repos and contracts that fund it (``contracts/gridlock.py``).
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
+from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -19,12 +22,20 @@ from p2pledger.engine.ledger.rule import (
 )
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.reorganisations import closed_before
-from p2pledger.market.features.contracts.lateness import outage_ms
+from p2pledger.market.features.contracts.gridlock import (
+    MAX_CONTRACTS,
+    Candidates,
+    DueStep,
+    late_contracts,
+    settle_steps,
+)
+from p2pledger.market.features.contracts.lateness import is_blocked, outage_ms
 from p2pledger.market.features.contracts.proceeds import has_matured
 from p2pledger.market.features.repo.cover import margin_of
 from p2pledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.market.features.repo.delivery import Delivery
 from p2pledger.market.features.repo.income import actions_on, caught_up, is_held_back, since_agreed_start
+from p2pledger.market.features.repo.indexes import LATE_REPOS
 from p2pledger.market.features.repo.rows import (
     ON_TIME,
     Delay,
@@ -38,7 +49,10 @@ from p2pledger.market.features.repo.rows import (
     require_repo,
     unused_id,
 )
+from p2pledger.market.holdings.due import Due, DueKind, due_key
+from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.business_causes import BusinessCause
@@ -79,9 +93,50 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     if failure and group[-1].agreement != row.agreement:
         group = group[:1]
         failure = _attempt(books, place, group, today)
+    if failure and failure.short and len(group) == 1 and place.has(Gate.PAYMENTS_SETTLE_JOINTLY):
+        first = _due_step(books, place, group[0], today)
+        settled, joint_cost = settle_steps(books, place, first, partial(_funding, books, place))
+        cost += 2 * joint_cost  # A repo's step costs twice a contract's.
+        if settled:
+            failure = None if row.id in settled else _attempt(books, place, group, today)
     if failure:
         _postpone(books, place, calendar, group, failure)
     return cost
+
+
+def _funding(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
+    yield from late_contracts(books, place, account, asset)
+    for part in islice(key_parts(books.state, LATE_REPOS, account, b""), MAX_CONTRACTS):
+        for _, row in books.rows(RepoRow, RepoRow.prefix(part)):
+            if row.delay.short and asset in (row.money, *row.collateral):
+                yield row.id, partial(_late_step, books, place, row)
+
+
+def _late_step(books: Books, place: BlockContext, row: RepoRow) -> DueStep | None:
+    """Return the step of another late repo, unless its own task would do more than retry it."""
+    calendar = calendar_under(books, row.agreement)
+    today, assets = calendar.day_of(place.time_ms), [row.money, *row.collateral]
+    if not 0 < row.due_day <= today <= calendar.day_of(row.next_ms) or not calendar.is_business_day(today):
+        return None
+    if books.row(Due, due_key(row.next_ms, DueKind.REPO, row.id)) is None or _partner(books, row, today):
+        return None
+    if closed_before(books, assets, U64_MAX) or any(is_blocked(books, x) or has_matured(books, x) for x in assets):
+        return None
+    if is_held_back(books, place, [row]) or _starts_after_maturity(books, place, row):
+        return None
+    return _due_step(books, place, row, today)
+
+
+def _due_step(books: Books, place: BlockContext, row: RepoRow, today: int) -> DueStep:
+    def record(delivery: Delivery) -> None:
+        [current] = caught_up(books, place, [row])
+        _record_steps(books, place, [with_late_days(current, today)], today, delivery)
+
+    mark = books.savepoint()
+    record(delivery := Delivery())
+    movements = list(delivery.movements(books))
+    books.roll_back_to(mark)
+    return DueStep(row.id, movements, lambda: record(Delivery()))
 
 
 def _starts_after_closure(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> bool:
@@ -211,8 +266,7 @@ def release_idle_margin(books: Books, agreement: bytes, delivery: Delivery) -> b
     return True
 
 
-def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int) -> Delay | None:
-    mark, delivery = books.savepoint(), Delivery()
+def _record_steps(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int, delivery: Delivery) -> None:
     for row in group:
         for after in step(place, row, today, delivery, unused_id(books, row.id, b"next")):
             put_repo(books, place, since_agreed_start(books, place, row, after))
@@ -221,6 +275,11 @@ def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today:
     # Margin comes back with the last repurchase, so nobody needs that money twice.
     for agreement in sorted({row.agreement for row in group}):
         release_idle_margin(books, agreement, delivery)
+
+
+def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int) -> Delay | None:
+    mark, delivery = books.savepoint(), Delivery()
+    _record_steps(books, place, group, today, delivery)
     failure = delivery.attempt(books, place)
     if failure:
         books.roll_back_to(mark)

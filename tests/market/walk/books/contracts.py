@@ -84,7 +84,9 @@ class Contracts:
                         payment.amounts[asset] = payment.amounts.get(asset, 0) + (gain if units > 0 else -gain)
 
     def task(self, task: Task) -> Iterator[str]:
-        if task.kind is DueKind.CONTRACT and any(key[1:33] != task.reference for key, *_ in task.changed(ContractRow)):
+        if task.kind in (DueKind.CONTRACT, DueKind.REPO) and any(
+            key[1:33] != task.reference for key, *_ in task.changed(ContractRow)
+        ):
             yield from self._joint_payment(task)
             return
         deal = self.deals.get(task.reference) if task.kind in (DueKind.CONTRACT, DueKind.MARGIN) else None
@@ -134,7 +136,7 @@ class Contracts:
             if each.cause is Cause.OWNER:
                 gains[each.source, each.asset] += each.amount
                 gains[each.target, each.asset] -= each.amount
-        if any(gains.values()) and not has_fines:
+        if any(gains.values()) and not has_fines and task.kind is DueKind.CONTRACT:
             yield "a joint payment has moved other amounts than its contracts owed"
 
 

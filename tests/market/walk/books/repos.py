@@ -15,6 +15,7 @@ from math import floor
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.obligations.rows import DebtCause
 from p2pledger.market.features.repo.rows import AgreementRow, DebtRow, Delay, RepoRow, RepoStatus
 from p2pledger.market.holdings.buckets import Encumbrance
@@ -57,7 +58,10 @@ class Repos:
         if was.is_running and was.end_day and not was.rate_day and was.delay.short != (was.seller,):
             if _interest_days(now, now.end_day) > _interest_days(was, was.end_day):
                 yield f"{name(was.seller)} owes interest for a delay that it did not cause"
-        if is_alone and now.status is RepoStatus.ENDED:
+        others = [old for _, old, new in task.changed(RepoRow) if old and old.id != was.id and new.status != old.status]
+        self.counts["repos: joint steps"] += is_alone and bool(others)
+        may_set_off = others[1:] or any(x.agreement == was.agreement for x in others) or any(task.changed(ContractRow))
+        if is_alone and not may_set_off and now.status is RepoStatus.ENDED:
             self.counts["repurchase prices"] += 1
             due = _repurchase_price(now, today) - now.collateral.get(now.money, 0) * now.passes_title
             if (paid := task.paid(now.seller, now.buyer)[now.money]) != due:
