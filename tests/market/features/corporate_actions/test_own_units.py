@@ -1,11 +1,15 @@
 """An issuer that holds some of its own units funds only the payments to others, who are paid on time."""
 
+from dataclasses import replace
+
 import pytest
 
-from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.market.actions import ActionKind
-from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
-from tests.market.features.corporate_actions.servicing import ISSUER, announced, fund, market, row_of
+from p2pledger.primitives.chain.transactions import Define, Issue
+from p2pledger.primitives.market.actions import ActionKind, FundAction
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.names import AssetKind, asset_id
+from tests.market.features.corporate_actions.servicing import ISSUER, announced, coupon, fund, market, row_of
+from tests.market.features.parties.customers import BROKER, CAROL, open_sub, owned, with_customer
 from tests.market.market_world import CASH, SHARE, account
 from tests.market.trading import TODAY, affirm, instruct, leg
 
@@ -42,3 +46,20 @@ def test_treasury_shares_that_were_sold_with_the_dividend_bring_a_claim():
     fund(world, announced(world, **TERMS), 20_000)
     world.pass_days(3)
     assert (world.free("dave", CASH), world.free("issuer", CASH)) == (100, 79_900)
+
+
+@pytest.mark.parametrize("custody", ["share", "sub-account", "own omnibus account"])
+def test_treasury_shares_in_custody_hold_up_no_dividend(custody):
+    world, by = with_customer(market()), "broker" if custody == "own omnibus account" else "issuer"
+    asset = asset_id("DE0007164600@CSDC")
+    world.do(Define(asset, AssetKind.SECURITY, 0, account(by), "A share"), by, "csdc")
+    world.do(Issue(asset, BROKER, 60), by, "csdc")
+    world.do([Allocate(BROKER, b"", CAROL, asset, 20), Allocate(BROKER, b"", ISSUER, asset, 10)], "broker")
+    if custody == "sub-account":
+        open_sub(world, ISSUER)
+    action, due = replace(coupon(**TERMS | {"asset": asset}), by=account(by)), 300 if by == "broker" else 500
+    world.do([Issue(CASH, account(by), due), action], by, "csdc", "icbc")
+    world.do(FundAction(action.id, CASH, due), by)
+    world.pass_days(1.1)
+    assert (row_of(world, action).paid, owned(world, CASH)) == (due, 200)
+    assert owned(world, CASH, ISSUER) == (100 if by == "broker" else 0)
