@@ -12,7 +12,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
-from p2pledger.market.conditions.parties import holder_of, party_named, same_party
+from p2pledger.market.conditions.parties import customer_of, holder_of, party_named, same_party
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.approvals import ExecuteApproved
@@ -101,8 +101,15 @@ def is_expelled(books: Books, account: bytes) -> bool:
 
 
 def require_unexpelled(books: Books, accounts: Iterable[bytes]) -> None:
-    """Refuse with ``expelled``, naming the member, if one of these accounts belongs to an expelled member."""
+    """Refuse with ``expelled``, naming the member, if one of these accounts belongs to an expelled member.
+
+    A sub-account belongs to its broker and to its customer, and its refusal names neither.
+    """
     for account in accounts:
+        if (customer := customer_of(books, account)) and (
+            is_expelled(books, customer) or is_expelled(books, holder_of(books, account))
+        ):
+            raise Refused(Reason.EXPELLED)
         if is_expelled(books, account):
             party = party_named(books, holder_of(books, account))
             raise Refused(Reason.EXPELLED, "" if party is None else party.name)

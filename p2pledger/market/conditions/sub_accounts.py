@@ -38,15 +38,15 @@ def require_customer_business(
 ) -> None:
     """Refuse unless a sub-account's broker may sign this operation for it, or without an operation pay its fee.
 
-    A broker that is expelled, or whose omnibus account is frozen in all assets, may only wind down. That bears a
-    surcharge. Plain transactions can bear none, so the core refuses them too (``check_broker`` in ``execute.c``).
+    It may only wind down if it or the customer is expelled, or its omnibus account is frozen in all assets. That bears
+    a surcharge. Plain transactions can bear none, so the core refuses them too (``check_broker`` in ``execute.c``).
     """
     if operation is not None and (name := operation_name(type(operation))) not in CUSTOMER_OPERATIONS:
         raise Refused(Reason.BAD_CUSTODY, f"a sub-account cannot sign {name}")
     row = books.row(SubAccount, SubAccount.key(account))
     assert row is not None, "not a sub-account"
     is_frozen = is_omnibus_frozen(books, row.omnibus)
-    if is_frozen or is_expelled(books, holder_of(books, account)):
+    if is_frozen or is_expelled(books, holder_of(books, account)) or is_expelled(books, row.customer):
         place.effort.is_unusual = True
         is_plain = all(isinstance(each, Transfer | Lock | Release) for each in transaction)
         if is_plain or (operation is not None and not operation.is_allowed_for_expelled(account)):

@@ -7,6 +7,24 @@
 
 enum { OVER_KEY = 80, DEBT_KEY = 81 };
 
+/* Whether an account's row may end with the unusable key of a sub-account, which is all zeros after its first byte. */
+static int may_be_sub_account(struct p2l_span row)
+{
+    static const uint8_t zeros[8];
+    return row.size >= 32 && memcmp(row.data + row.size - 24, zeros, sizeof zeros) == 0;
+}
+
+/* A sub-account counts as expelled with its customer or its broker. Both are parties, and so are no sub-accounts. */
+static uint64_t inherited_flags(const struct p2l_state *state, const uint8_t *account)
+{
+    const uint8_t *broker, *customer = p2l_customer_of(state, account);
+    if (customer == NULL)
+        return 0;
+    if (!p2l_holder_of(state, account, &broker))
+        return UINT64_MAX;
+    return (p2l_account_flags(state, customer) | p2l_account_flags(state, broker)) & ACCOUNT_EXPELLED;
+}
+
 uint64_t p2l_account_flags(const struct p2l_state *state, const uint8_t *account)
 {
     struct p2l_span row;
@@ -15,7 +33,9 @@ uint64_t p2l_account_flags(const struct p2l_state *state, const uint8_t *account
     if (!p2l_state_get(state, ACCOUNTS, account, &row))
         return UINT64_MAX;
     reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) ? flags : UINT64_MAX;
+    if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &flags))
+        return UINT64_MAX;
+    return may_be_sub_account(row) ? flags | inherited_flags(state, account) : flags;
 }
 
 static int has_rows_over(const struct p2l_state *state, const uint8_t *prefix, size_t size)

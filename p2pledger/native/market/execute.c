@@ -478,7 +478,7 @@ static int check_broker(struct execution *execution, const struct p2l_row *row, 
         return UNDECIDED;
     if ((reason = check_authority(&broker, UINT64_MAX, signers, row->signature_count)) != P2L_REASON_OK)
         return reason;
-    if (is_frozen || (flags_of(&broker) & ACCOUNT_EXPELLED))
+    if (is_frozen || (p2l_account_flags(execution->state, account) & ACCOUNT_EXPELLED))
         return !row->plain ? UNDECIDED : is_frozen ? P2L_REASON_ORDER_STOPS : P2L_REASON_EXPELLED;
     if (row->call)
         return UNDECIDED;

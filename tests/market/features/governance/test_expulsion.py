@@ -19,7 +19,9 @@ from p2pledger.primitives.market.recovery import OrderRecovery, SetRecovery, Sta
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.credit import CheckVerdict
+from tests.market.features.exchange import venue
 from tests.market.features.governance.council import VOTERS, YES, council, enact, proposal, propose, rules, status, vote
+from tests.market.features.parties.customers import sale
 from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, account, opened, with_money
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, dvp, instruct, lock, matched, offer, salt
@@ -224,3 +226,29 @@ def test_a_customer_takes_the_units_of_its_sub_account(custody):
     assert custody.judged(replace(LEAVING, account=opening.id), "dealer", "broker")[0] != "ok"
     custody.do(PortHolding(POOL, CAROL, BOND, CAROL), "carol")
     assert custody.free("carol", BOND) == 100
+
+
+def test_an_expelled_customer_only_winds_down_through_its_broker(custody):
+    custody.do(opening := OpenSubAccount(POOL, bytes(16), CAROL), "broker")
+    custody.do(resting := replace(offer(lots=1), by=opening.id), "broker")
+    enact(custody, to.ExpelMember(CAROL))
+    plain = [Transfer(opening.id, BOB, BOND, 1), Transfer(BOB, opening.id, CASH, 9)]
+    for route in (plain, sale(opening.id, 1, 9), replace(resting, salt=salt())):
+        custody.refuse("expelled", route, "bob", "broker", rule="")
+    custody.do(WithdrawOffer(resting.id, opening.id), "broker")
+    custody.do([Allocate(POOL, CAROL, b"", BOND, 100), Transfer(POOL, CAROL, BOND, 100)], "broker", "pool")
+
+
+@pytest.mark.parametrize("member", [BROKER, CAROL], ids=["broker", "customer"])
+def test_nobody_else_makes_a_new_trade_with_the_sub_account_of_an_expelled_member(custody, member):
+    world = venue.listed(custody)
+    world.do(opening := OpenSubAccount(POOL, bytes(16), CAROL), "broker")
+    hers = opening.id
+    resting = replace(offer(lots=1), by=hers)
+    world.do([resting, replace(venue.ask("broker", 5, 20), by=hers), AuthoriseVenue(hers, SSE, True)], "broker")
+    enact(world, to.ExpelMember(member))
+    reported = replace(sale(hers, 1, 9)[0], by=SSE, origin=Origin.VENUE, counterparty=b"")
+    world.refuse("expelled", reported, "sse", rule="")
+    world.refuse("expelled", TakeOffer(resting.id, BOB, 1), "bob", rule="")
+    world.do(venue.bid("bob", 5, 20), "bob")
+    assert world.books.holding(BOND, hers).total == 100
