@@ -2,13 +2,22 @@
 
 import csv
 import io
+import sqlite3
+from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.market.index.reader import INDEX_FILE, IndexReader
+from p2pledger.market.index.shares import share_history
+from p2pledger.market.reading.access import Reading
+from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import at_noon
+from tests.services.web.conftest import bearer, keypair, served
 
 pytestmark = pytest.mark.slow
 
@@ -64,3 +73,29 @@ def test_a_customers_business_and_history(p2pledger, tmp_path):
         assert movements("broker-2") == []
         assert exported("broker-3") == [["broker-3"] * 3, ["broker-3"]]
         assert exported("broker-2") == [[], []]
+
+        def selected(reader):
+            out = tmp_path / f"of-customer-{reader}"
+            run("report", "export", "all", "--format", "csv", "--out", str(out), "--party", "broker-3", "--as", reader)
+            return {x.relative_to(out).parts[0] for x in out.rglob("*.csv") if account in x.read_text()}
+
+        [path] = (tmp_path / "broker-3" / "sub_accounts").rglob("*.csv")
+        [account] = [x["account"] for x in csv.DictReader(path.read_text().splitlines())]
+        assert selected("broker-3") >= {"movements", "holdings"}
+        assert selected("broker-2") == set()
+
+        index_file = min(cluster.directory.rglob(INDEX_FILE))
+        with served(index_file.parent.parent) as web:
+            tokens = [{}, *(bearer(web, keypair(cluster, name), name) for name in ("broker-3", "broker-2"))]
+            for path in ("parties/broker-3", "parties/broker-3/positions"):
+                assert [account in str(web.get(path, **each)) for each in tokens] == [False, True, False]
+            network_id = bytes.fromhex(web.get("status")["network_id"])
+
+        # Release 0.4.0 has left neither this row nor search keys for emptied shares.
+        with closing(sqlite3.connect(index_file, isolation_level=None)) as database:
+            database.execute("DELETE FROM meta WHERE name = 'unmarked_shares'")
+        with closing(IndexReader(index_file.parent, network_id)) as index:
+            index.marks, height = lambda _: (), index.height
+            read = Reading(index.at(height), SimpleNamespace(height=height), keypair(cluster, "broker-3").public_key)
+            fields = Fields((genesis_account_id("broker-3"), 0, height, b""), what="query", count=4)
+            assert [each.amount for each in share_history(index, read, fields).lines] == [437, 218, 0]

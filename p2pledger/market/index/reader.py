@@ -401,16 +401,22 @@ class IndexReader:
         """Yield (height, key, row) for all changes to keys with a prefix between two heights, by height and key."""
         return self._of_period(first, last, lambda layer, *heights: layer.changes(table, *heights, prefix))
 
+    @property
+    def last_without_share_marks(self) -> int:
+        """The last height that release 0.4.0 or earlier has indexed, without the search key ``ENDED_SHARE``."""
+        found = self._rows("SELECT value FROM meta WHERE name = 'unmarked_shares'")
+        return min(found[0][0], self.height) if found else self.height
+
+    def deletions(self, table: int, first: int, last: int) -> Iterator[tuple[int, bytes, bytes | None]]:
+        """Yield the changes of ``rows_between`` that delete a row."""
+        return self._of_period(first, last, lambda layer, *at: layer.changes(table, *at, b"", only_deletions=True))
+
     def deleted(self, table: int, last: int) -> Iterator[tuple[int, bytes, bytes]]:
         """Yield (height, key, row) for each row of a table that was deleted in the indexed blocks up to ``last``.
 
         The height is the last one at which the row existed.
         """
-
-        def deletions(layer: Layer, first: int, last: int) -> Iterator[tuple[int, bytes, bytes | None]]:
-            return layer.changes(table, first, last, b"", only_deletions=True)
-
-        for height, key, _ in self._of_period(self.base + 1, last, deletions):
+        for height, key, _ in self.deletions(table, self.base + 1, last):
             if (row := self.row(table, key, height - 1)) is not None:
                 yield height - 1, key, row
 

@@ -20,6 +20,9 @@ def share_history(index: IndexReader, newest: Reading, fields: Fields) -> ShareH
     customer, first, last = fields.binary("customer", 32), fields.integer("first"), fields.integer("last")
     after, last = optional(fields, "after", 56), min(last, newest.place.height)
     keys = {key for key, _ in newest.indexed(SHARES, {customer})}
+    if first < (unmarked := index.last_without_share_marks):
+        ended = index.deletions(Table.BENEFICIARIES, first + 1, unmarked)
+        keys.update(key for _, key, _ in ended if key[48:] == customer)
     for _, height, number in index.marks(customer[:8]):
         if number == ENDED_SHARE and height > first:
             keys.update(

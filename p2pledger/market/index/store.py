@@ -162,6 +162,7 @@ class Index(IndexReader):
                     upgrade.upgrade(self._queries, found, self._runs)
                 writer.execute(f"PRAGMA application_id = {APPLICATION_ID}")
                 writer.execute(f"PRAGMA user_version = {INDEX_FORMAT}")
+            writer.execute("INSERT OR IGNORE INTO meta SELECT 'unmarked_shares', coalesce(max(height), -1) FROM blocks")
         migrated = self._queries.rows("SELECT value FROM meta WHERE name = 'migrated'")
         self._legacy = (LegacyLayer(self._queries), migrated[0][0]) if migrated else None
         """For a migrated index, the reader of its old-format tables and the last height in them; otherwise None."""

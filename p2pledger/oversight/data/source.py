@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table
-from p2pledger.market.conditions.parties import Owner, accounts_of
+from p2pledger.market.conditions.parties import Owner, accounts_of, sub_accounts_of
 from p2pledger.market.index.past import Past
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import decode_trusted
@@ -69,6 +69,9 @@ class Source:
         self.is_whole = not (selection.asset or selection.party or self.scope)
         self.accounts = {selection.party, *accounts_of(self.books, selection.party)} if selection.party else set()
         """The accounts of the selected party after the last block."""
+        at_brokers = sub_accounts_of(self.books, selection.party) if selection.party else ()
+        self._sub_accounts = {each for each in at_brokers if scope is None or scope.looks_through(each)}
+        self.accounts |= self._sub_accounts
         self._owners = Owners(self, self.accounts)
         self.time_at = lru_cache(_REMEMBERED)(past.index.time_at)
         self.asset = lru_cache(_REMEMBERED)(self._asset)
@@ -101,7 +104,11 @@ class Source:
 
     def is_of_party(self, height: int, account: bytes) -> bool:
         """Return whether the account belonged to the selected party at a height. True if no party is selected."""
-        return self.selection.party in (b"", account, self._owners.party(account, height))
+        return account in self._sub_accounts or self.selection.party in (
+            b"",
+            account,
+            self._owners.party(account, height),
+        )
 
     def shows(self, height: int, asset: bytes, *accounts: bytes) -> bool:
         """Return whether the filters keep a row about this asset and these accounts, and the reader may see it."""

@@ -6,11 +6,11 @@ from collections import Counter, defaultdict
 from copy import copy
 from dataclasses import dataclass
 from decimal import Decimal
-from functools import cache, partial
+from functools import cache
 from typing import Final
 
 from p2pledger.market.catalogue import FEATURES
-from p2pledger.market.conditions.parties import accounts_of, holder_of
+from p2pledger.market.conditions.parties import accounts_of, holder_of, sub_accounts_in, sub_accounts_of
 from p2pledger.market.feature import NotApplicable
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.names import party_text
@@ -47,11 +47,20 @@ def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple
     """Return the exposures between parties, sorted by asset and then largest first.
 
     ``party`` keeps those with this party on either side. ``asset`` is an asset's 16 bytes, or the 12 of an ISIN.
+    A sub-account counts for its broker, except in its customer's own report, if the reader may look through it.
     """
+    at_brokers: set[bytes] = set()
     if party:
         read, holder = copy(read), holder_of(read.known, party)
-        read.subjects = frozenset((holder, *accounts_of(read.known, holder)))
-    named = cache(partial(party_text, read.known))
+        at_brokers.update(filter(read.scope.looks_through, sub_accounts_of(read.books, holder)))
+        own = holder, *accounts_of(read.known, holder)
+        of_customers = (each for account in own for _, each in sub_accounts_in(read.books, account))
+        read.subjects = frozenset((*own, *at_brokers, *of_customers))
+
+    @cache
+    def named(account: bytes) -> str:
+        return party_text(read.known, party if account in at_brokers else account)
+
     sums: defaultdict[tuple[str, str, bytes], Counter[str]] = defaultdict(Counter)
     for feature in FEATURES:
         for each in () if isinstance(feature.exposure, NotApplicable) else feature.exposure(read):

@@ -30,7 +30,7 @@ from p2pledger.market.conditions.orders import (
     end_order,
     name_of,
 )
-from p2pledger.market.conditions.parties import accounts_of, beneficial_owner_of, has_role, party_of
+from p2pledger.market.conditions.parties import accounts_of, beneficial_owner_of, has_role, party_of, sub_accounts_of
 from p2pledger.market.conditions.pools import cover_notes, require_no_pool_account
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.reorganisations import (
@@ -450,7 +450,8 @@ def _concerns(books: Books, order: OrderRow, party: bytes) -> bool:
     asset = require_asset(books, order.asset)
     held = {subject for subject, _ in order.over}  # It may hold the outturns of former holders.
     return party == asset.issuer or any(
-        account in held or books.holding(order.asset, account).total for account in {party, *accounts_of(books, party)}
+        account in held or books.holding(order.asset, account).total
+        for account in {party, *accounts_of(books, party), *sub_accounts_of(books, party)}
     )
 
 

@@ -13,8 +13,10 @@ from p2pledger.market.conditions.parties import SubAccount
 from p2pledger.market.features.orders.reports import accounts_concerned
 from p2pledger.market.history.causes import causes_of
 from p2pledger.market.overview import views
+from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.market.serving.queries import answer_about
+from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
@@ -122,3 +124,14 @@ def test_a_sub_accounts_events_do_not_name_the_order_over_its_customer():
     causes = causes_of(before, world.version, ((0, item) for item in outcome.told[0]))
     assert causes[hers] == [("regulatory_order", "", "clawback", b"", None)]
     assert hers not in accounts_concerned(world.books, seizure.id, world.row(OrderRow, seizure.id))
+
+
+def test_exposure_names_the_customer_only_to_entitled_readers(market):
+    def bonds_owed(who, party):
+        scope = reader(market.world, who, who)
+        read = Reading(market.world.version, market.world.place, scope.key, scope)
+        return [(x.debtor, x.creditor, x.trades) for x in exposures(read, party=party, asset=BOND) if x.trades]
+
+    assert bonds_owed("carol", CAROL) == bonds_owed("auditor", CAROL) == [("carol", "bob", 5)]
+    assert bonds_owed("auditor", BROKER) == bonds_owed("auditor", BOB) == [("broker", "bob", 5)]
+    assert bonds_owed("bob", CAROL) == []

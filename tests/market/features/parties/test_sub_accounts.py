@@ -11,10 +11,11 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.holders import sum_of
 from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.market.features.parties import sub_accounts
+from p2pledger.market.overview import tasks
 from p2pledger.primitives.chain.transactions import Issue, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.orders import Appeal, Power
 from p2pledger.primitives.market.parties import (
     AccountKind,
     Allocate,
@@ -26,6 +27,7 @@ from p2pledger.primitives.market.parties import (
     Tier,
 )
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority
 from tests.market.features.ballots import ballots
@@ -34,6 +36,7 @@ from tests.market.features.corporate_actions import reorganising, servicing
 from tests.market.features.exchange import venue
 from tests.market.features.parties.customers import BOB, BROKER, CAROL, DAVE, open_sub, owned, sale, with_customer
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded, in_bulk
+from tests.market.reading.queries import asked
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, calendar, lock, offer, salt
 
@@ -156,7 +159,7 @@ def business(seed, *, is_customer):
                 gross,
                 [*gross, lock(gross[0].id, "bob")],
                 sale(hers, units, 700, calendar="NET", **days),
-                [coupon, servicing.FundAction(coupon.id, CASH, 900_000)],
+                [coupon, Issue(CASH, coupon.by, 900_000)],
                 [reorganising.dated(world, reorganising.terms_of(reorganising.Kind.SPLIT, split, asset=BOND))],
                 [replace(by_authority(power=Power.FREEZE, **scope), **salted)],
                 [by_authority(power=Power.PARTIAL_FREEZE, asset=BOND, quantity=4 * units, **scope)],
@@ -164,7 +167,11 @@ def business(seed, *, is_customer):
             ]
         )
         ask = operations[0] if isinstance(operations[0], type(ask)) else ask
-        [receipt] = world.block(world.signed(operations, "broker", "bob", "issuer", "csdc", "regulator", "court"))
+        [receipt] = world.block(
+            world.signed(operations, "broker", "bob", "issuer", "csdc", "regulator", "court", "icbc")
+        )
+        if coupon in operations and not receipt.reason:
+            servicing.fund(world, coupon, 900_000)
         world.pass_days(random.choice((0.01, 0.01, 1)))
         yield receipt.reason, [world.books.holding(x, who) for x in (BOND, CASH) for who in (hers, BOB, DAVE, BROKER)]
     assert check_invariants(world.version) == []
@@ -175,3 +182,19 @@ def test_a_customer_ends_with_the_same_holdings_as_a_direct_owner(seed):
     steps = list(business(seed, is_customer=True))
     assert steps == list(business(seed, is_customer=False))
     assert sum(not reason for reason, _ in steps) > 12
+
+
+def test_a_brokers_tasks_say_when_they_leave_sub_accounts_out(monkeypatch):
+    world = with_customer()
+    accounts = {open_sub(world), open_sub(world, DAVE)}
+    world.do([step for each in accounts for step in sale(each, 999, 1, settle_day=TODAY + 1)], "broker", "bob")
+    assert {x.account for x in asked(world, "broker", Tasks, "tasks", BROKER).lines} == accounts
+    monkeypatch.setattr(tasks, "MAX_SUB_ACCOUNTS", 1)
+    assert asked(world, "broker", Tasks, "tasks", BROKER).lines[-1].what == "check_sub_accounts"
+    assert not asked(world, "bob", Tasks, "tasks", BROKER).lines
+
+
+def test_a_customer_appeals_an_order_over_the_asset_in_its_sub_account():
+    open_sub(world := with_customer())
+    world.do(order := by_authority(power=Power.FREEZE, asset=BOND, catches_later=True), "regulator", "court")
+    world.do(Appeal(order.id, CAROL, bytes(32)), "carol")
