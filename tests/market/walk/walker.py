@@ -9,6 +9,7 @@ from functools import lru_cache
 
 from p2pledger.engine.ledger import books
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
+from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import DAY_MS
@@ -152,6 +153,10 @@ class Walker:
             if number % 2:
                 retention.ask_views(stage)
         for days in _PAUSES_DAYS if retention.leaks(stage) else ():  # Business may have ended in the last pause.
+            # Each pause is an outage, which renews a grace period and so keeps its register closed.
+            end_ms = max((row.grace_end_ms for _, row in stage.books.rows(Closure)), default=0)
+            while stage.now_ms < end_ms:
+                self.send([], max(stage.now_ms + 1, min(end_ms, next_work_ms(stage.version) or end_ms)))
             self.pause(days)
         assert not (leaks := retention.leaks(stage)), f"finished rows stay in the state: {dict(leaks)}"
         self.tally.others["legs that left no finished row"] += 1
