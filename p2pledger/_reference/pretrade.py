@@ -93,9 +93,16 @@ def _is_on(tables: Tables, venue: bytes, asset: bytes) -> bool:
     return row is not None and row.switch()
 
 
-def _is_ordered(tables: Tables, account: bytes, asset: bytes) -> bool:
-    subjects = account, _customer(tables, account) or _holder(tables, account)
-    return any(any(tables.rows(_ORDERS_OVER, each + named)) for each in subjects for named in (asset, bytes(16)))
+def _frozen(tables: Tables, account: bytes, asset: bytes) -> int:
+    """Return the most that regulatory orders can hold. Any order but a freeze counts as holding everything."""
+    total = 0
+    for subject in {account, _customer(tables, account) or _holder(tables, account)}:
+        for _, value in (*tables.rows(_ORDERS_OVER, subject + asset), *tables.rows(_ORDERS_OVER, subject + bytes(16))):
+            row = Reader(value, 0, len(value))
+            row.versioned(7)
+            holds, _base, takes, all_hold, all_take = (row.uint() for _ in range(5))
+            total += UINT64_MAX if takes or all_take else holds + all_hold or UINT64_MAX
+    return total
 
 
 def _permitted(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: bytes) -> int:
@@ -139,21 +146,24 @@ def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: by
     if kind == _SECURITY and not _is_on(tables, venue, asset):
         return _VENUE_OFF, 0
     is_authorised = _row(tables, _AFFIRMATIONS, venue + account, 4) is not None
-    position = _position(tables, time_ms, venue, account, asset)
-    if not is_authorised and position is None:
+    is_capped, most = _position(tables, time_ms, venue, account, asset) or (False, 0)
+    if not is_authorised and not is_capped:
         return _NOT_AUTHORISED, 0
     flags = account_row.uint()
-    if flags & _EXPELLED or asset_flags & _RESTRICTING or (flags & _ORDERED and _is_ordered(tables, account, asset)):
+    free = _amount(_row(tables, TABLE_HOLDINGS, asset + account, 3))
+    own = max(0, free - _amount(_row(tables, _BENEFICIARIES, account + asset + _NOBODY, 2)))
+    frozen = _frozen(tables, account, asset) if flags & _ORDERED else 0
+    unfrozen = own + most - frozen if frozen else UINT64_MAX
+    if flags & _EXPELLED or asset_flags & _RESTRICTING or own < frozen:
         return _RESTRICTED, 0
 
-    is_capped, most = position or (False, 0)
-    if is_capped or not is_authorised:
+    if is_capped:
         bound, more = _COMMITMENT, 0
     elif (credit := _under_limit(tables, _CREDIT_ROW + account + asset + _NOBODY)) is not None:
         bound, more = _CREDIT_LINE, credit
     else:
-        free = _amount(_row(tables, TABLE_HOLDINGS, asset + account, 3))
-        bound, more = _HOLDING, max(0, free - _amount(_row(tables, _BENEFICIARIES, account + asset + _NOBODY, 2)))
+        bound, more = _HOLDING, own
     most = min(most + more, UINT64_MAX)
-    at_venue = _under_limit(tables, _VENUE_ROW + account + asset + venue)
-    return (bound, most) if at_venue is None or at_venue >= most else (_VENUE_LIMIT, at_venue)
+    if (at_venue := _under_limit(tables, _VENUE_ROW + account + asset + venue)) is not None and at_venue < most:
+        bound, most = _VENUE_LIMIT, at_venue
+    return (bound, most) if most <= unfrozen else (_RESTRICTED, unfrozen)

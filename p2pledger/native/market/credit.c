@@ -109,6 +109,7 @@ int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *r
         if ((position.binds && !is_covered[i]) || read_use(journal->state, row->id, i, &use) != 0)
             return 0;
         use.committed = is_covered[i] ? legs[i].amount : p2l_credit_available(&position);
+        is_covered[i] &= position.binds || dealings->rules_version < GATE_REVOKED_AUTHORITY_ENDS;
         position.amount = position.amount > use.committed ? position.amount - use.committed : 0;
         if (use.committed > 0 && !(add_used(journal, &position, use.committed) && write_use(journal, &use)))
             return 0;

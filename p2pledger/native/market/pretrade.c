@@ -43,13 +43,43 @@ static int read_own(const struct p2l_state *state, const uint8_t *account, const
     return 1;
 }
 
-/* What is available, and the verdict on an amount above it. */
+/* The most that regulatory orders can hold of a holding. Any order but a freeze counts as holding everything. */
+static uint64_t sum_frozen(const struct p2l_state *state, const uint8_t *account, const uint8_t *asset)
+{
+    const uint8_t *owner;
+    uint64_t sum = 0;
+    if (p2l_state_width(state, ORDERS_OVER) != 80 || p2l_state_width(state, OWNERS) != 32 ||
+        !p2l_beneficial_owner_of(state, account, &owner))
+        return UINT64_MAX;
+    for (int i = 0; i < (memcmp(owner, account, 32) ? 4 : 2); i++) {
+        uint8_t prefix[48] = {0}; /* The account or its owner, then all assets or this one. */
+        struct p2l_cursor cursor;
+        struct p2l_span key, row;
+        memcpy(prefix, i < 2 ? account : owner, 32);
+        if (i % 2)
+            memcpy(prefix + 32, asset, 16);
+        p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, NULL);
+        while (p2l_cursor_next(&cursor, &key, &row)) {
+            enum { HOLDS, BASE, TAKES, ALL_HOLD, ALL_TAKE, COUNT };
+            uint64_t over[COUNT];
+            if (read_numbers(state, ORDERS_OVER, key.data, 7, over, COUNT) != 1 || over[TAKES] || over[ALL_TAKE] ||
+                !(over[HOLDS] || over[ALL_HOLD]) || over[HOLDS] > UINT64_MAX - sum ||
+                over[ALL_HOLD] > UINT64_MAX - sum - over[HOLDS])
+                return UINT64_MAX;
+            sum += over[HOLDS] + over[ALL_HOLD];
+        }
+    }
+    return sum;
+}
+
+/* What is available, and the verdict on an amount above it. Under a freeze, `unfrozen` is set to a further bound. */
 static int find_bound(const struct p2l_state *state, const struct p2l_conditions *conditions, uint64_t time_ms,
-                      const uint8_t *venue, const uint8_t *account, const uint8_t *asset, uint64_t *available)
+                      const uint8_t *venue, const uint8_t *account, const uint8_t *asset, uint64_t *available,
+                      uint64_t *unfrozen)
 {
     struct p2l_credit position, limit;
     struct p2l_affirmation said;
-    uint64_t account_flags, flags_and_kind[2], more = 0;
+    uint64_t account_flags, flags_and_kind[2], more = 0, frozen;
     const int has_account = read_numbers(state, ACCOUNTS, account, 3, &account_flags, 1);
     const int has_asset = read_numbers(state, ASSETS, asset, 8, flags_and_kind, 2);
     const int is_authorised = p2l_affirmation_read(state, venue, account, &said);
@@ -65,11 +95,18 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
     is_on = flags_and_kind[1] == KIND_SECURITY ? p2l_venue_is_on(conditions, venue, asset) : 1;
     if (is_on != 1)
         return is_on < 0 ? UNREADABLE : VERDICT_VENUE_OFF;
-    if (!is_authorised && !is_open)
+    if (!is_authorised && !(is_open && position.binds))
         return VERDICT_NOT_AUTHORISED;
-    if ((account_flags & ACCOUNT_EXPELLED) || (flags_and_kind[0] & RESTRICTING) ||
-        p2l_is_concerned(state, account_flags & ACCOUNT_ORDERED, asset, account, account))
+    if ((account_flags & ACCOUNT_EXPELLED) || (flags_and_kind[0] & RESTRICTING))
         return VERDICT_RESTRICTED;
+    if ((account_flags & ACCOUNT_ORDERED) && (frozen = sum_frozen(state, account, asset)) > 0) {
+        if (!read_own(state, account, asset, unfrozen))
+            return UNREADABLE;
+        /* Committed units settle through the free ones, where an uncovered freeze would catch them. */
+        if (*unfrozen < frozen)
+            return VERDICT_RESTRICTED;
+        *unfrozen = *unfrozen - frozen + (is_open ? p2l_credit_available(&position) : 0);
+    }
 
     if (is_authorised && !(is_open && position.binds)) {
         if (p2l_credit_read(state, LIMIT_CREDIT, account, asset, venue, &limit) < 0)
@@ -119,11 +156,12 @@ int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint
         p2l_state_width(state, CREDIT) != P2L_CREDIT_KEY || (conditions = p2l_conditions_open(state, time_ms)) == NULL)
         return 0;
     for (i = 0; i < count; i++) {
-        uint64_t most, permitted;
-        int bound = find_bound(state, conditions, time_ms, venue, accounts + 32 * i, assets + 16 * i, &most);
+        uint64_t most, permitted, unfrozen = UINT64_MAX;
+        int bound = find_bound(state, conditions, time_ms, venue, accounts + 32 * i, assets + 16 * i, &most, &unfrozen);
         if (bound == UNREADABLE)
             break;
-        if ((permitted = find_permitted(state, conditions, venue, accounts + 32 * i, assets + 16 * i, most)) < most) {
+        permitted = find_permitted(state, conditions, venue, accounts + 32 * i, assets + 16 * i, most < unfrozen ? most : unfrozen);
+        if (permitted < most) {
             bound = VERDICT_RESTRICTED;
             most = permitted;
         }

@@ -163,13 +163,14 @@ def _require_may_sign_for(
     """Refuse unless the book's venue may enter orders for the account. Return the position that the order draws on."""
     position = Position(operation.account, row.money if operation.side is Side.BUY else row.security, row.venue)
     commitment, is_venue = position.read(books), operation.by == row.venue
+    is_authorised = is_venue and has_authorised(books, row.venue, operation.account)
     if commitment is not None and place.time_ms >= commitment.ends_ms:
         commitment = None
     if is_venue and commitment is not None and place.has(Gate.RESERVATIONS_SERVE_BOOKS):
-        if commitment.is_capped or position.available(books, commitment):
+        if commitment.is_capped or (is_authorised and position.available(books, commitment)):
             place.effort.is_unusual = True
             return position
-    if not is_venue or not has_authorised(books, row.venue, operation.account):
+    if not is_authorised:
         raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")
     if commitment is not None and commitment.is_capped:
         raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(position.asset)}")
@@ -178,11 +179,9 @@ def _require_may_sign_for(
 
 def _draw_position(books: Books, place: BlockContext, position: Position, needed: int, released: int) -> None:
     """Free a position's units for an order's reserve. ``released`` come from the venue's order that it replaces."""
-    row, is_authorised = position.read(books), has_authorised(books, position.venue, position.account)
+    row = position.read(books)
     assert row is not None, "the position was read before"
-    if is_authorised or row.is_capped:
-        needed = max(0, needed - released)
-    row, part = position.draw(books, row, needed, is_whole=not is_authorised)
+    row, part = position.draw(books, row, max(0, needed - released))
     position.write(books, replace(row, freed=min(row.freed + part, U64_MAX)))
     position.give_back(books, place, row, part, ReleaseUnits.code)
 

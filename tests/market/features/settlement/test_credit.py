@@ -272,9 +272,11 @@ def test_the_rest_returns_on_request_or_at_midnight_and_open_trades_keep_theirs(
 
 
 @pytest.mark.parametrize("venues", [("sse", "szse"), ("szse", "sse")])
+@pytest.mark.parametrize("rules_version", [6, 7])
 def test_of_two_venues_that_reserve_the_same_units_in_one_block_one_is_refused(
-    world: World, venues: tuple[str, str]
+    world: World, venues: tuple[str, str], rules_version: int
 ) -> None:
+    world.rules_version = rules_version
     authorise(world, "alice")
     assert [checked(world, ALICE, BOND, 700, account(name)) for name in venues] == [("ok", 1_000)] * 2, "advice"
     receipts = world.block(*(world.signed(ReserveUnits(account(name), ALICE, BOND, 700), name) for name in venues))
@@ -282,8 +284,8 @@ def test_of_two_venues_that_reserve_the_same_units_in_one_block_one_is_refused(
     first, second = map(account, venues)
     assert checked(world, ALICE, BOND, 700, second) == ("holding", 300)
 
-    # The promise holds, whatever she and her broker do next.
-    world.do([ReleaseUnits(ALICE, ALICE, first, BOND), AuthoriseVenue(ALICE, first, False)], "alice")
+    # The promise holds, whatever she and her broker do next. From version 7 on, a revocation would end it.
+    world.do([ReleaseUnits(ALICE, ALICE, first, BOND), AuthoriseVenue(ALICE, first, rules_version >= 7)], "alice")
     world.do(Transfer(ALICE, CAROL, BOND, 300), "alice")
     world.refuse("insufficient_free", Transfer(ALICE, CAROL, BOND, 1), "alice")
     grant(world, CREDIT, "broker", "alice", BOND, 0)

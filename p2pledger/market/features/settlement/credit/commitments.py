@@ -7,7 +7,7 @@ A position has three parts:
     unused     the holder may withdraw them at any time
 
 A position committed by the holder is *capped*: the venue's trades can use only these units. A position created only by
-the venue's reservations is uncapped, and keeps no unused units.
+the venue's reservations is uncapped, and keeps no unused units. It binds only while the venue has authority.
 
 A regulatory order that seizes committed units ends the position and frees all its units. Open trades still count as
 used, so ``used`` may exceed the balance; they settle from free units, or fail.
@@ -26,6 +26,7 @@ from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -61,6 +62,10 @@ class CommitmentRow(PartRow):
     def spot(self) -> Spot:
         return Spot(Bucket.COMMITTED, self.reference)
 
+    def is_consent(self, place: BlockContext) -> bool:
+        """Return whether the venue may use these units without the account's authority."""
+        return self.is_capped or not place.has(Gate.REVOKED_AUTHORITY_ENDS)
+
 
 @dataclass(frozen=True, slots=True)
 class Position(PartRow):
@@ -94,15 +99,13 @@ class Position(PartRow):
     def unused(self, books: Books, row: CommitmentRow) -> int:
         return max(0, self.available(books, row) - row.reserved)
 
-    def draw(
-        self, books: Books, row: CommitmentRow, amount: int, *, is_whole: bool = False
-    ) -> tuple[CommitmentRow, int]:
+    def draw(self, books: Books, row: CommitmentRow, amount: int) -> tuple[CommitmentRow, int]:
         """Return the row after a new trade has used its reservation, and the part of the amount that is covered.
 
-        Refuse with ``over_limit`` if a part is uncovered although the position is capped, or ``is_whole`` is set.
+        Refuse with ``over_limit`` if a part is uncovered although the position is capped.
         """
         part = min(amount, self.available(books, row))
-        if part < amount and (row.is_capped or is_whole):
+        if part < amount and row.is_capped:
             raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(self.asset)}")
         return replace(row, reserved=max(0, row.reserved - part)), part
 

@@ -17,6 +17,7 @@ from p2pledger.market.features.settlement.credit.commitments import Position, op
 from p2pledger.market.features.settlement.rows import AffirmationRow, affirmation_key
 from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.market.reading.indexes import request_indexing
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
 from p2pledger.primitives.market.parties import Role
@@ -198,15 +199,18 @@ class ReleaseUnitsRule:
         row = position.read(books)
         if row is None or place.time_ms >= row.ends_ms:
             raise Refused(Reason.UNKNOWN_LIMIT)
-        by_venue = operation.by == operation.venue
-        most = row.reserved if by_venue else position.unused(books, row)
+        is_authorised = books.row(AffirmationRow, affirmation_key(operation.venue, operation.account)) is not None
+        is_reservation = operation.by == operation.venue or not (is_authorised or row.is_consent(place))
+        most = row.reserved if is_reservation else position.unused(books, row)
         if operation.amount > most:
             there = amount_text(most, require_asset(books, operation.asset).decimals)
-            raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"{there} are {'reserved' if by_venue else 'unused'}")
-        if by_venue:
+            raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"{there} are {'reserved' if is_reservation else 'unused'}")
+        if is_reservation:
             row = replace(row, reserved=most - (operation.amount or most))
         elif operation.amount:
             position.give_back(books, place, row, operation.amount, operation.code)
+        elif row.reserved and not is_authorised and place.has(Gate.REVOKED_AUTHORITY_ENDS):
+            position.give_back(books, place, row, most, operation.code)  # The reservation rests on the commitment.
         else:
             row = replace(row, is_capped=False)
         return_unused(books, place, position, row, operation.code)

@@ -144,7 +144,8 @@ def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: I
             if part:
                 position.write(books, _used(commitment, part))
                 _put_use(books, identifier, index, UseRow(part))
-        is_covered[leg.giver] = is_covered.get(leg.giver, True) and part == leg.amount
+        is_consent = commitment is not None and commitment.is_consent(place)
+        is_covered[leg.giver] = is_covered.get(leg.giver, True) and part == leg.amount and is_consent
     for giver, covered in is_covered.items():
         if covered and not (said := require_participant(books, identifier, giver)).affirmed:
             books.put(AffirmationRow, affirmation_key(identifier, giver), replace(said, affirmed=True))
