@@ -6,7 +6,7 @@ row (``native/market/calendars.c``): keep both in sync.
 
 from __future__ import annotations
 
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -18,6 +18,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.forms import since
 
 __all__ = [
     "MOST_MEMBERS",
@@ -72,6 +73,8 @@ class MarketRow(PartRow):
     greatest_age: int
     terms: int = 1
     members: int = 0
+    needs_currency: Annotated[bool, since(7)] = False
+    """Whether it was agreed when prices had currencies (``Valuation.needs_currency``)."""
 
     @property
     def id(self) -> bytes:

@@ -19,7 +19,7 @@ from itertools import product
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import Asset, PartRow, Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.instruments import instrument_of
 from p2pledger.market.conditions.published import Published, PublishedValue, not_observed
 from p2pledger.market.contracts.decimals import ONE
@@ -73,14 +73,13 @@ def implied_currency(books: Books, asset: bytes, assumed: str = "") -> str:
         return described.currency
     if assumed:
         return assumed
-    found, after = "", None
+    found, after = {currency_of(key) for table, key in books.written_keys() if table is Table.ASSETS} | {""}, None
     for _ in range(_MAX_SEEKS):
-        if (first := next(books.rows(Asset, after=after), None)) is None:
-            return found
-        key = first[0]
-        if (currency := currency_of(key)) and found:
+        if len(found) > 2:
             break
-        found = found or currency
+        if not (page := books.scan_stored(Table.ASSETS, b"", after, 1)):
+            return max(found)
+        found.add(currency_of(key := page[0][0]))
         # A money sorts before the ISINs that begin with its code, and no code ends in a digit.
         after = key[:2] + max(key[2:3], b"9") + b"\xff" * 13
     return ""
@@ -132,6 +131,11 @@ class Quotes:
         for quote in self.of(asset):
             return quote
         raise not_observed(price_name(self.books, asset, self.money, self.assumed_currency), self.day, "a valuation")
+
+    def has_pairs(self, asset: bytes) -> bool:
+        """Return whether one of the publishers has quoted an asset in a named money."""
+        keys = (_pairs_key(each, asset, self.money) for each in self.published.publishers)
+        return any(self.books.row(PublishedPairs, key) is not None for key in keys)
 
     def of(self, asset: bytes) -> Iterator[Quote]:
         """Yield an asset's usable prices, in order of precedence."""

@@ -88,6 +88,11 @@ class Valuation:
     """The rules version of the block."""
     assumed_currency: str = ""
     """See ``Quotes``."""
+    needs_currency: bool = True
+    """False for business from before rules version 7, which was agreed on bare prices in ``money``.
+
+    It keeps that reading of an ambiguous price until a publisher quotes the asset in a named money.
+    """
 
     def price(self, asset: bytes, haircut: int = NO_RATE) -> Fraction:
         """Return the price of an asset's smallest unit in the money's smallest units, less a
@@ -102,6 +107,8 @@ class Valuation:
             published = Fraction(ONE)
         elif Gate.PRICES_HAVE_CURRENCIES.applies(self.rules_version):
             quotes = Quotes(self.books, self.told, self.money, self.day, int(self.is_historic), self.assumed_currency)
+            if not self.needs_currency and not quotes.has_pairs(asset):
+                quotes = replace(quotes, assumed_currency=currency_of(self.money))
             published = max(Fraction(0), quotes.best(asset).value * ONE)
         else:
             published = max(Fraction(0), self.told.price(asset, self.day, is_historic=self.is_historic))

@@ -78,12 +78,15 @@ static int read_netting(const struct p2l_state *state, struct p2l_calendar *cale
     uint64_t minute;
     struct p2l_reader reader;
     struct p2l_span row;
+    uint64_t fields, version;
 
     memcpy(key + 1, calendar->key, sizeof calendar->key);
     if (p2l_state_width(state, NETTING) != sizeof key || !p2l_state_get(state, NETTING, key, &row))
         return 1;
     reader = p2l_reader_over(row);
-    if (!p2l_read_versioned(&reader, 1 + NETTING_MARKET_FIELDS) || !p2l_read_uint(&reader, &calendar->cycle) ||
+    /* Later rules versions append fields that the core does not need. */
+    if (!p2l_read_array(&reader, &fields) || fields <= NETTING_MARKET_FIELDS || !p2l_read_uint(&reader, &version) ||
+        !p2l_read_uint(&reader, &calendar->cycle) ||
         !p2l_read_uint(&reader, &calendar->netting) || !p2l_read_array(&reader, &calendar->cycle_count) ||
         calendar->cycle_count > sizeof calendar->cycle_minutes / sizeof *calendar->cycle_minutes)
         return 0;

@@ -20,7 +20,7 @@ published values and not discounted, so the sum is what performing would cost if
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import field
 from fractions import Fraction
 from math import ceil
@@ -53,7 +53,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.contracts import AgreeMargin
+from p2pledger.primitives.market.contracts import AgreeMargin, Eligible
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 
 
@@ -126,6 +126,22 @@ def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
     return state
 
 
+def valuation_of(
+    books: Books,
+    place: BlockContext,
+    contract: Contract,
+    money: bytes,
+    today: int,
+    received: Collection[Eligible] = (),
+    *,
+    is_only_money: bool = True,
+) -> Valuation:
+    """Return the valuation of a contract's collateral and debts. Bare prices cannot serve several monies."""
+    needs_currency = contract.has(Gate.PRICES_HAVE_CURRENCIES) or not is_only_money
+    prices = books, contract.observed, money, today, received
+    return Valuation(*prices, rules_version=place.rules_version, needs_currency=needs_currency)
+
+
 def value_of(
     books: Books, place: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, today: int
 ) -> int:
@@ -167,7 +183,7 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     left = {asset: amount for (account, asset), amount in (pledged - taken).items() if account == defaulter}
     monies, received = ([margin.terms.money], margin.received) if margin else (_monies_among(books, place, balance), ())
     for money in monies:
-        valuation = Valuation(books, contract.observed, money, today, received, rules_version=place.rules_version)
+        valuation = valuation_of(books, place, contract, money, today, received, is_only_money=len(monies) == 1)
         eligible = [each.asset for each in margin.eligible] if margin else []
         for asset in (*(each for each in eligible if each in left), *(each for each in left if each not in eligible)):
             if (debt := debts[defaulter, money]) <= 0:
@@ -302,8 +318,9 @@ def _net(
     books: Books, place: BlockContext, contract: Contract, amounts: Mapping[bytes, int], today: int
 ) -> dict[bytes, int] | None:
     """Return the net value of these amounts in the first of their monies in which all have a price; else None."""
-    for money in _monies_among(books, place, amounts):
-        valuation = Valuation(books, contract.observed, money, today, rules_version=place.rules_version)
+    monies = _monies_among(books, place, amounts)
+    for money in monies:
+        valuation = valuation_of(books, place, contract, money, today, is_only_money=len(monies) == 1)
         prices = {asset: price for asset in amounts if (price := valuation.price_or_par(asset)) is not None}
         if len(prices) == len(amounts):
             return {money: int(sum(amount * prices[asset] for asset, amount in amounts.items()))}

@@ -26,7 +26,7 @@ from p2pledger.market.conditions.valuation import Valuation, is_haircut
 from p2pledger.market.contracts.moments import DAY, day_of
 from p2pledger.market.contracts.running import Contract
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.features.contracts.close_out import value_of, wind_up
+from p2pledger.market.features.contracts.close_out import valuation_of, value_of, wind_up
 from p2pledger.market.features.contracts.forfeiture import close_out, exposure_of
 from p2pledger.market.features.contracts.lateness import is_at_fault, outage_ms
 from p2pledger.market.features.contracts.rows import (
@@ -133,9 +133,7 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
     if not calendar.is_business_day(today):
         _wake(books, margin, next_day_ms)
         return
-    valuation = Valuation(
-        books, contract.observed, terms.money, today, margin.received, rules_version=place.rules_version
-    )
+    valuation = valuation_of(books, place, contract, terms.money, today, margin.received)
     keeps_debts = place.has(Gate.CONTRACT_DEBTS_SURVIVE)
     if keeps_debts:
         exposure = value_of(books, place, row, terms, contract, today)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from fractions import Fraction
+from functools import partial
 from math import ceil
 from typing import Annotated, ClassVar, Final
 
@@ -143,7 +144,8 @@ class Prices:
     """Prices in the money of a market, on the day of a time."""
 
     def __init__(self, books: Books, market: MarketRow, time_ms: int, rules_version: int = NEWEST_RULES) -> None:
-        self._books, self._market, self._time_ms, self._rules_version = books, market, time_ms, rules_version
+        self._books, self._market, self._time_ms = books, market, time_ms
+        self._valuation = partial(Valuation, books, rules_version=rules_version, needs_currency=market.needs_currency)
         self._day = require_calendar(books, market.name).day_of(time_ms)
         self._published = Published(books=books, publishers=market.publishers, greatest_age=market.greatest_age)
         self._newest: dict[bytes, Fraction | None] = {}
@@ -152,8 +154,7 @@ class Prices:
         books, market = self._books, self._market
         outturn = books.row(CoverOutturn, CoverOutturn.key(market.id, asset))
         received = () if outturn is None else (Eligible(asset, outturn.haircut),)
-        valuation = Valuation(books, published, market.money, self._day, received, rules_version=self._rules_version)
-        return valuation.price(asset, haircut)
+        return self._valuation(published, market.money, self._day, received).price(asset, haircut)
 
     def _fix(self, price: Callable[[Published], Fraction]) -> Fraction | None:
         """Return a price as published by this object's time, so that all steps of a close-out agree.
@@ -191,8 +192,8 @@ class Prices:
         day = min([self._day, *(each.terms.record_day for each in changes[:1])])
 
         def price(published: Published) -> Fraction:
-            prices = self._books, replace(published, greatest_age=_ANY_AGE), self._market.money, day
-            return Valuation(*prices, is_historic=True, rules_version=self._rules_version).price(asset)
+            prices = replace(published, greatest_age=_ANY_AGE), self._market.money, day
+            return self._valuation(*prices, is_historic=True).price(asset)
 
         return self._fix(price)
 

@@ -127,6 +127,7 @@ class SetNettingRule:
             operation.eligible,
             operation.publishers,
             operation.greatest_age,
+            needs_currency=place.has(Gate.PRICES_HAVE_CURRENCIES),
         )
         before = market_of(books, calendar.name)
         if before is None:
@@ -136,7 +137,9 @@ class SetNettingRule:
             books.put(CycleRow, CycleRow.key(cycle_id(market, market.cycle)), CycleRow(place.time_ms))
         else:
             market = replace(market, terms=before.terms, cycle=before.cycle, members=before.members)
-            if replace(before, times=market.times) != market:
+            if replace(before, times=market.times, needs_currency=market.needs_currency) == market:
+                market = replace(before, times=market.times)
+            else:
                 _require(not before.members, "only the times can change while the market has members")
                 _require(not Cycle(books, place, before).row.due_ms, f"cycle {before.cycle} has to close first")
                 if place.has(Gate.CLEARING_DEBTS_STAY):

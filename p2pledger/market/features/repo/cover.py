@@ -19,6 +19,7 @@ from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.repo.rows import (
+    AgreementRow,
     RepoRow,
     debts_under,
     received_under,
@@ -37,14 +38,34 @@ __all__ = ["Pledge", "Prices", "margin_of", "net_debt", "pledges_of", "shortfall
 
 
 class Prices:
-    """Today's prices under an agreement, in smallest units. A missing or old price is refused with ``stale_price``."""
+    """Today's prices under an agreement, in smallest units. A missing or old price is refused with ``stale_price``.
 
-    def __init__(self, books: Books, place: BlockContext, terms: AgreeRepoTerms, *, with_haircuts: bool = True) -> None:
+    ``is_new`` asks for prices that admit new collateral. They need a currency under an older agreement too.
+    """
+
+    def __init__(
+        self,
+        books: Books,
+        place: BlockContext,
+        terms: AgreeRepoTerms,
+        *,
+        with_haircuts: bool = True,
+        is_new: bool = False,
+    ) -> None:
         self.books, self.place, self.terms = books, place, terms
         self.day = require_calendar(books, terms.calendar).day_of(place.time_ms)
         told = Published(books=books, publishers=terms.publishers, greatest_age=terms.greatest_age)
-        received = received_under(books, terms.id)
-        self._valuation = Valuation(books, told, terms.money, self.day, received, rules_version=place.rules_version)
+        row = books.row(AgreementRow, AgreementRow.key(terms.id)) or AgreementRow(terms)
+        received, needs_currency = row.received, is_new or row.needs_currency
+        self._valuation = Valuation(
+            books,
+            told,
+            terms.money,
+            self.day,
+            received,
+            rules_version=place.rules_version,
+            needs_currency=needs_currency,
+        )
         self._haircuts = {each.asset: each.haircut for each in (*received, *terms.eligible)} if with_haircuts else {}
         self._known: dict[bytes, Fraction] = {}
 

@@ -171,6 +171,8 @@ class SubstituteRepoRule:
         after = _with_collateral(prices, place, row, operation.asset, operation.units)
         permissions.require(books, place, row.seller, operation.code, asset=after.asset, amount=after.units)
         check_repo(books, place, after, row)
+        if after.asset != row.asset and place.has(Gate.PRICES_HAVE_CURRENCIES):
+            Prices(books, place, prices.terms, is_new=True).of(after.asset)
         if row.passes_title:  # Either side may owe more afterwards.
             for side in (row.seller, row.buyer):
                 require_unordered_side(books, place, prices.terms, side)
@@ -348,7 +350,7 @@ class NovateRepoRule:
     needs       an open repo with transfer of title; a master agreement of the central counterparty with each side,
                 under which the collateral is eligible; exactly the stated terms, or else those of the opening
     changes     two repos on the same terms replace it; nothing moves
-    refuses     (unknown_repo), bad_repo, not_permitted, terms_differ, ineligible, holder_limit, order_stops
+    refuses     (unknown_repo), bad_repo, not_permitted, terms_differ, ineligible, holder_limit, order_stops, over_limit
     """
 
     def must_sign(self, books: Books, operation: NovateRepo) -> Iterator[bytes]:
@@ -380,6 +382,7 @@ class NovateRepoRule:
                     holders.judge(books, place, asset, holder_of(books, operation.ccp), 0, holder_of(books, row.seller))
             for side in (half.seller, half.buyer):
                 require_unordered_side(books, place, terms, side)
+            check_repo(books, place, half, half if half.is_running else None)
             put_repo(books, place, half)
 
 

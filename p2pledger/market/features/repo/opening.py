@@ -95,6 +95,8 @@ class AgreeRepoTermsRule:
             require(asset not in dropped, f"{asset_text(asset)} is in use as collateral")
         require_unordered(books, place, pledges)
         unlisted = {*in_use} - {each.asset for each in operation.eligible}
+        if not repos:
+            before = replace(before, needs_currency=place.has(Gate.PRICES_HAVE_CURRENCIES))
         before = replace(before, received=tuple([each for each in before.received if each.asset in unlisted]))
         put_agreement(
             books,
@@ -145,7 +147,7 @@ class OpenRepoRule:
         require_eligible(books, place, terms, seller, asset, units)
         if operation.kind is RepoKind.TITLE_TRANSFER:
             require(operation.income is IncomeTo.SELLER, "under a transfer of title the income goes to the seller")
-        calendar, prices = require_calendar(books, terms.calendar), Prices(books, place, terms)
+        calendar, prices = require_calendar(books, terms.calendar), Prices(books, place, terms, is_new=True)
         start_day = require_day(calendar, place, operation.start_day)
         if operation.end_day:
             require(require_day(calendar, place, operation.end_day) > start_day, "the end is not after the start")

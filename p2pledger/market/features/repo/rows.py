@@ -137,6 +137,8 @@ class AgreementRow(PartRow):
     """The part of ``called`` or ``net_sum`` beyond 64 bits (``split``). At most one of the two is set."""
     received: Annotated[tuple[Eligible, ...], since(5)] = ()
     """Outturns of eligible securities. They count as collateral, but are not eligible for new business."""
+    needs_currency: Annotated[bool, since(7)] = False
+    """Whether it was agreed when prices had currencies (``Valuation.needs_currency``)."""
 
     @property
     def total(self) -> int:

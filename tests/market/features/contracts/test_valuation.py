@@ -105,12 +105,12 @@ def test_a_price_of_version_6_counts_while_it_is_unambiguous():
     assert (price(world, CASH), price(world, USD)) == (800, None)
 
 
-def test_a_repo_of_version_6_with_an_ambiguous_price_asks_for_another_and_completes():
+def test_a_repo_of_version_6_with_an_ambiguous_price_completes():
     world = with_dollars(repo_market(rules_version=6))
     repo = repos.started(world)
     world.rules_version = 7
     repos.until(world, 1)
-    assert f"{NAME}/CNY@ICBC" in tasks(world, "auditor")[0]
+    assert not tasks(world, "auditor")
     repos.until(world, 3)
     assert repos.line(world, repo).status == "ended"
 
