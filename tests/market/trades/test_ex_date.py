@@ -1,15 +1,19 @@
 """On the ex-date Bob buys 100 units and sells them again at the same price. He should gain nothing."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.market.conditions.corporate_actions import MarketClaim
-from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.offers import TakeOffer
 from tests.market.features.corporate_actions.servicing import announced, coupon, fund, market
+from tests.market.features.cross_ledger import ledgers
 from tests.market.features.exchange.venue import ask, bid, enter, listed, phase
-from tests.market.market_world import CASH, account, in_bulk
+from tests.market.features.restrictions import company
+from tests.market.market_world import CASH, DAY_MS, SHARE, account, in_bulk
 from tests.market.trades.routes import IMMEDIATE, prepare
-from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, offer, settle
+from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, offer, salt, settle
 
 EX = TODAY + 1
 
@@ -81,3 +85,30 @@ def test_a_forward_cannot_buy_a_dividend_that_has_gone_ex():
     world = with_dividend(TODAY + 7)
     world.wait_until(at(EX, 1))
     assert "ex-dividend" in world.refuse("bad_contract", prepare(world, "forward"), "alice", "bob")
+
+
+def go_ex(world):
+    """Reach the ex-date of a dividend of 1.00 a share."""
+    day = world.now_ms // DAY_MS + 1
+    terms = ActionKind.DIVIDEND, SHARE, 1, CASH, 100, day + 8, day + 9
+    world.do(dividend := AnnounceAction(account("issuer"), salt(), *terms, ex_day=day), "issuer", "csdc")
+    world.wait_until(at(day, 1))
+    return dividend
+
+
+def test_a_sale_of_restricted_shares_leaves_the_dividend_with_the_seller():
+    world = company.restricted()
+    world.do(FundAction(go_ex(world).id, CASH, 100_000), "issuer")
+    assert company.run_to(world, company.accepted(world)) == "completed"
+    world.pass_days(12)
+    assert company.gains(world) == (2_000 + 600, 300, 100, -2_000, -1_000)
+
+
+def test_a_trade_across_ledgers_cannot_buy_a_dividend_that_has_gone_ex():
+    a, b = ledgers.linked()
+    cum = ledgers.sale(a, b, asset=SHARE, deadline_ms=a.now_ms + 3 * DAY_MS)
+    go_ex(a)
+    ex = ledgers.sale(a, b, asset=SHARE).earmark(a.hash)
+    for earmark in ex, replace(ex, as_of_ms=0):
+        assert "ex-dividend" in a.refuse("bad_trade", earmark, "alice")
+    a.earmark(cum)

@@ -36,7 +36,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.retired import remember
-from p2pledger.market.conditions.trades import Trade, TradeLeg, check_trade
+from p2pledger.market.conditions.trades import Trade, TradeLeg, check_trade, ex_actions
 from p2pledger.market.feature import Retention
 from p2pledger.market.features.cross_ledger.light_client import accept_header, proved_row, require_live
 from p2pledger.market.features.cross_ledger.packing import VOTE_ROWS
@@ -145,6 +145,9 @@ def _set_aside(
     if changes := changes_since(books, asset, operation.as_of_ms):
         # The other side may have earmarked the price of the old units.
         raise Refused(Reason.BAD_TRADE, f"the terms precede the {changes[0].title}")
+    if any(action.ex_ms <= (operation.as_of_ms or place.time_ms) for _, action in ex_actions(books, place, asset)):
+        # The receiver signs nothing here, so it cannot be made to owe the dividend.
+        raise Refused(Reason.BAD_TRADE, "ex-dividend: earmark after the record date")
     consents = dict.fromkeys((deliverer, receiver), code)  # The receiver agrees on the other ledger.
     check_trade(books, place, Trade([TradeLeg(deliverer, receiver, asset, amount)], consents))
     spot = spot_of(trade, number)

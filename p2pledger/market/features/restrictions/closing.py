@@ -22,6 +22,7 @@ from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.conditions.restrictions import put_restriction, restriction_of
+from p2pledger.market.conditions.trades import Trade, note_ex_claims, sale_legs
 from p2pledger.market.features.restrictions.rows import (
     FIRST,
     LAST,
@@ -45,6 +46,7 @@ from p2pledger.market.holdings.stop import stopped_ms
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.restrictions import AcceptSale
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
@@ -163,6 +165,8 @@ def _exchange(
             else:  # An obstacle for all must not remove only the investors, who come before the founder.
                 side = source.side if refusal.reason is Reason.ORDER_STOPS else Side.BUY
             return side, truncate_rule_name(refusal.rule or refusal.reason.title)
+    legs = sale_legs(seller[1].account, buyer[1].account, row.asset, quantity, row.money, payment)
+    note_ex_claims(books, place, Trade(legs, {buyer[1].account: AcceptSale.code}))
     return None, ""
 
 

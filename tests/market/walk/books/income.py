@@ -24,6 +24,7 @@ from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.contracts.terms import calendar_of, named_assets
 from p2pledger.market.features.netting.cycles import CycleRow, Net, Phase
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
+from p2pledger.market.features.restrictions.rows import SaleRow
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
 from p2pledger.market.holdings.due import DueKind
@@ -270,7 +271,7 @@ class Income:
 
 
 def _spot_purchases(block: Block, asset: bytes) -> Iterator[tuple[bytes, bytes, int]]:
-    """Yield (buyer, seller, units) for the fills, the taken offers, and the transfers against another asset."""
+    """Yield (buyer, seller, units) for fills, taken offers, restricted sales and transfers against another asset."""
     books, moved = block.after, list(zip(block.transactions, block.movements, strict=True))
     passed = [(at, x) for at, x in moved if x.cause is Cause.OWNER and not same_party(books, x.source, x.target)]
     prices = [(at, x) for at, x in passed if x.operation == Transfer.code]
@@ -278,6 +279,7 @@ def _spot_purchases(block: Block, asset: bytes) -> Iterator[tuple[bytes, bytes, 
     payers = {(at, holder_of(books, x.source)) for at, x in prices if x.asset != asset}
     for at, each in passed:
         is_paid = each.operation == Transfer.code and (at, holder_of(books, each.target)) in payers
+        is_paid |= each.purpose is not None and isinstance(each.purpose.record, SaleRow)
         if each.asset == asset and (is_paid or each.operation in (TakeOffer.code, EnterTradingOrder.code)):
             yield each.target, each.source, each.amount
 
