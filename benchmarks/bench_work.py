@@ -31,7 +31,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from hashlib import sha256
 from itertools import count as count_from
-from itertools import cycle
+from itertools import cycle, product
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
@@ -57,6 +57,7 @@ from p2pledger.primitives.chain.work import (
     simple_flag_tables,
 )
 from p2pledger.primitives.codec import decode, encode
+from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
 from p2pledger.primitives.market.instructions import (
     MAX_LEGS,
     AddLegs,
@@ -81,13 +82,15 @@ from p2pledger.primitives.market.parties import (
     Tier,
 )
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
-from p2pledger.primitives.names import register_code
+from p2pledger.primitives.names import asset_text, register_code
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.market.authority import by_authority
 from tests.market.features.exchange.venue import BOOK, FEN, SSE, TERMS, ask, bid, cancel, listed, name_of
 from tests.market.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
 from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, OTHER_CASH, World, account
+from tests.market.trades.routes import WAYS
+from tests.market.trades.routes import prepare as prepare_sale
 from tests.market.trading import calendar
 from tests.market.trading import instruct as instructed
 from tests.market.walk.room import SeededDice
@@ -137,7 +140,7 @@ def executed(version: core.Version, place: BlockContext, data: bytes) -> core.Ve
     return version
 
 
-def timed(stage: Stage, operations: Sequence[Operation], *, must_succeed: bool = False) -> list[Case]:
+def timed(stage: Stage | World, operations: Sequence[Operation], *, must_succeed: bool = False) -> list[Case]:
     """Operations one after the other, on a copy of the stage's state."""
     place = BlockContext(stage.height + 1, stage.now_ms + 1, stage.spec, stage.rules_version)
     version, cases = stage.version, []
@@ -188,6 +191,27 @@ def at_the_limits() -> list[Case]:
             branch.put(Table.HOLDINGS, holding_key(BOND, sha256(b"%d" % number).digest()), Holding(1).encode())
         stage.version = branch.commit()
     return cases + timed(stage, [SetHolderRules(account("csdc"), BOND, most_holders=10**6)], must_succeed=True)
+
+
+def checks_of_trades() -> list[Case]:
+    """Each route under the most permissions, and a bare price among more kinds of ISIN than a search reads."""
+    market, cases = listed(), []
+    market.checked = market.witnessed = False
+    used = {each.code for way in WAYS for each in prepare_sale(copy(market), way)}
+    codes = tuple(sorted({*used, Instruct.code, PlaceOffer.code}))
+    for number in range(MOST_PERMISSIONS):
+        market.do(
+            SetPermission(account("operator"), f"rule {number}", Effect.DENY, RoleNumber.BANK, b"", codes), "operator"
+        )
+    for way in WAYS:
+        operations = prepare_sale(world := copy(market), way)
+        cases += timed(world, operations, must_succeed=True)
+    with market.version.branch() as branch:
+        for letters in product(b"ABCDEFG", repeat=3):
+            branch.put(Table.ASSETS, bytes(letters) + BOND[3:], market.books.read(Table.ASSETS, BOND))
+        market.version = branch.commit()
+    price = ALICE, asset_text(BOND), market.now_ms // DAY_MS
+    return cases + timed(market, [PublishValue(*price, "1"), CorrectValue(*price, "2", "typo")], must_succeed=True)
 
 
 def full_block(world: World, template: bytes, *, is_copied: bool = False) -> list[core.Columns]:
@@ -503,7 +527,10 @@ def main() -> int:
     are_fast = full_blocks(options.block_work)
     if options.only_blocks:
         return int(not are_fast)
-    blocks, cases = [*exchange_blocks(), due_settlements()], at_the_limits() + walked(options.steps)
+    blocks, cases = (
+        [*exchange_blocks(), due_settlements()],
+        at_the_limits() + checks_of_trades() + walked(options.steps),
+    )
     nearest = {case.what: case for case in sorted(cases, key=lambda case: case.took_us / case.charged)}
     are_covered = report([*(nearest[name] for name in sorted(nearest)), *blocks])
     if unmet := sorted(set(map(operation_name, OPERATIONS.values())) - set(nearest)):

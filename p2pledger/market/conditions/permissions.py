@@ -241,19 +241,34 @@ def require_side(
     permission, whose row would identify her.
     """
     rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
-    if not rows or not (scope := _in_scope(rows, operation, class_of(books, asset), register_of(asset))):
+    if not rows:
+        return
+    closing, groups = _by_subject(rows, operation, class_of(books, asset), register_of(asset))
+    if not groups:
         return
     party, is_money = party_of(books, side), require_asset(books, asset).kind is AssetKind.MONEY
     entry = None if party is None else books.row(Party, party)
-    roles, closing, is_allowed = () if entry is None else entry.roles, "", is_customer
-    for name, each in scope:
+    roles, is_allowed = () if entry is None else entry.roles, is_customer
+    for name, each in sorted(item for subject in {"", side, party, *roles} for item in groups.get(subject, ())):
         applies = not each.weigh(side, party, roles, 0 if is_money and not each.register else amount, place.time_ms)
         if each.effect is Effect.ALLOW:
-            closing, is_allowed = closing or name, is_allowed or applies
+            is_allowed = is_allowed or applies
         elif applies:
             raise Refused(Reason.NOT_PERMITTED, "a permission bars the customer" if is_customer else name)
     if closing and not is_allowed:
         raise Refused(Reason.NOT_PERMITTED, closing)
+
+
+@lru_cache(maxsize=64)
+def _by_subject(
+    rows: tuple[tuple[bytes, bytes], ...], operation: int, instrument_class: str, register: bytes
+) -> tuple[str, dict[bytes | str | None, list[tuple[str, Permission]]]]:
+    """Return the name of the first allowing permission in scope, and all in scope by their party or else role."""
+    scope = _in_scope(rows, operation, instrument_class, register)
+    groups: dict[bytes | str | None, list[tuple[str, Permission]]] = {}
+    for name, each in scope:
+        groups.setdefault(each.party or (_ROLE_NAMES[each.role] if each.role else ""), []).append((name, each))
+    return next((name for name, each in scope if each.effect is Effect.ALLOW), ""), groups
 
 
 def require_customer(

@@ -51,6 +51,7 @@ from tests.market.walk.books.event_order import EventOrder
 from tests.market.walk.books.exchange import Exchange
 from tests.market.walk.books.hash_locks import HashLocks
 from tests.market.walk.books.income import Distribution, Income
+from tests.market.walk.books.instructions import Instructions
 from tests.market.walk.books.offerings import Offerings
 from tests.market.walk.books.outturns import is_mandatory
 from tests.market.walk.books.penalties import Penalties
@@ -104,6 +105,7 @@ class Auditor:
         self._order = EventOrder(self.counts, self._reorganisations)
         self._item, self._awaited = None, None
         self._restrictions = Restrictions(self.counts)
+        self._instructions = Instructions(self.counts)
         self._stops = Stops(self.counts)
         self._frozen_stakes = FrozenStakes(self.counts)
         self._stake_amounts = StakeAmounts(self.counts)
@@ -271,6 +273,7 @@ class Auditor:
         self._findings += self._rscoin.block(block)
         self._findings += segregation(block, self.counts)
         self._findings += self._restrictions.block(block)
+        self._findings += self._instructions.block(block)
         self._findings += self._stops.block(block)
         self._findings += self._channels.block(block, place.height, sent, outcome)
         self._findings += undescribed_issues(block, self.counts)
