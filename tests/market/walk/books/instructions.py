@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing
-from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Origin
+from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Origin
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.records import Block, name
 
@@ -27,6 +27,8 @@ class Instructions:
         for each in block.operations if block.rules_version >= 7 else ():
             if isinstance(each, Instruct) and each.origin is Origin.PARTY:
                 self._open[each.id] = block.time_ms, {each.by}
+            elif isinstance(each, CorrectInstruction) and each.instruction in self._open:
+                del self._open[each.instruction]  # It has new dates, and needs new affirmations.
             elif isinstance(each, Affirm) and each.instruction in self._open:
                 self._open[each.instruction][1].add(each.account)
             elif isinstance(each, Cancel) and each.instruction in self._open:
@@ -44,7 +46,9 @@ class Instructions:
                 del self._open[identifier]
             if row is None or row.pair:  # A pair carries affirmations over, which these books do not follow.
                 continue
-            if row.is_open and row.matched is Matched.UNMATCHED and is_overdue and not block.has_backlog:
+            # A nearer date has the ordinary expiry of 20 business days, which outages extend.
+            is_distant = (row.settle_day + 20) * DAY_MS >= entered_ms + _MAX_WAIT_MS
+            if row.is_open and row.matched is Matched.UNMATCHED and is_overdue and is_distant and not block.has_backlog:
                 yield f"an instruction of {name(row.by)} is still unmatched after 90 days"
             elif row.rule == "rejected by a participant" and all(cancelled.get(identifier, ())):
                 yield f"an instruction of {name(row.by)} was rejected by an account that had agreed, or by nobody"
