@@ -154,6 +154,9 @@ def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: by
     own = max(0, free - _amount(_row(tables, _BENEFICIARIES, account + asset + _NOBODY, 2)))
     frozen = _frozen(tables, account, asset) if flags & _ORDERED else 0
     unfrozen = own + most - frozen if frozen else UINT64_MAX
+    if customer := _customer(tables, account):
+        for party in (customer, _holder(tables, account)):
+            flags |= _amount(_row(tables, TABLE_ACCOUNTS, party, 3)) & _EXPELLED
     if flags & _EXPELLED or asset_flags & _RESTRICTING or own < frozen:
         return _RESTRICTED, 0
 

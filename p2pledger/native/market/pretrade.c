@@ -97,7 +97,7 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
         return is_on < 0 ? UNREADABLE : VERDICT_VENUE_OFF;
     if (!is_authorised && !(is_open && position.binds))
         return VERDICT_NOT_AUTHORISED;
-    if ((account_flags & ACCOUNT_EXPELLED) || (flags_and_kind[0] & RESTRICTING))
+    if ((p2l_account_flags(state, account) & ACCOUNT_EXPELLED) || (flags_and_kind[0] & RESTRICTING))
         return VERDICT_RESTRICTED;
     if ((account_flags & ACCOUNT_ORDERED) && (frozen = sum_frozen(state, account, asset)) > 0) {
         if (!read_own(state, account, asset, unfrozen))

@@ -252,3 +252,5 @@ def test_nobody_else_makes_a_new_trade_with_the_sub_account_of_an_expelled_membe
     world.refuse("expelled", TakeOffer(resting.id, BOB, 1), "bob", rule="")
     world.do(venue.bid("bob", 5, 20), "bob")
     assert world.books.holding(BOND, hers).total == 100
+    verdicts, _ = world.version.check_trades(world.now_ms, SSE, hers, BOND, (1).to_bytes(8, "big"))
+    assert list(verdicts) == [CheckVerdict.RESTRICTED]

@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Holding
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow, TradeStatus
-from p2pledger.market.conditions.parties import holder_of, same_party
+from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of, same_party
 from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.features.contracts.rows import ContractRow
@@ -304,7 +304,10 @@ def _trade(action: Distribution, trade: InstructionRow, leg: LegRow, time_ms: in
 def _is_treasury(books: Books, issuer: bytes, account: bytes) -> bool:
     """Return whether the company holds an account's shares for itself."""
     for_others = AccountFlag.OMNIBUS | AccountFlag.PROGRAM | AccountFlag.POOL
-    return same_party(books, issuer, account) and not books.account(account).flags & for_others
+    return (
+        beneficial_owner_of(books, account) == holder_of(books, issuer)
+        and not books.account(account).flags & for_others
+    )
 
 
 def _reconcile(identifier: bytes, action: Distribution, block: Block) -> str:
