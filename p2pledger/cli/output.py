@@ -132,7 +132,10 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
         return  # The program's source explains it, and the reference does not.
     page = f"operations {operation}" if operation.replace("-", "_") in OPERATIONS_BY_NAME else "operations"
     otherwise = f"'p2pledger docs {page}' lists the preconditions and refusals"
-    say(f"  next:  {AFTER_REFUSAL.get(Reason(code).title, otherwise)}")
+    hint = AFTER_REFUSAL.get(Reason(code).title, otherwise)
+    if code == Reason.IDENTIFIER_USED and operation.replace("-", "_") == "publish_value":
+        hint = "'p2pledger market correct-value' changes a published value (rules version 7)"
+    say(f"  next:  {hint}")
 
 
 def emit(schema: str, values: dict[str, Any]) -> None:

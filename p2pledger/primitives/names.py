@@ -143,4 +143,13 @@ def suggest_name(name: str, known: Sequence[str]) -> str:
     return f"Known: {shown}{', ...' if len(known) > 20 else ''}" if known else ""
 
 
+def suggest_account(name: str, parties: Sequence[str]) -> str:
+    """Return a hint for an unknown account. Neither half of ``BROKER/CUSTOMER`` is a substitute for the sub-account."""
+    if name.count("/") != 1:
+        return suggest_name(name, parties)
+    hint = "BROKER/CUSTOMER needs a sub-account ('p2pledger account open-sub'). Other members give its identifier"
+    near = suggest_name(name, [each for each in parties if "/" in each])
+    return f"{near} {hint}" if near.endswith("?") else hint
+
+
 add_released_names(__name__)

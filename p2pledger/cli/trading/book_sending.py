@@ -143,7 +143,8 @@ def cancel_all(
 ) -> None:
     """Cancel all open trading orders of a party or of a book, as 'book orders' lists them.
 
-    Each is a transaction of its own. The exit code is 1 if the ledger refuses any.
+    Each is a transaction of its own. The exit code is 1 if the ledger refuses any. A broker's orders include those for
+    its omnibus customers. A customer's orders at its brokers stay open: the broker cancels them as BROKER/CUSTOMER.
 
     \b
     Example: p2pledger book cancel-all broker-1 --book BOND --side sell

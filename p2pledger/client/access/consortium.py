@@ -30,7 +30,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_of_key, genesis_account_id, match_known_name
+from p2pledger.primitives.names import account_of_key, genesis_account_id, match_known_name, suggest_account
 from p2pledger.primitives.names import suggest_name as suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
@@ -225,7 +225,7 @@ class Consortium:
             return genesis_account_id(known)
         if account := names.find_account(member):
             return account
-        hint = suggest_name(member, list(dict.fromkeys([*founders, *(names.accounts or self.member_keys)])))
+        hint = suggest_account(member, list(dict.fromkeys([*founders, *(names.accounts or self.member_keys)])))
         if has_key:
             hint = "A key of this name is here, but no party has the name (see 'p2pledger docs integrating/keys')"
         raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")

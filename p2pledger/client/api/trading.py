@@ -22,6 +22,7 @@ from p2pledger.client.api.book_names import (
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.sub_accounts import find_sub_accounts
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
@@ -401,6 +402,7 @@ class TradingCalls(LedgerBase):
 
         Each order's account signs, or ``by``; without ``who``, the book's venue. Returns the outcomes by order. One
         refusal stops no other cancellation. An order that ends meanwhile is left out, and a replacement is followed.
+        Without ``by``, an omnibus customer's orders at its brokers are left out, because only they can sign.
         """
         if side.lower() not in ("", "buy", "sell"):
             raise InvalidInput(f"{side!r} is not a side", where="side", hint="Write buy or sell", code="bad_field")
@@ -410,6 +412,10 @@ class TradingCalls(LedgerBase):
         for _ in range(_MAX_PASSES):
             answer = await self._read_with_names(lambda names: fetch_trading_orders(self.client, names, owner, book))
             listed = answer.statement.lines
+            if owner and not signer:
+                for account in {each.account for each in listed} - {bytes.fromhex(owner)}:
+                    if account in await find_sub_accounts(self.client, f"{account.hex()}/{owner}"):
+                        listed = tuple(each for each in listed if each.account != account)
             lines = [each for each in listed if side.lower() in ("", each.side) and each.order.hex() not in outcomes]
             fields = [{"order": x.order.hex(), "by": (signer or (x.account if who else x.venue)).hex()} for x in lines]
             items = [("cancel_trading_order", each) for each in fields]

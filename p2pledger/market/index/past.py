@@ -329,7 +329,7 @@ class Past:
                 continue
             sides = {row.by, row.counterparty, *(account for account, _ in participants_of(read.books, key))}
             if (not by or row.by in (by, *accounts_of(read.known, by))) and (
-                not party or sides & {party, *accounts_of(read.known, party)}
+                not party or sides & read.with_managed({party, *accounts_of(read.known, party)})
             ):
                 line = instruction(read, Fields((key,), what="instruction", count=1)).line
                 lines.append((line, 0 if trade_day_at(self.index, key, height) == row.trade_day else last))

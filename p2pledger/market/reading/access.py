@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from functools import cached_property
 from heapq import merge
-from itertools import groupby, takewhile
+from itertools import groupby, islice, takewhile
 from typing import Any, Final, TypeVar
 
 from p2pledger.engine.application import NoAnswer
@@ -13,7 +13,14 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of, sub_accounts_of
+from p2pledger.market.conditions.parties import (
+    accounts_of,
+    holder_of,
+    party_named,
+    party_of,
+    sub_accounts_in,
+    sub_accounts_of,
+)
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, Postponed
 from p2pledger.market.reading.indexes import COMPLETE, SUBJECT_BYTES, Index, progress_of, stored_entries
 from p2pledger.market.reading.readers import Reader
@@ -36,6 +43,10 @@ _MOST_OPERATION_BYTES: Final = 65_536
 
 class NoView(NoAnswer):
     """Raised when a view cannot answer, as for an unknown record or a reader that is not entitled."""
+
+
+MAX_SUB_ACCOUNTS: Final = 4_096
+"""A broker's lists include the business of this many sub-accounts. A task tells it to ask for the others."""
 
 
 class Reading:
@@ -185,6 +196,16 @@ class Reading:
         for account in accounts:
             self.scope.require(what, [account])
         return accounts
+
+    def managed(self, accounts: Iterable[bytes]) -> Iterator[bytes]:
+        """Yield the sub-accounts of those omnibus accounts that the reader may look through, without a limit."""
+        for omnibus in sorted(accounts):
+            if any(sub_accounts_in(self.books, omnibus)) and self.scope.looks_through(omnibus):
+                yield from (account for _, account in sub_accounts_in(self.books, omnibus))
+
+    def with_managed(self, accounts: Collection[bytes]) -> set[bytes]:
+        """Return a party's accounts and its customers' sub-accounts, for lists of the business that it signs."""
+        return {*accounts, *islice(self.managed(accounts), MAX_SUB_ACCOUNTS)}
 
     def require_reader(self, account: bytes) -> None:
         """Raise NoView unless the session's key is in the current policy of the account that is named as the reader.

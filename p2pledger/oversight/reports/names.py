@@ -10,7 +10,7 @@ from p2pledger.engine.ledger.tables import Account, Asset, Party
 from p2pledger.market.conditions.parties import holder_of, party_named
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_text, suggest_name
+from p2pledger.primitives.names import asset_text, suggest_account, suggest_name
 from p2pledger.primitives.responses.identifiers import MIN_ACCOUNT_DIGITS, UNGUESSABLE_DIGITS
 from p2pledger.primitives.text.amounts import amount_of
 
@@ -37,7 +37,7 @@ def find_party(books: Books, text: str) -> bytes:
         names = replace(names, prefixes={text.lower(): found})
     if (account := names.find_account(text)) and books.account(account) is not None:
         return account
-    hint = suggest_name(text, [party.name for _, party in books.rows(Party)])
+    hint = suggest_account(text, [party.name for _, party in books.rows(Party)])
     raise InvalidInput(f"there is no party {text!r}", hint=hint, code="unknown_account")
 
 

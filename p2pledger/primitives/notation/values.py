@@ -19,6 +19,7 @@ from p2pledger.primitives.names import (
     genesis_account_id,
     match_known_name,
     register_code,
+    suggest_account,
     suggest_name,
 )
 from p2pledger.primitives.notation.descriptions import (
@@ -300,7 +301,7 @@ def parse_scalar(field: Field, plain: PlainValue, names: Names, asset: bytes = b
             if isinstance(plain, str) and plain:
                 if account := names.find_account(plain):
                     return account
-                hint = suggest_name(plain, list(names.accounts)) or f"Expected {describe_expected(field)}"
+                hint = suggest_account(plain, list(names.accounts)) or f"Expected {describe_expected(field)}"
                 raise InvalidInput(f"there is no account {plain!r}", hint=hint, code="unknown_account")
             return _parse_bytes(field, plain, field.width, lambda text: None)
         case AssetName():

@@ -102,7 +102,7 @@ def open_of(
 
 
 def _queue(look: ReadContext, party: bytes, after: bytes, limit: int, *, is_stuck: bool) -> ReasonList:
-    accounts = set(look.read.accounts(party)) if party else set()
+    accounts = look.read.with_managed(look.read.accounts(party) if party else ())
 
     def lines() -> Iterator[tuple[bytes, ReasonLine]]:
         for key, found in open_of(look, accounts, after):

@@ -141,7 +141,7 @@ def trading_orders(read: Reading, fields: Fields) -> TradingOrders:
     accounts = read.accounts(party) if is_venue else read.accounts_for("the trading orders of", party)
 
     def orders() -> Iterator[tuple[bytes, bytes, TradingOrder]]:
-        left = sorted(each for each in accounts if each >= after[:32])
+        left = sorted(each for each in read.with_managed(accounts) if each >= after[:32])
         held: Iterable[tuple[bytes, bytes]]
         if row:
             held = product(left, sorted((row.security, row.money)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
-from p2pledger.market.conditions.parties import holder_of, sub_account_of, sub_accounts_of
+from p2pledger.market.conditions.parties import customer_of, holder_of, sub_account_of, sub_accounts_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.identifiers import MAX_MATCHES, IdentifierLine, Identifiers
@@ -13,7 +13,8 @@ from p2pledger.primitives.responses.identifiers import MAX_MATCHES, IdentifierLi
 def sub_accounts(read: Reading, fields: Fields) -> Identifiers:
     """A customer's sub-account of an omnibus account, or those at a broker, if the reader may look through them."""
     broker, customer = fields.binary("account", 32), fields.binary("party", 32)
-    named = sub_account_of(read.books, broker, customer)
+    is_sub_account = customer_of(read.books, broker) == customer  # A sub-account names itself.
+    named = broker if is_sub_account else sub_account_of(read.books, broker, customer)
     found = (
         [named] if named else [x for x in sub_accounts_of(read.books, customer) if holder_of(read.books, x) == broker]
     )

@@ -144,7 +144,7 @@ def instruction_terms(read: Reading, fields: Fields) -> InstructionTerms:
 def trade_breaks(read: Reading, fields: Fields) -> TradeBreaks:
     """A party's unmatched instructions that nearly match one of the counterparty, with both sides' values."""
     party, after = fields.binary("party", 32), optional(fields, "after")
-    accounts, breaks = set(read.accounts_for("the trades of", party)), Breaks(read)
+    accounts, breaks = read.with_managed(read.accounts_for("the trades of", party)), Breaks(read)
 
     def lines() -> Iterator[TradeBreak]:
         for key in sorted(item.reference for item in queued_instructions(read, accounts) if item.reference > after):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import islice, product
+from itertools import chain, islice, product
 from typing import Final
 
 from p2pledger.engine.ledger import queries
@@ -204,7 +204,7 @@ def instruction_list(read: Reading, fields: Fields) -> ReasonList:
 
 def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes, limit: int) -> ReasonList:
     """Return a page of instructions, with reason codes as the party sees them, or else as their senders do."""
-    accounts, makers = set(read.accounts(party) if party else ()), set(read.accounts(by) if by else ())
+    accounts, makers = read.with_managed(read.accounts(party) if party else ()), set(read.accounts(by) if by else ())
     lines: list[ReasonLine] = []
     pager, rows = _candidates(read, accounts or makers, reference, after)
     for key, row in rows:
@@ -216,7 +216,8 @@ def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes
             return ReasonList(tuple(lines), lines[-1].line.id if lines else b"")
         row = foreseen(read.books, row)
         standing = Standing(read, key, row)
-        lines.append(ReasonLine(_line(key, row, standing.code(party or row.by)), standing.sentence))
+        side = _side_of(read.books, key, row, accounts) if len(accounts) > 1 else party
+        lines.append(ReasonLine(_line(key, row, standing.code(side or row.by)), standing.sentence))
     return ReasonList(tuple(lines), pager.next)
 
 
@@ -239,6 +240,12 @@ def _candidates(
     if not is_entitled:  # The end of a page must not depend on how many trades another party has.
         pager = Pager(read, max_rows=_MAX_SEARCHED)
     return pager, pager.rows(books.rows(InstructionRow, after=after or None))
+
+
+def _side_of(books: Books, identifier: bytes, row: InstructionRow, accounts: set[bytes]) -> bytes:
+    """Return the first of these accounts that takes part. A sub-account has its own side, apart from its parties."""
+    sides = chain((row.by, row.counterparty), (account for account, _ in participants_of(books, identifier)))
+    return next((account for account in sides if account in accounts), b"")
 
 
 def _takes_part(books: Books, identifier: bytes, row: InstructionRow, accounts: set[bytes]) -> bool:
