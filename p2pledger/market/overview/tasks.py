@@ -6,9 +6,8 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.market.catalogue import FEATURES
-from p2pledger.market.conditions.parties import MOST_ACCOUNTS, sub_accounts_in
 from p2pledger.market.feature import NotApplicable
-from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.access import MAX_SUB_ACCOUNTS, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.responses.pages import TasksPage
@@ -22,18 +21,16 @@ _PAGE: Final = 5_000
 Pages are large because each one must compute all of the party's tasks anyway: whether a trade is short of units depends
 on the trades before it.
 """
-MAX_SUB_ACCOUNTS: Final = MOST_ACCOUNTS
-"""A broker's tasks include those of this many sub-accounts. A further task tells it to ask for the others."""
 
 
 def tasks(read: Reading, fields: Fields) -> Tasks:
     """Return a party's pending tasks, earliest deadline first."""
     party = fields.binary("party", 32)
     accounts = set(read.accounts_for("the tasks of", party))
-    of_customers = (each for omnibus in sorted(accounts) for _, each in sub_accounts_in(read.books, omnibus))
-    accounts.update(filter(read.scope.looks_through, islice(of_customers, MAX_SUB_ACCOUNTS)))
+    of_customers = read.managed(tuple(accounts))
+    accounts.update(islice(of_customers, MAX_SUB_ACCOUNTS))
     lines: list[TaskLine] = []
-    if (omitted := next(of_customers, None)) and read.scope.looks_through(omitted):
+    if any(of_customers):
         sentence = f"this list covers only {MAX_SUB_ACCOUNTS:,} sub-accounts: ask for the tasks of each customer"
         lines.append(TaskLine("check_sub_accounts", party, party, 0, sentence))
     for feature in FEATURES:
