@@ -494,3 +494,12 @@ def test_a_dry_run_drafts_the_mapping(desk: Desk) -> None:
     assert 'replace each "?"' in command(desk, *options, "--dry-run").stderr
     fill(**{"QT 基金": BO})
     assert command(desk, *options).exit_code == 0
+
+
+def test_own_sides_are_corrected_in_a_closed_network(desk: Desk) -> None:
+    seller, buyer = offices(desk, is_closed=True)
+    sells, buys = (Format(own_side=True, defaults={"party": party}) for party in (ONE, TWO))
+    run(seller, trade("A", ONE, TWO, days=2), format=sells).check()
+    run(buyer, trade("B", ONE, TWO, amount="51.00", days=2), format=buys).check()
+    assert steps(run(buyer, trade("B", ONE, TWO, days=2) + ";amend", format=buys)) == [("B", "correct", "done")]
+    settle_all(desk, TWO, 110)
