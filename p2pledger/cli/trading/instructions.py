@@ -41,6 +41,7 @@ from p2pledger.cli.shared.views import (
 )
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.references import resolve_instruction
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries, Viewed
@@ -97,6 +98,18 @@ async def instruction_pages(
             return replace(page, statement=replace(page.statement, lines=tuple(lines)))
 
 
+async def _own_reference(client: Queries, identifier: bytes) -> str:
+    """Return an instruction's own reference; empty if it has retired, or the node's release has none."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+
+    try:
+        return (await client.instruction_terms(identifier)).statement.own_reference
+    except RequestFailed as error:
+        if error.code not in ("unknown_view", "unknown_instruction", "retired"):
+            raise
+        return ""
+
+
 def status_text(line: InstructionLine) -> str:
     """Return the most relevant of an instruction's three statuses."""
     if line.processing != "accepted":
@@ -122,21 +135,27 @@ def instruction_show(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
+    own = ""
+
     async def ask(client: Queries, names: Names) -> Viewed[InstructionReasons]:
+        nonlocal own
         maker = account_named_by(names, by) if by else b""
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
-        return await client.instruction_reasons(wanted)
+        answer, own = await client.instruction_reasons(wanted), await _own_reference(client, wanted)
+        return answer
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at)
     reasons = answer.statement
     found, line = reasons.told, reasons.told.line
     if common.as_json:
         more = {"why": reasons.why, "sides": plain_of(reasons.sides), "short": plain_of(reasons.short)}
-        emit_statement("instruction.show", answer, found, **more)
+        emit_statement("instruction.show", answer, found, **more, own_reference=own)
         return
     print(f"instruction  {line.id.hex()}")
     if line.reference:
         print(f"reference    {line.reference}")
+    if own:
+        print(f"own ref.     {escape_invisible(own)}")
     with_whom = who_text(names, line.counterparty) or "all"
     print(f"by           {who_text(names, line.by)} ({found.origin}), with {with_whom}")
     print(f"processing   {line.processing}")
@@ -248,7 +267,14 @@ def instruction_list(
 
     async def ask(client: Queries, names: Names) -> Viewed[ReasonList]:
         party, maker = (account_named_by(names, each) if each else b"" for each in (who, by))
-        return await instruction_pages(client, party, maker, reference, behind, limit)
+        page = await instruction_pages(client, party, maker, reference, behind, limit)
+        if common.as_json or wants_csv():
+            return page
+        lines = [
+            replace(x, line=replace(x.line, reference=x.line.reference or await _own_reference(client, x.line.id)))
+            for x in page.statement.lines
+        ]
+        return replace(page, statement=replace(page.statement, lines=tuple(lines)))
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at, lists="instructions")
     found = answer.statement

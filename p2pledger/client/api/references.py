@@ -22,6 +22,7 @@ if TYPE_CHECKING:  # The command line loads a client only when it needs one.
     from p2pledger.client.api.queries import Queries
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.identifiers import IdentifierLine
+    from p2pledger.primitives.responses.matching import InstructionTerms
     from p2pledger.primitives.responses.views import InstructionLine
     from p2pledger.primitives.schema.forms import Field, ListOf, Operation
 
@@ -282,8 +283,6 @@ async def _fill_from_records(client: Queries, names: Names, operation: str, fiel
     if operation == "set_policy":
         return await _add_policy_version(client, names, fields)
     if operation == "correct_instruction":
-        from p2pledger.client.api.trade_breaks import correction_fields
-
         identifier = await resolve_identifier(client, INSTRUCTION_KIND, fields.get(INSTRUCTION_KIND, ""))
         return correction_fields((await client.instruction_terms(identifier)).statement) | fields
     fields = await _add_sale_asset(client, operation, fields)
@@ -303,6 +302,27 @@ async def _add_policy_version(client: Queries, names: Names, fields: dict[str, A
     if not isinstance(text, str) or re.search(r" version \d+$", text.strip(), re.IGNORECASE):
         return fields
     return {**fields, "policy": f"{text.strip()} version {(await client.party(operation.account)).policy[2] + 1}"}
+
+
+def correction_fields(terms: InstructionTerms) -> dict[str, Any]:
+    """Return the fields of ``correct_instruction`` that state these terms."""
+    from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.text.amounts import amount_text
+    from p2pledger.primitives.text.dates import day_text
+
+    if len(terms.legs) < terms.leg_count:
+        raise InvalidInput("some legs of the instruction are missing or hidden", code="bad_field")
+    legs = [
+        [
+            leg.giver.hex(),
+            leg.taker.hex(),
+            asset_text(leg.asset),
+            amount_text(leg.amount, leg.decimals).replace(",", ""),
+        ]
+        for leg in terms.legs
+    ]
+    days = {"trade_day": day_text(terms.trade_day), "settle_day": day_text(terms.settle_day)}
+    return {"reference": terms.reference, **days, "calendar": terms.calendar, "legs": legs}
 
 
 async def _add_sale_asset(client: Queries, operation: str, fields: dict[str, Any]) -> dict[str, Any]:

@@ -3,34 +3,14 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
 
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.references import correction_fields
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.matching import InstructionTerms, TradeBreak
-from p2pledger.primitives.text.amounts import amount_text
-from p2pledger.primitives.text.dates import day_text
-
-
-def correction_fields(terms: InstructionTerms) -> dict[str, Any]:
-    """Return the fields of ``correct_instruction`` that state these terms."""
-    if len(terms.legs) < terms.leg_count:
-        raise InvalidInput("some legs of the instruction are missing or hidden", code="bad_field")
-    legs = [
-        [
-            leg.giver.hex(),
-            leg.taker.hex(),
-            asset_text(leg.asset),
-            amount_text(leg.amount, leg.decimals).replace(",", ""),
-        ]
-        for leg in terms.legs
-    ]
-    days = {"trade_day": day_text(terms.trade_day), "settle_day": day_text(terms.settle_day)}
-    return {"reference": terms.reference, **days, "calendar": terms.calendar, "legs": legs}
+from p2pledger.primitives.responses.matching import TradeBreak
 
 
 class TradeBreakCalls(LedgerBase):

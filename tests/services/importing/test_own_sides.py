@@ -61,6 +61,8 @@ def test_breaks_are_corrected_and_files_enter_once(firms, p2pledger):
     table = [line.split() for line in p2pledger("instruction", "breaks", BUYER, *home).data.splitlines()]
     assert ["4", SELLER, "3", "amounts", "45.00", "44.00"] in table
     assert ["5", SELLER, "4", "quantities", "9", "8"] in table
+    assert p2pledger("instruction", "show", "1", "--json", *home).values["own_reference"] == "1"
+    assert "1" in p2pledger("instruction", "list", "--reference", "1", *home).data.splitlines()[-1].split()[:4]
 
     assert "give --correct" in firms.load(BUYER, "4,4,44").problems[0].cause
     assert firms.load(BUYER, "4,4,44", correct=True).check().corrections[0].steps == ("correct",)
