@@ -56,6 +56,8 @@ ASKED = {
     "instruction show": ("T-1",),
     "instruction simulate": ("T-1",),
     "instruction list": (),
+    "instruction breaks": ("broker-1",),
+    "market values": ("broker-1",),
     "contract list": ("broker-1",),
     "contract status": (),  # with the identifier of the one that is made
     "network readers show": (),

@@ -44,8 +44,9 @@ from p2pledger.market.features.settlement.credit.usage import free_credit, use_c
 from p2pledger.market.features.settlement.fails.outages import extended, note_delay
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.match_index import Search
-from p2pledger.market.features.settlement.near_matches import find_own_side
+from p2pledger.market.features.settlement.near_matches import differing_fields, find_own_side
 from p2pledger.market.features.settlement.rows import (
+    SUPERSEDED,
     AffirmationRow,
     InstructionRow,
     IsoReason,
@@ -344,7 +345,11 @@ def match_affirmed(books: Books, place: BlockContext, identifier: bytes, row: In
     """Match an instruction that its counterparty has affirmed, with the counterparty's own side if that waits."""
     stop_waiting(books, identifier, row)
     if place.has(Gate.TRADES_SETTLE_ONCE):
-        if own := find_own_side(books, place, identifier, row, statement_of(books, identifier, row)):
+        statement = statement_of(books, identifier, row)
+        own = find_own_side(books, place, identifier, row, statement)
+        if own and set(differing_fields(statement, own[1])) - {"reference"}:
+            close(books, own[0], require_instruction(books, own[0]), Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
+        elif own:
             match_index.remove(books, *own)
             _join(books, place, identifier, row, own[0])
             return

@@ -32,6 +32,7 @@ from p2pledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.market.features.settlement.fees import digest_for
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
+    SUPERSEDED,
     AffirmationRow,
     InstructionRow,
     IsoReason,
@@ -339,7 +340,7 @@ class CancelRule:
         permissions.require(books, place, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         said = require_participant(books, identifier, operation.by)
-        if row.processing is Processing.CANCELLED and row.rule == REJECTED_BY_PARTICIPANT:
+        if row.processing is Processing.CANCELLED and row.rule in (REJECTED_BY_PARTICIPANT, SUPERSEDED):
             return  # Participants that cancel together succeed in any order.
         require_revocable(row)
         if not said.affirmed and _may_reject(books, place, row, operation.by):

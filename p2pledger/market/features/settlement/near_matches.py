@@ -4,6 +4,7 @@ Apart from their references, they differ in at most one term (``distance``). Bef
 instruction, ``find_own_side`` looks for such an instruction of its own:
 
     the affirming account has instructed                     the affirmation
+    exactly one with its common reference                    replaces that one
     exactly one with equal terms                             matches the two
     several with equal terms, or a near match                is refused
     a near or equal one, which the sender has affirmed       is refused, if both have own references
@@ -108,6 +109,13 @@ def find_own_side(
     place.effort.is_unusual |= bool(row.own_reference or sides)
     near = [side for side in sides.items() if distance(statement, side[1]) is not None]
     equal = [side for side in near if set(differing_fields(statement, side[1])) <= {"reference"}]
+    same = [side for side in near if statement.reference and side[1].reference == statement.reference]
+    if (
+        len(same) == 1
+        and same[0][1].trade_day == statement.trade_day
+        and len(same[0][1].quantities + same[0][1].amounts) <= LEGS_IN_BASE_COST
+    ):
+        return same[0]
     if len(equal) == 1:
         return equal[0]
     if row.own_reference and not near:

@@ -31,6 +31,7 @@ from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, nearest
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
+    SUPERSEDED,
     InstructionRow,
     IsoReason,
     LegRow,
@@ -204,6 +205,8 @@ class Standing:
                 return _Reason("OTHR", f"a rule refuses it{f': {rule}' if rule else ''}")
             case IsoReason.CANI if row.is_open:
                 return _Reason("CANI", f"{self._names(self._who('cancels'))} asked for its cancellation")
+            case IsoReason.CANI if row.rule == SUPERSEDED:
+                return _Reason("CANI", SUPERSEDED)
             case IsoReason.CANI if row.rule == REJECTED_BY_PARTICIPANT:
                 return _Reason("CANI", "a participant that had not agreed to it rejected it")
             case IsoReason.CANI if count := self._pieces.allocations:

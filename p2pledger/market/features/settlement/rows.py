@@ -79,6 +79,7 @@ RULES_VERSION: Final = 1
 """The version of the settlement rules. An instruction keeps the version under which it was locked."""
 EXPIRY_BUSINESS_DAYS: Final = 20
 """The number of business days after the settlement date on which settlement is retried."""
+SUPERSEDED: Final = "its sender affirmed the counterparty's terms instead"
 REJECTED_BY_PARTICIPANT: Final = "rejected by a participant"
 """The ``rule`` of an instruction that was cancelled by a participant that had not agreed to it."""
 

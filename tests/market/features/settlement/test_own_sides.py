@@ -125,3 +125,12 @@ def test_both_sides_see_the_same_breaks_among_many_instructions():
     assert sorted(shown) == sorted(pairs)
     [first] = next(x.differences for x in ours if x.ours.own_reference == "R0")
     assert (first.code, first.ours, first.theirs) == ("DMON", "20.00", "20.01")
+
+
+def test_affirming_replaces_the_own_instruction_with_the_common_reference():
+    world = founded()
+    sale, purchase = enter(world, "alice", "", reference="T"), enter(world, "bob", "", 9, 950, reference="T")
+    world.do(affirm(sale, "bob"), "bob")
+    assert world.judged(affirm(purchase, "alice"), "alice")[0] == "instruction_closed"
+    world.do(Cancel(purchase.id, purchase.by), "bob")
+    assert delivered(world) == 7
