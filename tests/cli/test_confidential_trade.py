@@ -35,7 +35,8 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         assert register("CSRC") == register("CSDC") == expected
         assert "not_entitled" in str(run("confidential", "register", BOND, "broker-1", code=2))
         assert "keeper_down" in str(run("tx", "transfer", "broker-1", "broker-2", BOND, 1, "--confidential", code=4))
-        assert "usage" in str(run("tx", "transfer", "broker-1", "broker-2", BOND, 1, "--once", "T-1", code=2))
+        keyed_draft = "--once", "T-1", "--draft", tmp_path / "keyed.draft"
+        assert "usage" in str(run("tx", "transfer", "broker-1", "broker-2", BOND, 1, *keyed_draft, code=2))
 
         share, draft = "CNE100000007@CSDC", tmp_path / "enable.draft"
         key = p2pledger("confidential", "key", share, "CSRC", *there).data.strip()
@@ -51,7 +52,8 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         claw_back = "confidential", "claw-back", BOND, "broker-2", "CCDC", "--approver", "CBIRC", "--amount", 1_500
         assert "frozen_rest" in str(run(*claw_back, code=2))
         run("confidential", "release", BOND, "broker-2", "--approver", "CBIRC")
-        run(*claw_back, "--as-keeper")
+        run(*claw_back, "--as-keeper", "--once", "C-1")
+        assert run(*claw_back[:-1], 1, "--once", "C-1", code=1)["reason"] == "key_reused"
         assert held("broker-2") == (731, 0)
         run("confidential", "withdraw", "broker-2", BOND)
         assert held("broker-2") is None

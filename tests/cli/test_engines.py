@@ -34,8 +34,10 @@ def test_a_public_network_of_delegates(p2pledger: Command, tmp_path: Path) -> No
         # A fee is due, and taken; less than it is refused.
         cheap = p2pledger("tx", "transfer", "broker-1", "broker-2", SHARE, 1, "--max-fee", 0, "--simulate", *place)
         assert (cheap.code, cheap.data.startswith("would be refused: fee_too_low")) == (1, True)
-        voted = p2pledger("delegate", "broker-1", 5_000, "VENUE-A", "--json", *place)
+        vote = "delegate", "broker-1", 5_000, "VENUE-A", "--once", "V-1", *place
+        voted = p2pledger(*vote, "--json")
         assert voted.code == 0, voted.talk
+        assert f"stake {voted.values['stake']}" in p2pledger(*vote).talk
         shown = p2pledger("stake", "show", "broker-1", "--json", *place).values
         assert shown["free"] == {"broker-1": 10**9 - 5_000 - 1}
         stakes = {line["id"]: (line["amount"], line["node"]) for line in shown["stakes"]}

@@ -184,3 +184,10 @@ def test_in_a_closed_network_a_signer_gets_the_outcome_that_it_cannot_look_up(p2
         assert first.check() == second == seller.find_outcome("broker-1", "T")
         with pytest.raises(RequestFailed, match="idempotency keys of"):
             buyer.find_outcome("broker-1", "T")
+
+
+def test_a_repeated_proposal_is_the_first(cluster, run):
+    line = f"network proposal make --by {cluster.nodes[0]} --once G-1 --set"
+    first, again = (run(line, "due_per_block=2048") for _ in range(2))
+    assert (again["id"], again["number"], again["is_repeat"]) == (first["id"], first["number"], True)
+    assert run(line, "due_per_block=2049", code=1)["reason"] == "key_reused"

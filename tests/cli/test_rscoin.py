@@ -64,7 +64,8 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         assert run("receive", "broker-2", MONEY, __file__, code=2)["code"] == "bad_receipt"
         assert run("pay", "broker-1", "broker-2", MONEY, "300", code=2)["code"] == "insufficient_notes"
         run("redeem", "broker-2", MONEY, "100")
-        run("issue", "broker-1", MONEY, "0.25")
+        issuing = "issue", "broker-1", MONEY, "0.25", "--once", "I-1"
+        assert run(*issuing) == run(*issuing)
         kill("seal", "close", "PBOC", MONEY)
         closing = run("close", "PBOC", MONEY, "--receipt", receipt)
         assert (closing["payments"], len(closing["silent"]), closing["total"]) == (2, 1, "600.25")

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.confidential.shared import AssetArgument
-from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, NodeOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, NodeOption, Only
 from p2pledger.cli.output import command, emit, list_command, print_rows, say
-from p2pledger.cli.shared.sending import DraftSending
+from p2pledger.cli.shared.sending import DraftSending, Sending
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 _Reader = Annotated[str, typer.Argument(metavar="PARTY", help="The pool's keeper or regulator, whose key is here.")]
 _Owner = Annotated[str, typer.Argument(metavar="OWNER", help="The notes' owner, or one note's full identifier.")]
 _Approver = Annotated[str, typer.Option("--approver", help="A second regulator, of another party.")]
+# A digest of the arguments would reveal the owner, so a repeat is refused instead of recognised.
+_Seizing = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "draft", "once", "for_approval")]
 _Document = Annotated[
     Path | None, typer.Option("--document", metavar="FILE", help="The legal document; its hash goes on the ledger.")
 ]
@@ -262,7 +264,7 @@ def claw_back(
     ] = False,
     document: _Document = None,
     *,
-    sending: DraftSending,
+    sending: _Seizing,
 ) -> None:
     """Take units from an owner's notes, and pay them out in public. The pool's regulator and a second one sign.
 

@@ -14,7 +14,7 @@ from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
-from p2pledger.cli.shared.sending import DraftSending, Sending, finish, refuse_simulated_draft
+from p2pledger.cli.shared.sending import DraftSending, Sending, finish, refuse_simulated_draft, with_key
 from p2pledger.cli.shared.views import emit_statement, number_named, plain_of, read_view
 
 if TYPE_CHECKING:
@@ -46,7 +46,9 @@ _Title = Annotated[str, typer.Option("--title", help="The proposal's title, if t
 _UnknownRules = Annotated[
     bool, typer.Option("--unknown-rules", help="Accept a rules version that this release cannot execute.")
 ]
-_Proposing = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "as_json", "draft", "for_approval")]
+_Proposing = Annotated[
+    Sending, Only("directory", "node", "simulate", "timeout", "as_json", "draft", "once", "for_approval")
+]
 
 
 @app.command()
@@ -357,7 +359,7 @@ def _send(
         return [[await operation_by(client, account_named_by(names, by), names)]]
 
     if sending.for_approval:
-        request_approval(remote, build, sending.node, sending.timeout, sending.as_json)
+        request_approval(remote, build, sending.node, sending.timeout, sending.as_json, once=sending.once)
         return
 
     async def run() -> Draft | tuple[Ending, str, ProposalLine | None]:
@@ -373,12 +375,14 @@ def _send(
             if sending.draft is not None:
                 return await write_draft(client, [operation], names, sending.draft, account, None)
             payer, keypairs = await find_payer_and_keys(client, [operation], keys.values(), names)
-            transaction = await client.draft([operation], payer)
+            transaction = await with_key(client, await client.draft([operation], payer), sending.once)
             ending = await finish(client, transaction, keypairs, simulate=sending.simulate, timeout_s=sending.timeout)
             called = operation_name(type(operation))
             if ending.code or sending.simulate:
                 return ending, called, None
             identifier = operation.id if isinstance(operation, Propose | Decree) else operation.proposal
+            if ending.first:
+                identifier = bytes.fromhex(ending.first.made)
             return ending, called, (await client.proposal(identifier=identifier)).statement.proposal
 
     result = trio.run(run)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import Common
+from p2pledger.cli.options import Common, Only
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, print_rows, say
 from p2pledger.cli.shared.sending import DirectSending, Sending
 from p2pledger.cli.shared.views import line_of
@@ -24,6 +24,9 @@ __all__ = ["app", "delegate", "delegates_app", "undelegate"]
 app = typer.Typer(help="Stake native money on block producers.", no_args_is_help=True)
 delegates_app = typer.Typer(help="Elect block producers (dpos).", no_args_is_help=True)
 
+_Staking = Annotated[
+    Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json", "once", "for_approval")
+]
 KeyArgument = Annotated[str, typer.Argument(metavar="KEY", help="A node's name, or a key of 64 hexadecimal digits.")]
 AmountArgument = Annotated[
     int, typer.Argument(parser=native_money, metavar="AMOUNT", help="The amount of native money.")
@@ -114,7 +117,7 @@ def stake_show(
 
 @app.command("add")
 @command
-def stake_add(member: MemberArgument, amount: AmountArgument, key: KeyArgument, sending: DirectSending) -> None:
+def stake_add(member: MemberArgument, amount: AmountArgument, key: KeyArgument, sending: _Staking) -> None:
     """Stake native money on a block producer's key.
 
     \b
@@ -139,7 +142,7 @@ def delegate(
     member: MemberArgument,
     amount: AmountArgument,
     key: Annotated[str, typer.Argument(metavar="DELEGATE", help="A node's name, or a key of 64 hexadecimal digits.")],
-    sending: DirectSending,
+    sending: _Staking,
 ) -> None:
     """Vote for a delegate with native money (dpos). The vote counts from the next election.
 
@@ -263,7 +266,9 @@ def _stake(member: str, amount: int, key: str, sending: Sending) -> None:
     remote = RemoteNetwork(sending.directory)
     operation = Stake(remote.consortium.account(member), amount, os.urandom(16), remote.names.node_key(key))
     identifier = operation.id.hex()
-    sending.send(remote, [member], [], lambda decimals: [operation], stake=identifier)
+    ending = sending.send(remote, [member], [], lambda decimals: [operation], stake=identifier)
+    if ending and ending.first:
+        identifier = ending.first.made
     if not sending.simulate:
         say(f"stake {identifier}")
 

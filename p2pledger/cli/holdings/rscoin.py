@@ -45,6 +45,7 @@ def _as_party(who: str, asset: str, target: Target, work: Callable[[Party], Awai
     async def run() -> _T:
         remote = RemoteNetwork(target.directory)
         async with remote.connect(remote.member_if_local(who), target.node) as client:
+            client.use_strict_once()
             keypairs = remote.consortium.member_keys.values()
             return await work(await Party.of(Ledger(client, ()), who, asset, *keypairs))
 
@@ -130,13 +131,13 @@ def show(asset: _Asset, query: PublicQuery) -> None:
 
 
 @command
-def issue(who: _Who, asset: _Asset, amount: _Amount, common: Common) -> None:
+def issue(who: _Who, asset: _Asset, amount: _Amount, once: _Once = "", *, common: Common) -> None:
     """Lock money in the reserve, for a note that can be spent in the next period.
 
     \b
     Example: p2pledger money rscoin issue ICBC CNY@PBOC 1000
     """
-    outcome = _with_wallet(who, asset, common, None, lambda wallet: wallet.issue(amount))
+    outcome = _with_wallet(who, asset, common, None, lambda wallet: wallet.issue(amount, once=once))
     values = {"transaction": outcome.id.hex(), "height": outcome.height}
     _report(
         "issue", values, f"issued at height {outcome.height}; the note can be spent in the next period", common.as_json

@@ -99,8 +99,8 @@ class Party:
             raise InvalidInput("the central bank has withdrawn the RSCoin notes of this money", code="no_rscoin")
         return Period(self.scheme_id, scheme.period, scheme.mintettes, scheme.roots)
 
-    async def send(self, operation: Operation) -> Outcome:
-        return await self.client.transact([operation], self.account, self.keypairs)
+    async def send(self, operation: Operation, *, once: str = "") -> Outcome:
+        return await self.client.transact([operation], self.account, self.keypairs, once=once)
 
     def units(self, amount: str | int | Decimal) -> int:
         """Return the smallest units of a decimal amount."""

@@ -77,10 +77,11 @@ class Wallet:
         self._folder = Path(folder) / f"{party.scheme_id.hex()[:16]}-{self._key.hex()[:16]}"
         self._purse, self._ends_ms = Purse(), 0
 
-    async def issue(self, amount: str | int | Decimal) -> Outcome:
-        """Buy a note with money on the ledger. The wallet has it in the next period."""
+    async def issue(self, amount: str | int | Decimal, *, once: str = "") -> Outcome:
+        """Buy a note with money on the ledger. The wallet has it in the next period. ``once``: an idempotency key."""
         party = self._party
-        return (await party.send(IssueRscoin(party.account, party.asset, party.units(amount), self._key))).check()
+        operation = IssueRscoin(party.account, party.asset, party.units(amount), self._key)
+        return (await party.send(operation, once=once)).check()
 
     async def balance(self) -> Balance:
         async with self._current():
