@@ -173,3 +173,17 @@ def test_a_validator_that_has_lost_its_votes_confirms_nobody():
         network.restart(number, recovery=replace(backup.recovery(), may_vote=False))
     assert reason(network, 0, rounds=3) == "behind"
     assert network.peers[0].final_height < network.peers[3].final_height
+
+
+@pytest.mark.parametrize("after_ms", range(0, 12, 2))
+def test_an_idle_network_is_current_after_all_nodes_crashed_during_a_block(after_ms):
+    network = founded()
+    network.submit(0, network.transfer())
+    network.run(after_ms)
+    for number in range(4):
+        network.crash(number)
+    network.run(2)
+    for number in range(4):
+        network.restart(number)
+    network.run(20_000)
+    assert [reason(network, number) for number in range(4)] == [""] * 4
