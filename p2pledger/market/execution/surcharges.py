@@ -69,6 +69,7 @@ FREE_TRADING_REFUSALS: Final = (
     Reason.IDENTIFIER_USED, Reason.INSUFFICIENT_FREE, Reason.NOT_FILLED, Reason.SELF_TRADE,
 )  # fmt: skip
 """Further refusals without a surcharge, for an operation that enters or cancels a trading order."""
+REPEAT_REFUSALS: Final = (Reason.ALREADY_DONE, Reason.KEY_REUSED)
 
 _TRADING: Final = (EnterTradingOrder, CancelTradingOrder)
 _DEALINGS: Final = (Instruct, Affirm, Settle, *_TRADING)
@@ -153,8 +154,9 @@ def _is_reorganised(books: Books, asset: bytes) -> bool:
 
 def _is_free(operations: Sequence[Operation], receipt: Receipt) -> bool:
     """Return whether a RULED transaction is exempt from the surcharge: it succeeded, or its refusal is routine."""
-    if receipt.code in (Reason.ALREADY_DONE, Reason.KEY_REUSED):
-        return True
+    if receipt.code in REPEAT_REFUSALS:
+        # Only by applying these does the core learn whether they are GUARDED, so it leaves their repeats to Python.
+        return not any(isinstance(each, Allocate | Cross) for each in operations)
     if receipt.succeeded or not isinstance(operations[0], _DEALINGS):
         return receipt.succeeded
     is_of_trading = receipt.operation < len(operations) and isinstance(operations[receipt.operation], _TRADING)

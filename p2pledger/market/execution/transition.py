@@ -77,7 +77,7 @@ from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.plain_trades import conclude_plain_trade
 from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
-from p2pledger.market.execution.surcharges import Surcharges
+from p2pledger.market.execution.surcharges import REPEAT_REFUSALS, Surcharges
 from p2pledger.market.features.approvals.rules import clerk_account
 from p2pledger.market.features.confidential.legs import verify_ahead
 from p2pledger.market.features.drafts.rules import signed_before
@@ -407,9 +407,8 @@ def _execute_one(
         reason, at, rule = _judge_authority(books, signed, place)
     except Exception as error:
         reason, at, rule = faults.contain(error, signed, place)
-    has_payer_signed = at != WHOLE_TRANSACTION
-    if once and has_payer_signed and (refusal := check_key(state, transaction.fee_payer, once)):
-        code, rule, books = int(refusal[0]), refusal[1], Books(state)
+    if reason in REPEAT_REFUSALS:
+        code, books = int(reason), Books(state)
         books.write(Table.REPLAY, remembered, ReplayRow(place.height, code, WHOLE_TRANSACTION, rule).encode())
         return Receipt(signed.id, code, WHOLE_TRANSACTION), books, 0, rule
     if reason is not Reason.OK:
@@ -473,7 +472,10 @@ def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext
 
 
 def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
-    """Check the signatures of the fee payer, and then of the accounts that each operation's rule requires."""
+    """Check the signatures of the fee payer, its idempotency key, and the signatures that each operation requires.
+
+    A repeat must not reach the operations: they can report an unusual case, and the core does not look at them.
+    """
     try:
         payer, by_draft = signed.transaction.fee_payer, clerk_account(books, signed)
         is_free = not (place.spec.parameters.least_fee or signed.transaction.once)
@@ -481,6 +483,8 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
             require_customer_business(books, place, payer, None, signed.transaction.operations)
     except Refused as refusal:
         return _refusal_at(WHOLE_TRANSACTION, refusal, place)
+    if (once := signed.transaction.once) and (repeat := check_key(books.state, payer, once)):
+        return repeat[0], WHOLE_TRANSACTION, repeat[1]
     for index, operation in enumerate(signed.transaction.operations):
         try:
             for account in RULES[type(operation)].must_sign(books, operation):

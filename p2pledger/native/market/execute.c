@@ -834,6 +834,9 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     if (row->once_at != 0 && (reason = p2l_once_check(execution->state, columns, start + index, execution->place, rule)) != P2L_REASON_OK) {
         if (reason == UNDECIDED)
             return UNDECIDED;
+        for (i = 0; guarding == RULED && i < row->operation_count; i++)
+            if (operations[i].number == ALLOCATE || operations[i].number == CROSS)
+                return UNDECIDED; /* Their repeats bear a surcharge. */
         p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, WHOLE_TRANSACTION);
         decide(code, reason, WHOLE_TRANSACTION);
         return record_rule(execution, start + index);

@@ -17,7 +17,8 @@ from p2pledger.market.execution import transition
 from p2pledger.market.execution.surcharges import Surcharges
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.holdings.flags import set_account_flag
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.idempotency import Once, key_digest
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.chain.work import simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
@@ -38,6 +39,7 @@ from tests.market.features.netting.house import NET
 from tests.market.features.parties import customers
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account
 from tests.market.mixture import NAMES, SIGNERS, Mixture, funded
+from tests.market.small_market import key
 from tests.market.trades.routes import BOB, bar, prepare
 from tests.market.trading import TODAY, affirm, dvp, instruct, leg, salt, settle
 from tests.sizes import sized
@@ -232,3 +234,31 @@ def test_sub_accounts(frozen, seen):
     ):
         world.block(world.signed(operations, "bob"), world.signed(operations, "bob", "broker"))
     assert world.books.holding(BOND, hers).locked == (5 if frozen == "dave" else 0)
+
+
+@pytest.mark.parametrize("is_frozen", [False, True])
+@pytest.mark.parametrize("is_paid_by_broker", [False, True])
+def test_repeats_of_keyed_transactions(is_frozen, is_paid_by_broker, seen):
+    hers = customers.open_sub(world := venue.listed(customers.with_customer()))
+    registers = register_code("CSDC"), register_code("CCDC")
+    world.do([AgreeLink(*each, BOND[:12], 10**6) for each in (registers, registers[::-1])], "csdc", "ccdc")
+    calls = [
+        Allocate(customers.BROKER, customers.CAROL, b"", BOND, 2),
+        Allocate(customers.BROKER, b"", customers.DAVE, BOND, 1),
+        Cross(hers, BOND, registers[1], 1, salt()),
+        replace(venue.ask("broker", 5, 20), by=hers),
+        customers.sale(hers, 1, 20)[0],
+    ]
+
+    def send(content):
+        sent, payer = [], customers.BROKER if is_paid_by_broker else hers
+        for number, operation in enumerate(calls):
+            once = Once(*map(key_digest, (str(number), content, content)), is_strict=True)
+            body = SignedTransaction.decode(world.signed(operation, "broker")).transaction
+            sent.append(replace(body, fee_payer=payer, once=once).sign([key("broker")]))
+        return {receipt.reason.title for receipt in world.block(*sent)}
+
+    assert send("first") == {"ok"}
+    if is_frozen:
+        customers.order_over(world, customers.BROKER, Power.FREEZE, catches_later=True)
+    assert (send("first"), send("other")) == ({"already_done"}, {"key_reused"})
