@@ -119,8 +119,8 @@ asyncio.run(main())
 $ p2pledger cluster down
 ```
 
-- `once` is an idempotency key: a transaction that is submitted again under the same key executes only once.
-  The keys are remembered in memory. To keep them across a restart, connect with the same `outbox`.
+- `once` is an [idempotency key](../integrating/idempotency.md): the call takes effect once, whichever process repeats
+  it within a day.
 - `check` raises `Refused` if the ledger has refused the transaction.
 - `do` takes every operation of [Operations](operations.md) by its name and fields.
 - An amount is a string, an int or a Decimal in units of its asset, never a float. In `cap`, `tolerance`,
@@ -226,8 +226,9 @@ inherited object, or exiting, does not affect the parent.
 | the same with an outbox | raises `InvalidInput` `forked`: connect in each worker, with its own file |
 | streams, clusters, nodes, their ledgers, and all of `aio` | raises `InvalidInput` `forked`: open it in the child |
 
-The new connection has the original arguments, and starts its own external signers. It inherits no settings,
-unfinished transactions or remembered `once` keys. Fork while no call is running, and not while nodes run inside the
+The new connection has the original arguments, and starts its own external signers. It inherits no settings
+or unfinished transactions. Workers need no outbox for `once`, which the ledger enforces.
+Fork while no call is running, and not while nodes run inside the
 process: the child would keep their ports and locks.
 
 Errors and results can be pickled, so a worker can return them. Connections and streams cannot.
@@ -349,7 +350,7 @@ with sync.Cluster(1, seed=7) as cluster:
 
 - All names are resolved first, and a bad item raises before anything is sent. An item cannot rely on an earlier one.
 - A timeout or another error after that raises `PartlyDone`, whose `outcomes` has those that are known. If every item
-  has `once`, repeat the whole call on the same ledger, or after a restart with the same `outbox`.
+  has `once`, [repeat the whole call](../integrating/idempotency.md).
 - A trading order is the item `("enter_trading_order", {"book": "SYMBOL@VENUE", "side": "buy", ...})`.
 
 A call makes two round trips: one read, and the submission. The read fetches the signers' present keys, the fee, and
