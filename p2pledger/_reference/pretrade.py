@@ -105,6 +105,21 @@ def _frozen(tables: Tables, account: bytes, asset: bytes) -> int:
     return total
 
 
+def _is_omnibus_frozen(tables: Tables, sub_account: bytes) -> bool:
+    link = _row(tables, TABLE_SHARED, _SUB_ACCOUNT_ROW + sub_account + bytes(48), 3)
+    if link is None:
+        return False
+    _, omnibus = link.binary(32), link.binary(32)
+    for subject in omnibus, _holder(tables, sub_account):
+        for _, value in tables.rows(_ORDERS_OVER, subject + bytes(16)):
+            row = Reader(value, 0, len(value))
+            row.versioned(7)
+            holds, _base, _takes, all_hold = (row.uint() for _ in range(4))
+            if all_hold or (holds and subject == omnibus):
+                return True
+    return False
+
+
 def _permitted(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: bytes) -> int:
     """Return the greatest amount that the permissions let a venue's instruction take from an account."""
     actors = (_INSTRUCT, venue, False), (_AFFIRM, account, False), (_AFFIRM, _customer(tables, account), True)
@@ -157,7 +172,7 @@ def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: by
     if customer := _customer(tables, account):
         for party in (customer, _holder(tables, account)):
             flags |= _amount(_row(tables, TABLE_ACCOUNTS, party, 3)) & _EXPELLED
-    if flags & _EXPELLED or asset_flags & _RESTRICTING or own < frozen:
+    if flags & _EXPELLED or asset_flags & _RESTRICTING or own < frozen or _is_omnibus_frozen(tables, account):
         return _RESTRICTED, 0
 
     if is_capped:

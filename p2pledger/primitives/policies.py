@@ -67,6 +67,7 @@ class Policy:
 
 SUSPENDED_POLICY: Final = Policy(1, ((b"\x02" + bytes(31), 1),))
 """The policy of an account whose keys are suspended. Its key is not on the curve, so no signature satisfies it."""
+# The core recognises a sub-account by the zeros of this key (may_be_sub_account in native/market/concerns.c).
 
 
 add_released_names(__name__)

@@ -31,7 +31,11 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account,
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, rows_over
-from p2pledger.market.conditions.parties import customer_of, live_accounts_of, party_of, sub_accounts_of
+from p2pledger.market.conditions.parties import (
+    beneficial_party_of,
+    live_accounts_of,
+    sub_accounts_of,
+)
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.programs import partition_program_accounts
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
@@ -210,7 +214,7 @@ def _serve(
         return []
     if any(0 < row.all_hold < EVERYTHING for _, _, _, row in over):
         # An order's quantity over a party applies to all of its accounts together, so all are read.
-        party = customer_of(books, accounts[0]) or party_of(books, accounts[0])
+        party = beneficial_party_of(books, accounts[0])
         assert party is not None, "the state is broken: an order over a party reaches an account of nobody"
         # A finished program that is listed apart holds whatever the live accounts leave uncovered.
         accounts = list(dict.fromkeys(chain(live_accounts_of(books, party), sub_accounts_of(books, party), accounts)))

@@ -12,7 +12,8 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
-from p2pledger.market.conditions.parties import customer_of, holder_of, party_named, same_party
+from p2pledger.market.conditions.order_effects import is_omnibus_frozen
+from p2pledger.market.conditions.parties import SubAccount, customer_of, holder_of, party_named, same_party
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.approvals import ExecuteApproved
@@ -100,16 +101,25 @@ def is_expelled(books: Books, account: bytes) -> bool:
     return row is not None and bool(row.flags & _EXPELLED)
 
 
+def wind_down_reason(books: Books, sub_account: bytes) -> Reason | None:
+    """Return why a sub-account may only wind down: a frozen omnibus account, or an expelled broker or customer."""
+    row = books.row(SubAccount, SubAccount.key(sub_account))
+    assert row is not None, "not a sub-account"
+    if is_omnibus_frozen(books, row.omnibus):
+        return Reason.ORDER_STOPS
+    if is_expelled(books, holder_of(books, sub_account)) or is_expelled(books, row.customer):
+        return Reason.EXPELLED
+    return None
+
+
 def require_unexpelled(books: Books, accounts: Iterable[bytes]) -> None:
     """Refuse with ``expelled``, naming the member, if one of these accounts belongs to an expelled member.
 
-    A sub-account belongs to its broker and to its customer, and its refusal names neither.
+    A sub-account is refused with its ``wind_down_reason``, which names nobody.
     """
     for account in accounts:
-        if (customer := customer_of(books, account)) and (
-            is_expelled(books, customer) or is_expelled(books, holder_of(books, account))
-        ):
-            raise Refused(Reason.EXPELLED)
+        if customer_of(books, account) and (reason := wind_down_reason(books, account)) is not None:
+            raise Refused(reason)
         if is_expelled(books, account):
             party = party_named(books, holder_of(books, account))
             raise Refused(Reason.EXPELLED, "" if party is None else party.name)

@@ -20,19 +20,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final, Self
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow, fields_of
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow
 from p2pledger.market.conditions.late_seizures import Seized, note_seized
+from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, Attachment, OrderOver, rows_over
 from p2pledger.market.conditions.parties import (
     MOST_ACCOUNTS,
     accounts_of,
+    beneficial_party_of,
     customer_of,
     live_accounts_of,
-    party_of,
     sub_accounts_of,
 )
 from p2pledger.market.conditions.pools import PoolFreeze
@@ -43,7 +44,7 @@ from p2pledger.market.holdings.due import DueKind, unschedule
 from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX, Value, encode
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
@@ -77,11 +78,6 @@ __all__ = [
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
-EVERYTHING: Final = U64_MAX
-"""The value that stands for "unlimited" in an order's quantity or base."""
-
-EVERY_ASSET: Final = bytes(16)
-"""The placeholder asset in the key of a regulatory order that covers all assets."""
 
 MAX_ACCOUNTS_TOGETHER: Final = 256
 """The maximum number of a party's accounts across which a regulatory order can hold a single quantity.
@@ -177,65 +173,6 @@ class OrderRow(TableRow):
 
 
 @dataclass(frozen=True, slots=True)
-class Attachment:
-    """Encumbered units that a regulatory order will seize when they return to their owner.
-
-    The order claims ``amount`` of the ``reserved`` units that were in the spot when the order was issued.
-    """
-
-    spot: Spot
-    amount: int
-    reserved: int
-
-
-@dataclass(frozen=True, slots=True)
-class OrderOver:
-    """A regulatory order's remaining effect on a subject and an asset (table ORDERS_OVER). An empty row is deleted.
-
-    ``holds``, ``base``, ``takes`` and ``attached`` treat the subject as one account. ``all_hold`` and ``all_take``
-    treat it as a party with all its accounts, or as everybody if the subject is all zeros.
-
-    The encoding is written by hand: an attachment is stored flat, with its spot's bucket and reference beside its
-    amounts.
-    """
-
-    table: ClassVar[Table] = Table.ORDERS_OVER
-
-    holds: int = 0
-    base: int = EVERYTHING
-    takes: int = 0
-    all_hold: int = 0
-    all_take: int = 0
-    attached: tuple[Attachment, ...] = ()
-
-    @property
-    def is_empty(self) -> bool:
-        return not (self.holds or self.takes or self.all_hold or self.all_take or self.attached)
-
-    @property
-    def reaches_account(self) -> bool:
-        """Whether the order affects its subject as one account, as opposed to a party with all its accounts."""
-        return bool(self.holds or self.takes or self.attached)
-
-    @property
-    def reaches_all(self) -> bool:
-        """Whether the order affects all accounts of the subject."""
-        return bool(self.all_hold or self.all_take)
-
-    def encode(self) -> bytes:
-        attached: list[Value] = [
-            (int(item.spot.bucket), item.spot.reference, item.amount, item.reserved) for item in self.attached
-        ]
-        return encode((1, self.holds, self.base, self.takes, self.all_hold, self.all_take, attached))
-
-    @classmethod
-    def decode(cls, row: bytes) -> Self:
-        holds, base, takes, all_hold, all_take, attached = fields_of(row, "ORDERS_OVER", 6)
-        rows = [(Spot(Bucket(bucket), reference), amount, of) for bucket, reference, amount, of in attached]
-        return cls(holds, base, takes, all_hold, all_take, tuple(Attachment(*item) for item in rows))
-
-
-@dataclass(frozen=True, slots=True)
 class NativeFreeze(PartRow):
     """Marks a party or account while all its assets are frozen. Only pos and dpos networks have these rows.
 
@@ -287,19 +224,6 @@ def accounts_under(books: Books, party: bytes) -> list[bytes]:
         if len(accounts) > MOST_ACCOUNTS:
             raise Refused(Reason.ORDER_TOO_WIDE)
     return [*accounts, *sub_accounts_of(books, party)]
-
-
-def rows_over(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[bytes, bytes, bytes, OrderOver]]:
-    """Yield the rows of the regulatory orders that cover an account's holding, its party or everybody.
-
-    Each item is (order identifier, subject, asset or ``EVERY_ASSET``, row).
-    """
-    party = customer_of(books, account) or party_of(books, account)
-    for subject in dict.fromkeys((account, NOBODY if party is None else party, NOBODY)):
-        for named in (asset, EVERY_ASSET):
-            for key, row in books.rows(OrderOver, subject + named):
-                if row.reaches_all or subject == account:
-                    yield key[48:], subject, named, row
 
 
 def orders_over(books: Books, asset: bytes, account: bytes) -> tuple[bytes, ...]:
@@ -430,7 +354,7 @@ def _reaches_party(books: Books, party: bytes) -> bool:
 
 def refresh_account(books: Books, account: bytes) -> None:
     """Update an account's flag ORDERED from the orders over it and its party, after orders or its owner change."""
-    party = customer_of(books, account) or party_of(books, account)
+    party = beneficial_party_of(books, account)
     reached = _reaches_account(books, account) or (party is not None and _reaches_party(books, party))
     set_account_flag(books, account, AccountFlag.ORDERED, reached)
 

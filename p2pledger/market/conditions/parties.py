@@ -121,6 +121,11 @@ def beneficial_owner_of(books: Books, account: bytes) -> bytes:
     return customer_of(books, account) or holder_of(books, account)
 
 
+def beneficial_party_of(books: Books, account: bytes) -> bytes | None:
+    """Return the beneficial owner of an account, or None if that is no registered party."""
+    return customer_of(books, account) or party_of(books, account)
+
+
 def signer_of(books: Books, account: bytes) -> bytes:
     """Return the account whose keys sign for this one: the broker for a sub-account, and otherwise itself."""
     return holder_of(books, account) if customer_of(books, account) else account

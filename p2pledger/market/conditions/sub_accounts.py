@@ -14,9 +14,8 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions import orders
-from p2pledger.market.conditions.membership import is_expelled
-from p2pledger.market.conditions.parties import SubAccount, customer_of, holder_of
+from p2pledger.market.conditions.membership import wind_down_reason
+from p2pledger.market.conditions.parties import customer_of
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
@@ -43,20 +42,11 @@ def require_customer_business(
     """
     if operation is not None and (name := operation_name(type(operation))) not in CUSTOMER_OPERATIONS:
         raise Refused(Reason.BAD_CUSTODY, f"a sub-account cannot sign {name}")
-    row = books.row(SubAccount, SubAccount.key(account))
-    assert row is not None, "not a sub-account"
-    is_frozen = is_omnibus_frozen(books, row.omnibus)
-    if is_frozen or is_expelled(books, holder_of(books, account)) or is_expelled(books, row.customer):
+    if (reason := wind_down_reason(books, account)) is not None:
         place.effort.is_unusual = True
         is_plain = all(isinstance(each, Transfer | Lock | Release) for each in transaction)
         if is_plain or (operation is not None and not operation.is_allowed_for_expelled(account)):
-            raise Refused(Reason.ORDER_STOPS if is_frozen else Reason.EXPELLED)
-
-
-def is_omnibus_frozen(books: Books, omnibus: bytes) -> bool:
-    """Return whether a lasting freeze covers all assets of an omnibus account."""
-    rows = orders.rows_over(books, orders.EVERY_ASSET, omnibus)
-    return any(row.all_hold or (row.holds and subject == omnibus) for _, subject, _, row in rows)
+            raise Refused(reason)
 
 
 def require_no_sub_account(books: Books, account: bytes) -> None:

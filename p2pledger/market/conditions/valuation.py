@@ -20,7 +20,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag, register_of
 from p2pledger.market.conditions import claims
 from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import Quotes, currency_of
 from p2pledger.market.conditions.reorganisations import Change, changes_since, outturn_since, timed_changes
@@ -166,7 +166,7 @@ def owed_for(
         return {asset: amount} if amount else {}
     try:
         for asset in exercise.others:
-            claims.judge(books, place, asset, holder_of(books, creditor))
+            claims.judge(books, place, asset, beneficial_owner_of(books, creditor))
     except Refused:
         return {}
     return exercise.outturn(units)

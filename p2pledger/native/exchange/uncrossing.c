@@ -117,35 +117,52 @@ static int count_newcomer(const struct p2l_book *book, struct p2l_uncrossing *wo
            p2l_holders_count_newcomer(&security->rules, dealings->books, dealings->journal.state, party, &work->newcomers);
 }
 
-/* Counts an order in its party's interest, or ends it. */
+enum { ROUND, BID_PRICE, ASK_PRICE, BID_QUANTITY, INTEREST_FIELDS };
+
+static int read_interest(const struct p2l_state *state, const uint8_t *key, uint64_t round, uint64_t interest[INTEREST_FIELDS])
+{
+    if (!p2l_numbers_read(state, key, interest, INTEREST_FIELDS))
+        return 0;
+    if (interest[ROUND] != round)
+        memset(interest, 0, INTEREST_FIELDS * sizeof *interest);
+    interest[ROUND] = round;
+    return 1;
+}
+
+/* Counts an order in its party's interest, or ends it. A sub-account has its own prices, and adds to its customer's quantity. */
 static int screen(struct p2l_book *book, struct p2l_uncrossing *work, struct p2l_order *order)
 {
-    enum { ROUND, BID_PRICE, ASK_PRICE, BID_QUANTITY, FIELDS };
     struct p2l_journal *journal = &book->dealings->journal;
     const int is_bid = order->side == SIDE_BUY, own_price = is_bid ? BID_PRICE : ASK_PRICE;
-    uint64_t interest[FIELDS];
-    uint8_t key[P2L_BOOK_KEY];
+    uint64_t interest[INTEREST_FIELDS], of_customer[INTEREST_FIELDS], *total = interest;
+    uint8_t key[P2L_BOOK_KEY], customer_key[P2L_BOOK_KEY];
+    int is_sub_account;
     const uint8_t *party;
     if (p2l_has_expired(book, order->expires_ms))
         return p2l_book_finish(book, order, TRADING_EXPIRED, P2L_REASON_OK, "");
     if (!p2l_beneficial_owner_of(journal->state, order->account, &party))
         return 0;
-    p2l_book_key(key, EXCHANGE_INTEREST, order->book, party);
-    if (!p2l_numbers_read(journal->state, key, interest, FIELDS))
+    is_sub_account = party != order->account && p2l_customer_of(journal->state, order->account) != NULL;
+    p2l_book_key(key, EXCHANGE_INTEREST, order->book, is_sub_account ? order->account : party);
+    if (!read_interest(journal->state, key, work->round, interest))
         return 0;
-    if (interest[ROUND] != work->round)
-        memset(interest, 0, sizeof interest);
+    if (is_sub_account && is_bid) {
+        total = of_customer;
+        p2l_book_key(customer_key, EXCHANGE_INTEREST, order->book, party);
+        if (!read_interest(journal->state, customer_key, work->round, total))
+            return 0;
+    }
     if (is_bid ? interest[ASK_PRICE] != 0 && interest[ASK_PRICE] <= order->price : interest[BID_PRICE] >= order->price)
         return p2l_book_finish(book, order, TRADING_CANCELLED, P2L_REASON_SELF_TRADE, "");
-    if (!p2l_book_may_fill(book, order, is_bid ? interest[BID_QUANTITY] : 0) ||
-        (is_bid && interest[BID_QUANTITY] == 0 && !count_newcomer(book, work, party)))
+    if (!p2l_book_may_fill(book, order, is_bid ? total[BID_QUANTITY] : 0) ||
+        (is_bid && total[BID_QUANTITY] == 0 && !count_newcomer(book, work, party)))
         return 0;
-    interest[ROUND] = work->round;
     if (interest[own_price] == 0)
         interest[own_price] = order->price;
     if (is_bid)
-        interest[BID_QUANTITY] = p2l_saturating_add(interest[BID_QUANTITY], p2l_order_rest(order));
-    return p2l_numbers_write(journal, key, interest, FIELDS);
+        total[BID_QUANTITY] = p2l_saturating_add(total[BID_QUANTITY], p2l_order_rest(order));
+    return p2l_numbers_write(journal, key, interest, INTEREST_FIELDS) &&
+           (total == interest || p2l_numbers_write(journal, customer_key, total, INTEREST_FIELDS));
 }
 
 static int step_pricing(struct p2l_book *book, struct p2l_uncrossing *work)

@@ -3,6 +3,7 @@
 #include "market/concerns.h"
 
 #include "market/conditions.h"
+#include "market/omnibus.h"
 #include "messagepack.h"
 
 enum { OVER_KEY = 80, DEBT_KEY = 81 };
@@ -14,14 +15,18 @@ static int may_be_sub_account(struct p2l_span row)
     return row.size >= 32 && memcmp(row.data + row.size - 24, zeros, sizeof zeros) == 0;
 }
 
-/* A sub-account counts as expelled with its customer or its broker. Both are parties, and so are no sub-accounts. */
+/* A sub-account counts as expelled with its customer or its broker, which as parties are no sub-accounts. So it does while its
+ * omnibus account is frozen: the flag hands its business to Python, which names the reason (wind_down_reason). */
 static uint64_t inherited_flags(const struct p2l_state *state, const uint8_t *account)
 {
     const uint8_t *broker, *customer = p2l_customer_of(state, account);
+    int is_frozen = 0;
     if (customer == NULL)
         return 0;
     if (!p2l_holder_of(state, account, &broker))
         return UINT64_MAX;
+    if (p2l_state_count(state, ORDERS_OVER) > 0 && p2l_sub_account_broker(state, account, &is_frozen) != NULL && is_frozen)
+        return ACCOUNT_EXPELLED;
     return (p2l_account_flags(state, customer) | p2l_account_flags(state, broker)) & ACCOUNT_EXPELLED;
 }
 

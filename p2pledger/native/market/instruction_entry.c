@@ -186,13 +186,22 @@ static void terms_digest(const struct p2l_instruction *row, uint8_t digest[32])
 
 /* Matching ------------------------------------------------------------------------------------------------------ */
 
-/* Whether the first cash of these legs goes to this account or its party: 1, 0, or -1 if that cannot be read. */
+/* Whether the first cash of these legs goes to this account or its party: 1, 0, or -1 if that cannot be read.
+ * A broker also sells for its sub-account, unless it is the buyer. */
 static int sells(const struct p2l_state *state, const uint8_t *by, const struct p2l_leg *legs, const uint64_t *kinds,
                  int leg_count)
 {
-    for (int i = 0; i < leg_count; i++)
-        if (kinds[i] == KIND_MONEY)
-            return p2l_same_party(state, by, legs[i].taker);
+    for (int i = 0; i < leg_count; i++) {
+        const uint8_t *broker;
+        int found;
+        if (kinds[i] != KIND_MONEY)
+            continue;
+        if ((found = p2l_same_party(state, by, legs[i].taker)) != 0 || p2l_customer_of(state, legs[i].taker) == NULL)
+            return found;
+        if (!p2l_holder_of(state, legs[i].taker, &broker) || (found = p2l_same_party(state, by, legs[i].giver)) < 0)
+            return -1;
+        return found ? 0 : p2l_same_party(state, by, broker);
+    }
     return 0;
 }
 

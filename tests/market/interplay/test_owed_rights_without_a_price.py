@@ -5,9 +5,10 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import SecureContract
+from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import RepoKind
@@ -23,6 +24,7 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
+from tests.market.features.parties.customers import open_sub, with_customer
 from tests.market.interplay.linked_events import tasks
 from tests.market.interplay.owed_rights import (
     ALICE,
@@ -39,7 +41,7 @@ from tests.market.interplay.owed_rights import (
     trade,
 )
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.trading import TODAY, leg, matched
+from tests.market.trading import TODAY, affirm, instruct, leg, matched
 
 FREE = terms_of(Kind.EXERCISE, outturn(NEW_SHARE, 1, 2))
 """Two rights bring a share, without a subscription price."""
@@ -181,3 +183,14 @@ def test_retained_collateral_secures_the_value_of_the_rights(world) -> None:
     world.pass_days(2)
     assert (DAVE, CASH) in {(row.debtor, row.asset) for _, row in world.books.rows(Obligation)}
     assert world.holding("alice", NEW_SHARE).total == 500
+
+
+def test_free_rights_follow_the_eligibility_of_the_customer_and_not_of_its_broker(world) -> None:
+    """The issuer is always eligible."""
+    buyer = open_sub(with_customer(world), account("issuer"))
+    sale = instruct("alice", [Leg(ALICE, buyer, RIGHTS, 100), Leg(buyer, ALICE, CASH, 9)], settle_day=TODAY + 2)
+    world.do([Issue(CASH, buyer, 9), sale, replace(affirm(sale, "broker"), account=buyer)], "alice", "broker", "icbc")
+    world.do(Elect(ALICE, announce(world, FREE).id, RIGHTS, 100), "alice")
+    world.do(SetHolderRules(account("csdc"), NEW_SHARE, required=("qualified",)), "csdc")
+    world.pass_days(3)
+    assert world.books.holding(NEW_SHARE, buyer).free == 50

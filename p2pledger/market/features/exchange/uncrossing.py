@@ -28,7 +28,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import holders
-from p2pledger.market.conditions.parties import beneficial_owner_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, customer_of
 from p2pledger.market.features.exchange.auction_price import offset, price_of
 from p2pledger.market.features.exchange.checks import asset_being_counted, require_may_fill, require_tradable
 from p2pledger.market.features.exchange.matching import OrderBook, Resting
@@ -164,13 +164,13 @@ def _screen(book: OrderBook, work: Uncrossing, resting: Resting) -> Uncrossing |
         return None
     books, order, newcomers = book.books, resting.order, work.newcomers
     party, is_bid = beneficial_owner_of(books, order.account), order.side is Side.BUY
-    interest = books.row(Interest, Interest.key(book.id, party))
-    if interest is None or interest.round != work.round:
-        interest = Interest(work.round)
+    # Holder rules count a sub-account with its customer. For self-trades it stands alone, as in ``same_party``.
+    trader = order.account if customer_of(books, order.account) else party
+    interest = _read_interest(book, work, trader)
     try:
         if 0 < interest.ask_price <= order.price if is_bid else interest.bid_price >= order.price:
             raise Refused(Reason.SELF_TRADE)
-        bought = interest.bid_quantity if is_bid else 0
+        bought = _read_interest(book, work, party).bid_quantity if is_bid else 0
         require_may_fill(books, book.place, book.row, *resting, order.remaining, order.price, bought_before=bought)
         if is_bid and not bought:
             newcomers += holders.is_newcomer(books, book.row.security, party, newcomers)
@@ -178,12 +178,19 @@ def _screen(book: OrderBook, work: Uncrossing, resting: Resting) -> Uncrossing |
         book.cancel(resting, refusal)
         return None
     if is_bid:
-        bought = min(bought + order.remaining, U64_MAX)
-        interest = replace(interest, bid_price=interest.bid_price or order.price, bid_quantity=bought)
+        interest = replace(interest, bid_price=interest.bid_price or order.price)
     else:
         interest = replace(interest, ask_price=interest.ask_price or order.price)
-    books.put(Interest, Interest.key(book.id, party), interest)
+    books.put(Interest, Interest.key(book.id, trader), interest)
+    if is_bid:
+        total = replace(_read_interest(book, work, party), bid_quantity=min(bought + order.remaining, U64_MAX))
+        books.put(Interest, Interest.key(book.id, party), total)
     return replace(work, newcomers=newcomers)
+
+
+def _read_interest(book: OrderBook, work: Uncrossing, party: bytes) -> Interest:
+    row = book.books.row(Interest, Interest.key(book.id, party))
+    return row if row is not None and row.round == work.round else Interest(work.round)
 
 
 def _match(book: OrderBook, work: Uncrossing) -> Uncrossing:

@@ -30,7 +30,14 @@ from p2pledger.market.conditions.orders import (
     end_order,
     name_of,
 )
-from p2pledger.market.conditions.parties import accounts_of, beneficial_owner_of, has_role, party_of, sub_accounts_of
+from p2pledger.market.conditions.parties import (
+    accounts_of,
+    beneficial_owner_of,
+    beneficial_party_of,
+    has_role,
+    party_of,
+    sub_accounts_of,
+)
 from p2pledger.market.conditions.pools import cover_notes, require_no_pool_account
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.reorganisations import (
@@ -306,7 +313,7 @@ def _require_scope(books: Books, operation: Order) -> None:
         raise Refused(Reason.UNKNOWN_PARTY)
     if operation.account:
         require_account(books, operation.account)
-        if operation.party and party_of(books, operation.account) != operation.party:
+        if operation.party and beneficial_party_of(books, operation.account) != operation.party:
             raise Refused(Reason.BAD_ORDER, rule="the account is not the party's")
     if operation.asset:
         require_asset(books, operation.asset)

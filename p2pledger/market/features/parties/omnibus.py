@@ -15,9 +15,9 @@ from p2pledger.market.conditions.custody import (
     is_omnibus,
 )
 from p2pledger.market.conditions.omnibus import HOUSE_RULE, reallocate, require_no_seizure, require_unordered
+from p2pledger.market.conditions.order_effects import is_omnibus_frozen
 from p2pledger.market.conditions.parties import Owner, holder_of, sub_account_of
 from p2pledger.market.conditions.restrictions import require_unrestricted
-from p2pledger.market.conditions.sub_accounts import is_omnibus_frozen
 from p2pledger.market.features.parties.sub_accounts import ensure_sub_account, segregate_if_free
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement

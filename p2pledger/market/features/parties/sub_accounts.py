@@ -15,7 +15,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, Account, AssetFlag, Party, Table
 from p2pledger.market.conditions import orders, permissions
 from p2pledger.market.conditions.concerns import asset_flags
-from p2pledger.market.conditions.custody import Beneficiary, allocated, is_omnibus
+from p2pledger.market.conditions.custody import allocated, is_omnibus
 from p2pledger.market.conditions.omnibus import reallocate, require_unordered, schedule_segregation
 from p2pledger.market.conditions.parties import (
     Owner,
@@ -31,6 +31,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import force
 from p2pledger.market.reading.indexes import is_complete, key_parts
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.parties import AccountKind, Allocate, OpenSubAccount, Tier
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.policies import SUSPENDED_POLICY
@@ -75,7 +76,9 @@ class OpenSubAccountRule:
         if sum(holder_of(books, each) == broker for each in sub_accounts_of(books, customer)) >= MAX_PER_BROKER:
             raise Refused(Reason.BAD_CUSTODY, f"a customer has at most {MAX_PER_BROKER} sub-accounts at one broker")
         _open(books, operation.id, omnibus, customer)
-        for _, asset in _shares_of(books, customer, omnibus)[:_PAGE]:
+        shares, steps = _shares_of(books, customer, omnibus)
+        place.effort.add(steps * SEARCH_STEP_WORK)
+        for _, asset in shares[:_PAGE]:
             if not asset_flags(books, asset) & AssetFlag.CLOSED:
                 segregate_if_free(books, place, omnibus, asset, customer)
         schedule_segregation(books, place, omnibus, customer)
@@ -108,8 +111,8 @@ def ensure_sub_account(books: Books, place: BlockContext, omnibus: bytes, custom
 
 def _shares_of(
     books: Books, customer: bytes, omnibus: bytes = b"", changed: Iterable[bytes] = ()
-) -> list[tuple[bytes, bytes]]:
-    """Return (omnibus account, asset) for a customer's shares, in one account or all.
+) -> tuple[list[tuple[bytes, bytes]], int]:
+    """Return (omnibus account, asset) for a customer's shares, in one account or all, and the number looked up.
 
     The index lacks the shares that earlier transactions of this block have created. ``changed`` may add their keys.
     """
@@ -117,12 +120,20 @@ def _shares_of(
     if is_complete(books, SHARES.gate):
         listed = takewhile(lambda key: key.startswith(omnibus), key_parts(books.state, SHARES, customer, omnibus))
     else:
-        listed = [key for key, _ in islice(books.rows(Beneficiary, omnibus), _MAX_SCANNED + 1)]
+        listed = list(islice(_scan_pools(books, omnibus), None if omnibus else _MAX_SCANNED + 1))
         if len(listed) > _MAX_SCANNED and not omnibus:
             raise Refused(Reason.ORDER_TOO_WIDE, f"shares are not indexed: {_FREEZE_INSTEAD}")
     written = (key for table, key in books.written_keys() if table is Table.BENEFICIARIES and key.startswith(omnibus))
     found = {(key[:32], key[32:48]) for key in chain(listed, written, changed) if customer.startswith(key[48:])}
-    return sorted(each for each in found if allocated(books, *each, customer))
+    return sorted(each for each in found if allocated(books, *each, customer)), len(found)
+
+
+def _scan_pools(books: Books, omnibus: bytes) -> Iterator[bytes]:
+    """Yield the key prefix of each omnibus account and asset that has shares, without reading its customers."""
+    after = None
+    while rows := books.scan_stored(Table.BENEFICIARIES, omnibus, after, 1):
+        yield (prefix := rows[0][0][:48])
+        after = prefix + b"\xff" * 32
 
 
 def _segregate(books: Books, place: BlockContext, omnibus: bytes, asset: bytes, customer: bytes) -> None:
@@ -152,19 +163,21 @@ def segregate_shares(books: Books, place: BlockContext, reference: bytes) -> int
     """Scheduled task: moves a customer's next shares into its sub-account."""
     if (row := books.row(SubAccount, SubAccount.key(reference))) is None:
         return 1
-    shares, moved = _shares_of(books, row.customer, row.omnibus), 0
+    (shares, steps), moved = _shares_of(books, row.customer, row.omnibus), 0
     for omnibus, asset in shares:
         moved += segregate_if_free(books, place, omnibus, asset, row.customer)
         if moved == _PAGE:
             schedule_segregation(books, place, omnibus, row.customer)
             break
-    return 1 + moved + len(shares) // _PAGE
+    return 1 + moved + steps // _PAGE
 
 
 def segregate_for_order(books: Books, place: BlockContext, customer: bytes, asset: bytes) -> None:
     """Move a customer's shares of an asset, or of all, into sub-accounts, or refuse the order that needs them there."""
     changed = books.keys_changed(place.parent, Table.BENEFICIARIES) if place.parent else ()
-    shares = [each for each in _shares_of(books, customer, changed=changed) if asset in (b"", each[1])]
+    shares, steps = _shares_of(books, customer, changed=changed)
+    place.effort.add(len(changed) + steps * SEARCH_STEP_WORK)
+    shares = [each for each in shares if asset in (b"", each[1])]
     if len(shares) > MAX_ORDERED_SHARES:
         raise Refused(Reason.ORDER_TOO_WIDE, f"over {MAX_ORDERED_SHARES} shares: name an asset")
     for omnibus, held in shares:

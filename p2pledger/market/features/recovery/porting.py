@@ -13,6 +13,7 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.custody import allocated, is_omnibus
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.conditions.omnibus import credit_customer, reallocate, require_unordered
+from p2pledger.market.conditions.order_effects import is_omnibus_frozen
 from p2pledger.market.conditions.parties import Owner, beneficial_owner_of, holder_of, sub_account_of
 from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.conditions.sub_accounts import require_no_sub_account
@@ -88,6 +89,8 @@ class PortHoldingRule:
         if not is_own:
             permissions.require(books, place, target, Allocate.code, asset=asset, amount=share)
         require_unordered(books, place, account, asset, customer, pooled)
+        if share > pooled and is_omnibus_frozen(books, account):
+            raise Refused(Reason.ORDER_STOPS, "the omnibus account is frozen")
         if pooled:
             reallocate(books, account, asset, customer, b"", pooled)
         before = books.holding(asset, target).free

@@ -33,7 +33,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account,
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.market.conditions.membership import require_unexpelled
-from p2pledger.market.conditions.parties import holder_of, same_party
+from p2pledger.market.conditions.parties import holder_of, same_party, signer_of
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.reorganisations import changes_since, converting_assets
 from p2pledger.market.conditions.restrictions import require_deliverable
@@ -389,10 +389,14 @@ def _join(books: Books, place: BlockContext, identifier: bytes, row: Instruction
 
 
 def _sells(books: Books, by: bytes, legs: Sequence[LegRow]) -> bool:
-    """Return whether this account or its party receives the first cash leg, and so is the seller."""
+    """Return whether this account or its party receives the first cash leg, and so is the seller.
+
+    A broker also sells for its sub-account, unless it is the buyer.
+    """
     for leg in legs:
         if require_asset(books, leg.asset).kind is AssetKind.MONEY:
-            return same_party(books, by, leg.taker)
+            is_broker = same_party(books, by, signer_of(books, leg.taker)) and not same_party(books, by, leg.giver)
+            return is_broker or same_party(books, by, leg.taker)
     return False
 
 

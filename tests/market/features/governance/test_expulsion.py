@@ -14,6 +14,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, OpenSubAccount, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
@@ -21,7 +22,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.credit import CheckVerdict
 from tests.market.features.exchange import venue
 from tests.market.features.governance.council import VOTERS, YES, council, enact, proposal, propose, rules, status, vote
-from tests.market.features.parties.customers import sale
+from tests.market.features.parties.customers import order_over, sale
 from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, account, opened, with_money
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, dvp, instruct, lock, matched, offer, salt
@@ -254,3 +255,10 @@ def test_nobody_else_makes_a_new_trade_with_the_sub_account_of_an_expelled_membe
     assert world.books.holding(BOND, hers).total == 100
     verdicts, _ = world.version.check_trades(world.now_ms, SSE, hers, BOND, (1).to_bytes(8, "big"))
     assert list(verdicts) == [CheckVerdict.RESTRICTED]
+
+
+def test_no_units_are_ported_out_of_the_sub_account_of_a_frozen_broker(custody):
+    custody.do(OpenSubAccount(POOL, bytes(16), CAROL), "broker")
+    enact(custody, to.ExpelMember(BROKER))
+    order_over(custody, BROKER, Power.FREEZE, catches_later=True)
+    custody.refuse("order_stops", PortHolding(POOL, CAROL, BOND, CAROL), "carol")

@@ -11,10 +11,13 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.holders import sum_of
 from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.market.features.parties import sub_accounts
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.overview import tasks
 from p2pledger.primitives.chain.transactions import Issue, SetPolicy, Transaction, Transfer
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
+from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.orders import Appeal, Power
 from p2pledger.primitives.market.parties import (
     AccountKind,
@@ -30,15 +33,26 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority
+from tests.market.credit_world import checked
 from tests.market.features.ballots import ballots
 from tests.market.features.contracts.contracts import agreed, loan
 from tests.market.features.corporate_actions import reorganising, servicing
 from tests.market.features.exchange import venue
-from tests.market.features.parties.customers import BOB, BROKER, CAROL, DAVE, open_sub, owned, sale, with_customer
+from tests.market.features.parties.customers import (
+    BOB,
+    BROKER,
+    CAROL,
+    DAVE,
+    open_sub,
+    order_over,
+    owned,
+    sale,
+    with_customer,
+)
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded, in_bulk
 from tests.market.reading.queries import asked
 from tests.market.small_market import key
-from tests.market.trading import TODAY, at, calendar, lock, offer, salt
+from tests.market.trading import TODAY, affirm, at, calendar, instruct, lock, offer, salt, settle
 
 
 @pytest.mark.parametrize("is_in_debt", [False, True])
@@ -198,3 +212,82 @@ def test_a_customer_appeals_an_order_over_the_asset_in_its_sub_account():
     open_sub(world := with_customer())
     world.do(order := by_authority(power=Power.FREEZE, asset=BOND, catches_later=True), "regulator", "court")
     world.do(Appeal(order.id, CAROL, bytes(32)), "carol")
+
+
+@pytest.mark.parametrize("scope", ["party", "account"])
+def test_nobody_makes_a_new_trade_with_the_sub_account_of_a_frozen_broker(scope):
+    hers = open_sub(world := venue.listed(with_customer()))
+    resting, waiting = replace(offer(lots=1), by=hers), sale(hers, 1, 9)
+    world.do([resting, waiting[0], replace(venue.ask("broker", 5, 20), by=hers)], "broker")
+    world.do(AuthoriseVenue(hers, venue.SSE, True), "broker")
+    terms = {scope: BROKER, "catches_later": True, "expires_ms": world.now_ms + DAY_MS}
+    world.do(by_authority(power=Power.FREEZE, **terms), "regulator", "court")
+    reported = replace(waiting[0], by=venue.SSE, origin=Origin.VENUE, counterparty=b"")
+    for route in reported, venue.ask("sse", 1, 20, account=hers), TakeOffer(resting.id, BOB, 1), waiting[1]:
+        world.refuse("order_stops", route, "bob", "sse", rule="")
+    world.do(venue.bid("bob", 5, 20), "bob")
+    assert world.books.holding(BOND, hers).total == 400
+    assert checked(world, hers, BOND, 1) == ("restricted", 0)
+    world.pass_days(2)
+    assert checked(world, hers, BOND, 1)[0] == "ok"
+
+
+def test_a_freeze_of_one_asset_of_the_broker_leaves_sub_accounts_free():
+    hers = open_sub(world := with_customer())
+    order_over(world, BROKER, Power.FREEZE, asset=BOND, catches_later=True)
+    world.do(Transfer(hers, BOB, BOND, 1), "broker")
+
+
+@pytest.mark.parametrize("buyer", ["stranger", "broker", "customer"])
+def test_the_selling_customers_price_prevails(buyer):
+    hers = open_sub(world := with_customer())
+    by, other = {"stranger": (BROKER, BOB), "broker": (hers, BROKER), "customer": (hers, open_sub(world, DAVE))}[buyer]
+    world.do(Issue(CASH, other, 1_000), "icbc")
+    for sender, counterparty, price in (other, by, 998), (by, other, 1_000):
+        legs = Leg(hers, other, BOND, 1), Leg(other, hers, CASH, price)
+        side = replace(instruct("bob", legs, tolerance=2), by=sender, counterparty=counterparty)
+        world.do(side, "bob", "broker")
+    assert world.row(InstructionRow, side.id).is_principal
+    world.do([replace(affirm(side, "bob"), account=hers), replace(settle(side.id, "bob"), by=other)], "bob", "broker")
+    assert owned(world, CASH) == 1_000
+
+
+def test_an_order_names_a_sub_account_with_its_customer():
+    hers = open_sub(world := with_customer())
+    world.refuse("bad_order", by_authority(power=Power.FREEZE, party=BROKER, account=hers), "regulator", "court")
+    order = order_over(world, CAROL, Power.FREEZE, account=hers)
+    world.refuse("order_stops", Transfer(hers, BOB, BOND, 1), "broker")
+    guesses = [replace(order, authority=BOB, party=each) for each in (CAROL, DAVE)]
+    assert len({world.judged(each, "bob", "court") for each in guesses}) == 1
+
+
+@pytest.mark.parametrize("phase", ["continuous", "call"])
+@pytest.mark.parametrize("is_same_account", [False, True])
+def test_self_trade_prevention_does_not_link_a_sub_account_to_its_customer(phase, is_same_account):
+    hers = open_sub(world := venue.listed(with_customer()))
+    world.do(Issue(CASH, hers, 100), "icbc")
+    venue.phase(world, phase)
+    bid = replace(venue.bid("carol", 5, 20), by=hers if is_same_account else CAROL)
+    world.block(*(world.signed(x, "carol", "broker") for x in (replace(venue.ask("broker", 5, 20), by=hers), bid)))
+    venue.phase(world, "continuous")
+    assert world.books.holding(BOND, hers).total == (400 if is_same_account else 395)
+    assert sum(map(len, venue.depth(world))) == is_same_account
+
+
+def test_shares_are_found_in_a_large_omnibus_account_without_the_index(monkeypatch):
+    monkeypatch.setattr(sub_accounts, "is_complete", lambda *_: False)
+    monkeypatch.setattr(sub_accounts, "_MAX_SCANNED", 1)
+    world = with_customer()
+    for asset in (SHARE, CASH):
+        shares = [Allocate(BROKER, b"", each, asset, 400) for each in (BOB, CAROL, DAVE)]
+        world.do([Issue(asset, BROKER, 1_200), *shares], "broker", "issuer", "icbc")
+    hers = open_sub(world)
+    assert [world.books.holding(asset, hers).free for asset in (BOND, SHARE, CASH)] == [400] * 3
+
+
+def test_an_order_is_charged_for_the_shares_that_it_searches(monkeypatch):
+    monkeypatch.setattr(sub_accounts, "is_complete", lambda *_: False)
+    world = with_customer()
+    (place := replace(world.place, parent=None)).effort.begin(0, is_simple=False)
+    sub_accounts.segregate_for_order(world.books, place, DAVE, b"")
+    assert place.effort.work > 0
