@@ -7,8 +7,8 @@ import pytest
 
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.contracts.rows import ContractStatus, LateReceipt
-from p2pledger.market.features.repo.rows import require_repo
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.market.features.repo.rows import ShortRepo, require_repo
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, PublishValue, SecureContract
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
@@ -160,3 +160,13 @@ def test_a_repo_joins_a_circle_of_loans():
     spend(world, alice=0, bob=0, carol=0)
     assert statuses(world, loans) == [RUNNING] * 2
     assert (repo_statuses(world, ending), world.free("bob", BOND)) == (["ENDED"], 1_000)
+
+
+def test_a_loan_without_grace_settles_in_a_circle_with_two_repos():
+    world, starting = before_trading(), lent("alice", "carol", 2, 30)
+    world.do([starting, Issue(BOND, account("carol"), 1_000)], "alice", "carol", "issuer", "csdc")
+    repos = repo(world, "bob", "alice", 1, 2), repo(world, "carol", "bob", 1, 2)
+    spend(world, alice=0, bob=0, carol=0)
+    assert statuses(world, [starting]) == [RUNNING]
+    assert repo_statuses(world, *repos) == ["ENDED"] * 2
+    assert not any(world.books.rows(ShortRepo))

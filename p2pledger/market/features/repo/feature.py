@@ -19,7 +19,7 @@ from p2pledger.market.features.repo.legs import settle_repo
 from p2pledger.market.features.repo.margin import value_agreement
 from p2pledger.market.features.repo.reorganisation import FOLLOWERS
 from p2pledger.market.features.repo.retention import RETENTIONS
-from p2pledger.market.features.repo.rows import AgreementOf, AgreementRow, DebtRow, RepoRow, RepoUnder
+from p2pledger.market.features.repo.rows import AgreementOf, AgreementRow, DebtRow, RepoRow, RepoUnder, ShortRepo
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.buckets import Bucket
@@ -30,7 +30,7 @@ from p2pledger.primitives.schema.fields import (
 
 REPO: Final = Feature(
     name="repo",
-    rows=(AgreementRow, RepoRow, DebtRow, AgreementOf, RepoUnder),
+    rows=(AgreementRow, RepoRow, DebtRow, AgreementOf, RepoUnder, ShortRepo),
     rules={**opening.RULES, **events.RULES, **close_out.RULES},
     scheduled_tasks={DueKind.REPO: settle_repo, DueKind.REPO_MARGIN: value_agreement, DueKind.REPO_DEBT: collect_debt},
     views=(

@@ -35,12 +35,12 @@ from p2pledger.market.features.repo.cover import margin_of
 from p2pledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.market.features.repo.delivery import Delivery
 from p2pledger.market.features.repo.income import actions_on, caught_up, is_held_back, since_agreed_start
-from p2pledger.market.features.repo.indexes import LATE_REPOS
 from p2pledger.market.features.repo.rows import (
     ON_TIME,
     Delay,
     RepoRow,
     RepoStatus,
+    ShortRepo,
     calendar_under,
     debts_under,
     derived_id,
@@ -50,7 +50,6 @@ from p2pledger.market.features.repo.rows import (
     unused_id,
 )
 from p2pledger.market.holdings.due import Due, DueKind, due_key
-from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -106,10 +105,10 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
 
 def _funding(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
     yield from late_contracts(books, place, account, asset)
-    for part in islice(key_parts(books.state, LATE_REPOS, account, b""), MAX_CONTRACTS):
-        for _, row in books.rows(RepoRow, RepoRow.prefix(part)):
-            if row.delay.short and asset in (row.money, *row.collateral):
-                yield row.id, partial(_late_step, books, place, row)
+    for key, _ in list(islice(books.rows(ShortRepo, ShortRepo.prefix(account)), MAX_CONTRACTS)):
+        row = require_repo(books, key[33:65])
+        if row.delay.short and asset in (row.money, *row.collateral):
+            yield row.id, partial(_late_step, books, place, row)
 
 
 def _late_step(books: Books, place: BlockContext, row: RepoRow) -> DueStep | None:

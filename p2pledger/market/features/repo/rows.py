@@ -319,6 +319,14 @@ class RepoUnder(PartRow):
     kind: ClassVar[int] = 5
 
 
+@dataclass(frozen=True, slots=True)
+class ShortRepo(PartRow):
+    """Lists a repo under both sides while one is short. Unlike an ``Index``, later tasks of the same block see it."""
+
+    table: ClassVar[Table] = Table.REPOS
+    kind: ClassVar[int] = 6
+
+
 def derived_id(identifier: bytes, label: bytes) -> bytes:
     """Return the identifier of an object that the ledger derives from another one."""
     return hashlib.sha256(b"p2pledger repo part" + identifier + label).digest()
@@ -422,6 +430,11 @@ def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int
         next_ms = max(due_ms, place.time_ms, not_before_ms)
     _requeue(books, DueKind.REPO, row.id, before.next_ms if before else 0, next_ms)
     books.put(RepoRow, RepoRow.key(row.id), replace(row, next_ms=next_ms))
+    if place.has(Gate.PAYMENTS_SETTLE_JOINTLY):
+        entry = ShortRepo() if next_ms and row.delay.short else None
+        for key in (ShortRepo.key(side, row.id) for side in (row.seller, row.buyer)):
+            if books.row(ShortRepo, key) != entry:
+                books.put(ShortRepo, key, entry)
     if (legs := _pending_legs(row)) != _pending_legs(before):
         count_usage(books, place, row.id, legs)
     opened = row.is_open - (before is not None and before.is_open)

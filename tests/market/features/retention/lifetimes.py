@@ -60,7 +60,7 @@ DELETED_WHEN_FINISHED = {
     "contracts": "LateReceipt Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed"
     " FollowedIn PostponedFor",
-    "repo": "DebtRow RepoUnder",
+    "repo": "DebtRow RepoUnder ShortRepo",
     "cap_table": "GrantOfClass GrantOfHolder RecordRow",
     "programs": "FileRow Slot Quota WakeUp Failing Waiting LastAdmitted",
     "confidential": "NoteRow Income PoolFreeze",
