@@ -84,6 +84,16 @@ def test_a_customers_business_and_history(p2pledger, tmp_path):
         assert selected("broker-3") >= {"movements", "holdings"}
         assert selected("broker-2") == set()
 
+        def feed(party, reader):
+            text = run("report", "feed", "--from", day, "--party", party, "--csv", "--as", reader)
+            return [(x["seller"], x["buyer"], int(x["quantity"])) for x in csv.DictReader(io.StringIO(text))]
+
+        ledger.trade(HERS, "broker-1", BOND, 2, price=f"200.00 {CASH}").check()
+        sales = ("broker-2", 3), ("broker-2", 7), ("broker-1", 2)
+        assert feed("broker-3", "broker-3") == [("broker-3", *each) for each in sales]
+        assert feed("broker-1", "broker-1") == [("broker-1", *each) for each in sales]
+        assert feed("broker-3", "broker-2") == []
+
         index_file = min(cluster.directory.rglob(INDEX_FILE))
         with served(index_file.parent.parent) as web:
             tokens = [{}, *(bearer(web, keypair(cluster, name), name) for name in ("broker-3", "broker-2"))]

@@ -23,7 +23,7 @@ from p2pledger.engine.ledger.snapshot import import_chunks
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.market.conditions.parties import accounts_of
+from p2pledger.market.conditions.parties import SubAccount, accounts_of
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.features.retention.views import MAY_HAVE_RETIRED
 from p2pledger.market.features.settlement.rows import participants_of, require_instruction
@@ -328,8 +328,14 @@ class Past:
             if last == height or not concerns(read, key, row):
                 continue
             sides = {row.by, row.counterparty, *(account for account, _ in participants_of(read.books, key))}
+            sub_accounts = [read.books.row(SubAccount, SubAccount.key(x)) for x in sides if party and x]
+            for each in filter(None, sub_accounts):
+                if scope.looks_through(each.omnibus):
+                    sides.add(each.omnibus)
+                if scope.looks_through(each.omnibus, customer=each.customer):
+                    sides.add(each.customer)
             if (not by or row.by in (by, *accounts_of(read.known, by))) and (
-                not party or sides & read.with_managed({party, *accounts_of(read.known, party)})
+                not party or sides & {party, *accounts_of(read.known, party)}
             ):
                 line = instruction(read, Fields((key,), what="instruction", count=1)).line
                 lines.append((line, 0 if trade_day_at(self.index, key, height) == row.trade_day else last))

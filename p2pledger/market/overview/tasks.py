@@ -7,7 +7,7 @@ from typing import Final
 
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import NotApplicable
-from p2pledger.market.reading.access import MAX_SUB_ACCOUNTS, Reading
+from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.responses.pages import TasksPage
@@ -21,6 +21,9 @@ _PAGE: Final = 5_000
 Pages are large because each one must compute all of the party's tasks anyway: whether a trade is short of units depends
 on the trades before it.
 """
+
+MAX_SUB_ACCOUNTS: Final = 4_096
+"""A broker's tasks include those of this many sub-accounts. A task tells it to ask for the others."""
 
 
 def tasks(read: Reading, fields: Fields) -> Tasks:

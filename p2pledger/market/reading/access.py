@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from functools import cached_property
 from heapq import merge
-from itertools import groupby, islice, takewhile
+from itertools import groupby, takewhile
 from typing import Any, Final, TypeVar
 
 from p2pledger.engine.application import NoAnswer
@@ -43,10 +43,6 @@ _MOST_OPERATION_BYTES: Final = 65_536
 
 class NoView(NoAnswer):
     """Raised when a view cannot answer, as for an unknown record or a reader that is not entitled."""
-
-
-MAX_SUB_ACCOUNTS: Final = 4_096
-"""A broker's lists include the business of this many sub-accounts. A task tells it to ask for the others."""
 
 
 class Reading:
@@ -204,8 +200,11 @@ class Reading:
                 yield from (account for _, account in sub_accounts_in(self.books, omnibus))
 
     def with_managed(self, accounts: Collection[bytes]) -> set[bytes]:
-        """Return a party's accounts and its customers' sub-accounts, for lists of the business that it signs."""
-        return {*accounts, *islice(self.managed(accounts), MAX_SUB_ACCOUNTS)}
+        """Return a party's accounts and its customers' sub-accounts, for lists of the business that it signs.
+
+        The view's row budget bounds their number.
+        """
+        return {*accounts, *self.managed(accounts)}
 
     def require_reader(self, account: bytes) -> None:
         """Raise NoView unless the session's key is in the current policy of the account that is named as the reader.

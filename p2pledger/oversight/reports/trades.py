@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import customer_of, holder_of, sub_accounts_of
 from p2pledger.market.features.offerings.rows import OfferingRow
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.restrictions.reports import PRIVATE_SALE
@@ -98,9 +98,10 @@ def trades(
 ) -> Iterator[Trade]:
     """Yield the trades that settled above the height ``after``, block by block.
 
-    ``asset`` limits them to one asset (16 bytes) or one ISIN (12 bytes).
+    ``asset`` limits them to one asset (16 bytes) or one ISIN (12 bytes). A sub-account counts for its broker, except in
+    its customer's own feed, if the reader may look through it.
     """
-    instructions, pricing = Instructions(past, read), _Pricing(read)
+    instructions, pricing = Instructions(past, read), _Pricing(read, party)
     wanted_party, wanted_venue = (party_text(read.known, each) if each else "" for each in (party, venue))
 
     def is_told(found: Found) -> bool:
@@ -221,6 +222,8 @@ class Pairing:
         sides: defaultdict[tuple[bytes, bytes], Deal] = defaultdict(lambda: Deal(way, [], []))
         for leg in legs:
             giver, taker = self._holder(leg.giver), self._holder(leg.taker)
+            if giver == taker:  # A broker's customers trade with it, and with each other.
+                giver, taker = (x if customer_of(self._books, x) else self._holder(x) for x in (leg.giver, leg.taker))
             if giver == taker:
                 continue
             if self.asset(leg.asset).kind is AssetKind.SECURITY:
@@ -263,11 +266,14 @@ def price_of(value: Decimal, quantity: Decimal) -> Decimal:
 class _Pricing:
     """Turns deals into lines of the feed, with the names that the reader may know."""
 
-    def __init__(self, read: Reading) -> None:
+    def __init__(self, read: Reading, customer: bytes = b"") -> None:
         self._read, self._pairing = read, Pairing(read.books, read.scope)
+        at_brokers = sub_accounts_of(read.books, customer) if customer else ()
+        self._customers = dict.fromkeys(filter(read.scope.looks_through, at_brokers), customer)
         self.name = lru_cache(_MAX_CACHED)(self._name)
 
     def _name(self, account: bytes, asset: bytes | None = None) -> str:
+        account = self._customers.get(account, account)
         return party_text(Books(self._read.scope.known(self._read.version, asset)), account)
 
     def of_instruction(self, key: bytes, settled: Moment, books: Books | None = None) -> Iterator[Trade]:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.reading import access
 from p2pledger.primitives.responses.trading import TradingOrders
 from p2pledger.primitives.responses.views import ReasonList
 from tests.market.closing import close
@@ -31,3 +32,13 @@ def test_broker_and_customer_see_that_the_buyer_lacks_the_cash():
     for party, name, code in (BROKER, "broker", "CMON"), (CAROL, "carol", "CMON"), (BOB, "bob", "MONY"):
         lines = seen(world, ReasonList, "instruction_list", party, b"", "", b"", 10, reader=name).lines
         assert [each.line.code for each in lines] == [code]
+
+
+def test_a_brokers_lists_reach_beyond_4096_sub_accounts(monkeypatch):
+    hers = open_sub(world := venue.listed(with_customer()))
+    world.do([ask := replace(venue.ask("broker", 9, 20), by=hers), entered := sale(hers, 1, 1)[0]], "broker")
+    idle, stored = [(number.to_bytes(32), number.to_bytes(32)) for number in range(4_096)], access.sub_accounts_in
+    monkeypatch.setattr(access, "sub_accounts_in", lambda *arguments: [*idle, *stored(*arguments)])
+    [order] = seen(world, TradingOrders, "trading_orders", BROKER, b"", b"", reader="broker").lines
+    [instruction] = seen(world, ReasonList, "instruction_list", BROKER, b"", "", b"", 10, reader="broker").lines
+    assert (order.order, instruction.line.id) == (ask.id, entered.id)
