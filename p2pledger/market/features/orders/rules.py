@@ -54,7 +54,7 @@ from p2pledger.market.features.orders.deferral import DeferredOrder, take_parts
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.seizure import holdings_in, seize, subject_of
 from p2pledger.market.features.orders.sums import begin_summing
-from p2pledger.market.features.parties.sub_accounts import segregate_for_order
+from p2pledger.market.features.parties.sub_accounts import has_share, segregate_for_order
 from p2pledger.market.holdings.due import DueKind, schedule, schedule_resumption
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
 from p2pledger.primitives.chain.versions import Gate
@@ -439,7 +439,7 @@ class AppealRule:
             raise Refused(Reason.ORDER_ENDED, rule=name_of(identifier))
         if order.appeal_until_ms and place.time_ms > order.appeal_until_ms:
             raise Refused(Reason.BAD_APPEAL, rule="the time for appeals has passed")
-        if not _concerns(books, order, party):
+        if not _concerns(books, place, order, party):
             raise Refused(Reason.BAD_APPEAL, rule="the order does not concern the party")
         if any(appeal.party == party for appeal in order.appeals) or len(order.appeals) >= _MOST_APPEALS:
             raise Refused(Reason.BAD_APPEAL, rule="it was appealed against")
@@ -447,7 +447,7 @@ class AppealRule:
         books.put(OrderRow, identifier, replace(order, appeals=(*order.appeals, appeal)))
 
 
-def _concerns(books: Books, order: OrderRow, party: bytes) -> bool:
+def _concerns(books: Books, place: BlockContext, order: OrderRow, party: bytes) -> bool:
     if order.account:
         return party in (order.account, party_of(books, order.account), beneficial_owner_of(books, order.account))
     if order.party:
@@ -455,6 +455,8 @@ def _concerns(books: Books, order: OrderRow, party: bytes) -> bool:
     if not order.asset:
         return order.is_market_stop and party_of(books, party) == party
     asset = require_asset(books, order.asset)
+    if place.has(Gate.CUSTOMERS_ARE_OWNERS) and has_share(books, party, order.asset):
+        return True
     held = {subject for subject, _ in order.over}  # It may hold the outturns of former holders.
     return party == asset.issuer or any(
         account in held or books.holding(order.asset, account).total
