@@ -48,12 +48,12 @@ from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, 
 from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
+    MAX_UNMATCHED_DAYS,
     RULES_VERSION,
     Matched,
     Processing,
     Settlement,
 )
-from p2pledger.market.features.settlement.unmatched import MAX_UNMATCHED_DAYS
 from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.packed import MAX_ENTRIES

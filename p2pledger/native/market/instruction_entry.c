@@ -275,14 +275,20 @@ static int join_seller(struct p2l_dealings *dealings, const struct p2l_calendar 
     return is_selling && !other_sells ? join(dealings, calendar, row, &other) : join(dealings, calendar, &other, row);
 }
 
+/* The time at which it stops waiting for agreement, or 0 if it expires before that. */
+static uint64_t find_timeout(const struct p2l_dealings *dealings, const struct p2l_instruction *row)
+{
+    const uint64_t timeout_ms = dealings->time_ms + MAX_UNMATCHED_DAYS * UINT64_C(86400000);
+    return dealings->rules_version >= GATE_UNMATCHED_WAIT_IS_LIMITED && timeout_ms <= row->expires_ms ? timeout_ms : 0;
+}
+
 /* It waits until it expires or times out (settlement/unmatched.py). */
 static int keep_waiting(struct p2l_dealings *dealings, struct p2l_instruction *row, const char *reason)
 {
-    const uint64_t timeout_ms = dealings->time_ms + MAX_UNMATCHED_DAYS * UINT64_C(86400000);
-    const int times_out = dealings->rules_version >= GATE_UNMATCHED_WAIT_IS_LIMITED && timeout_ms <= row->expires_ms;
+    const uint64_t timeout_ms = find_timeout(dealings, row);
     p2l_instruction_reason(row, reason);
-    return p2l_instruction_due(&dealings->journal, row, times_out ? DUE_UNMATCHED_TIMEOUT : DUE_INSTRUCTION_EXPIRY,
-                               times_out ? timeout_ms : row->expires_ms + 1) &&
+    return p2l_instruction_due(&dealings->journal, row, timeout_ms ? DUE_UNMATCHED_TIMEOUT : DUE_INSTRUCTION_EXPIRY,
+                               timeout_ms ? timeout_ms : row->expires_ms + 1) &&
            p2l_instruction_write(&dealings->journal, row);
 }
 
@@ -367,6 +373,8 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
         return 0;
     if (row.origin == ORIGIN_VENUE && !(moves_security(kinds, count) && p2l_use_commitments(dealings, &row, legs, count)))
         return 0;
+    if (row.origin == ORIGIN_VENUE && row.affirmed < row.participants && find_timeout(dealings, &row))
+        return 0; /* Python schedules its timeout. */
     if (row.origin == ORIGIN_VENUE || (row.counterparty == NULL && row.affirmed == row.participants))
         return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row);
     if (row.counterparty == NULL)

@@ -92,6 +92,12 @@ def _distant_trade(room: Room) -> list[Operation]:
     return [replace(_trade(room), settle_day=room.today + 1_000)]
 
 
+def _distant_venue_payment(room: Room) -> list[Operation]:
+    """No authority covers a venue's instruction that moves only money."""
+    made = replace(_trade(room), by=account("sse"), origin=instructions.Origin.VENUE, counterparty=b"")
+    return [replace(made, settle_day=room.today + 1_000, leg_count=1, legs=(instructions.Leg(ALICE, BOB, CASH, 1),))]
+
+
 def _many_trades(room: Room) -> list[Operation]:
     made, height = _trade(room), room.stage.height
     return [replace(made, salt=bytes((1, number)) + height.to_bytes(14, "big")) for number in range(100)]
@@ -200,6 +206,7 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task index_rows": _many_trades,
     "scheduled task reindex_unmatched": lambda room: [_trade(room)],
     "scheduled task review_unmatched": _distant_trade,
+    "scheduled task unaffirmed_timeout": _distant_venue_payment,
     "scheduled task unmatched_timeout": _distant_trade,
     "scheduled task forget_affirmed": _affirmed_side,
     "operation correct_instruction": lambda room: [made := _trade(room), _correction(made)],
@@ -357,6 +364,7 @@ _WITH_RETENTION = ("reason retired", "reason before_window")
 _OVER_DAYS = (*_OF_VOTES, "reason register_closed", *pool_draws.OVER_DAYS)
 _PAUSE_DAYS = {
     "scheduled task forget_refusal": 8,
+    "scheduled task unaffirmed_timeout": 91,
     "scheduled task unmatched_timeout": 91,
     "scheduled task forget_affirmed": 25,
 }

@@ -46,6 +46,7 @@ from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.near_matches import differing_fields, find_own_side
 from p2pledger.market.features.settlement.rows import (
+    MAX_UNMATCHED_DAYS,
     SUPERSEDED,
     AffirmationRow,
     InstructionRow,
@@ -187,6 +188,9 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
             row = _without_authority(books, identifier, row)
         else:
             row = use_commitments(books, place, identifier, row)
+        if row.affirmed < row.participants and row.due_kind == DueKind.UNMATCHED_TIMEOUT:
+            place.effort.is_unusual = True  # Matching replaces its task, so the timeout needs a second one.
+            schedule(books, place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS, DueKind.UNAFFIRMED_TIMEOUT, identifier)
         match_instruction(books, place, identifier, row)
         return
     if not row.counterparty:

@@ -45,7 +45,12 @@ from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.near_matches import AffirmedSide, forget_affirmed
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
-from p2pledger.market.features.settlement.unmatched import UnmatchedReview, review_unmatched, time_out_unmatched
+from p2pledger.market.features.settlement.unmatched import (
+    UnmatchedReview,
+    review_unmatched,
+    time_out_unaffirmed,
+    time_out_unmatched,
+)
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import PAGE
 from p2pledger.market.reading.readers import Tells
@@ -83,6 +88,7 @@ SETTLEMENT: Final = Feature(
         DueKind.RETRY_FUNDED: retry_funded,
         DueKind.WATCH_CUT_OFF: watch_cut_off,
         DueKind.REINDEX_UNMATCHED: reindex_unmatched,
+        DueKind.UNAFFIRMED_TIMEOUT: time_out_unaffirmed,
         DueKind.UNMATCHED_TIMEOUT: time_out_unmatched,
         DueKind.REVIEW_UNMATCHED: review_unmatched,
     },

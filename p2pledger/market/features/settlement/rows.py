@@ -80,6 +80,8 @@ RULES_VERSION: Final = 1
 EXPIRY_BUSINESS_DAYS: Final = 20
 """The number of business days after the settlement date on which settlement is retried."""
 SUPERSEDED: Final = "its sender affirmed the counterparty's terms instead"
+MAX_UNMATCHED_DAYS: Final = 90
+"""The number of days for which an instruction waits for agreement (``unmatched.py``)."""
 REJECTED_BY_PARTICIPANT: Final = "rejected by a participant"
 """The ``rule`` of an instruction that was cancelled by a participant that had not agreed to it."""
 

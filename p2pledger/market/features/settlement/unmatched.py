@@ -2,7 +2,8 @@
 
 As in T2S, an unmatched instruction expires 20 business days after its settlement date. Its sender chooses that date,
 so from rules version 7 on it also times out ``MAX_UNMATCHED_DAYS`` after it was sent. ``expires_ms`` does not change,
-because it applies again once the instruction is matched.
+because it applies again once the instruction is matched. A venue's instruction is matched on entry, and has the same
+time to collect its affirmations.
 
 Older instructions get the same time from the upgrade on. One pass over the distant part of the task queue finds them.
 """
@@ -15,14 +16,21 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.agreement import close_unmatched
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, put_instruction, with_due
+from p2pledger.market.features.settlement.agreement import close, close_unmatched
+from p2pledger.market.features.settlement.rows import (
+    MAX_UNMATCHED_DAYS,
+    InstructionRow,
+    IsoReason,
+    Matched,
+    Processing,
+    put_instruction,
+    with_due,
+)
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.text.dates import DAY_MS
 
-MAX_UNMATCHED_DAYS: Final = 90
 PAGE_TASKS: Final = 256
 
 
@@ -45,6 +53,17 @@ def with_expiry(books: Books, place: BlockContext, identifier: bytes, row: Instr
     if place.has(Gate.UNMATCHED_WAIT_IS_LIMITED) and _timeout_ms(place) <= row.expires_ms:
         return with_due(books, identifier, row, DueKind.UNMATCHED_TIMEOUT, _timeout_ms(place))
     return with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
+
+
+def time_out_unaffirmed(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: cancels a venue's instruction that still lacks an affirmation. The cost is the number of legs."""
+    row = books.row(InstructionRow, reference)
+    if row is None or not row.is_open or row.affirmed == row.participants:
+        return 1
+    if not 0 < row.entry.time_ms <= place.time_ms - MAX_UNMATCHED_DAYS * DAY_MS:
+        return 1  # It reuses the identifier of a retired instruction.
+    close(books, reference, row, Processing.CANCELLED, IsoReason.CANS, "not affirmed in time")
+    return row.leg_count
 
 
 def time_out_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:

@@ -89,3 +89,16 @@ def test_a_third_party_rejects_a_matched_trade_but_a_side_cannot_by_another_acco
     world.refuse("not_a_participant", Cancel(trade, second), "bob", "second")
     world.do(Cancel(trade, CAROL), "carol")
     assert not state(world, trade).is_open
+
+
+@pytest.mark.parametrize("rules_version", [6, 7])
+def test_a_venues_distant_trade_waits_90_days_for_its_affirmations(rules_version):
+    world = two_venues()
+    world.rules_version = rules_version
+    ignored, agreed = (sale(quantity, settle_day=TODAY + 200) for quantity in (1, 2))
+    world.block(*(world.signed(each, "sse") for each in (ignored, agreed)))
+    last_ms = world.now_ms + 90 * DAY_MS - 1
+    world.do(affirm(agreed, "alice"), "alice", at_ms=last_ms)
+    assert state(world, ignored.id).is_open
+    world.wait_until(last_ms + 1)
+    assert [state(world, each.id).is_open for each in (ignored, agreed)] == [rules_version == 6, True]
