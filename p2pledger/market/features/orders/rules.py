@@ -455,13 +455,12 @@ def _concerns(books: Books, place: BlockContext, order: OrderRow, party: bytes) 
     if not order.asset:
         return order.is_market_stop and party_of(books, party) == party
     asset = require_asset(books, order.asset)
-    if place.has(Gate.CUSTOMERS_ARE_OWNERS) and has_share(books, party, order.asset):
-        return True
     held = {subject for subject, _ in order.over}  # It may hold the outturns of former holders.
-    return party == asset.issuer or any(
+    is_direct = party == asset.issuer or any(
         account in held or books.holding(order.asset, account).total
         for account in {party, *accounts_of(books, party), *sub_accounts_of(books, party)}
     )
+    return is_direct or (place.has(Gate.CUSTOMERS_ARE_OWNERS) and has_share(books, place, party, order.asset))
 
 
 def expire_order(books: Books, place: BlockContext, reference: bytes) -> int:

@@ -136,12 +136,11 @@ def _scan_pools(books: Books, omnibus: bytes) -> Iterator[bytes]:
         after = prefix + b"\xff" * 32
 
 
-def has_share(books: Books, customer: bytes, asset: bytes) -> bool:
-    """Return whether a customer has had a share of an asset, in any omnibus account, since before this block."""
-    if not is_complete(books, SHARES.gate):
-        return False
-    listed = islice(key_parts(books.state, SHARES, customer, b""), _MAX_SCANNED)
-    return any(key[32:48] == asset and allocated(books, key[:32], asset, customer) for key in listed)
+def has_share(books: Books, place: BlockContext, customer: bytes, asset: bytes) -> bool:
+    """Return whether a customer has an indexed share of an asset in any omnibus account, and charge the search."""
+    shares, steps = _shares_of(books, customer) if is_complete(books, SHARES.gate) else ([], 0)
+    place.effort.add(steps * SEARCH_STEP_WORK)
+    return any(held == asset for _, held in shares)
 
 
 def _segregate(books: Books, place: BlockContext, omnibus: bytes, asset: bytes, customer: bytes) -> None:
