@@ -12,8 +12,9 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books, decode_row
 from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Table
 from p2pledger.market.conditions.debts import Collection, Payable, collection_id
+from p2pledger.market.conditions.membership import wind_down_reason
 from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver
-from p2pledger.market.conditions.parties import beneficial_owner_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, customer_of
 
 _ORDERED: Final = int(AccountFlag.ORDERED)
 _INDEBTED: Final = int(AccountFlag.INDEBTED)
@@ -31,6 +32,12 @@ def account_flags(books: Books, *accounts: bytes) -> int:
     for row in map(books.account, accounts):
         flags |= 0 if row is None else row.flags
     return flags
+
+
+def trading_flags(books: Books, *accounts: bytes) -> int:
+    """Return ``account_flags``, with EXPELLED for a sub-account that may only wind down, like ``p2l_account_flags``."""
+    winds_down = any(customer_of(books, each) and wind_down_reason(books, each) for each in accounts)
+    return account_flags(books, *accounts) | (int(AccountFlag.EXPELLED) if winds_down else 0)
 
 
 def asset_flags(books: Books, asset: bytes) -> int:

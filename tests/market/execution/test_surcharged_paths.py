@@ -31,6 +31,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import register_code
 from tests.market import market_world
+from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.servicing import announced
 from tests.market.features.exchange import venue
 from tests.market.features.exchange.flow import Flow, HugeFlow, TroubledFlow
@@ -262,3 +263,17 @@ def test_repeats_of_keyed_transactions(is_frozen, is_paid_by_broker, seen):
     if is_frozen:
         customers.order_over(world, customers.BROKER, Power.FREEZE, catches_later=True)
     assert (send("first"), send("other")) == ({"already_done"}, {"key_reused"})
+
+
+@pytest.mark.parametrize("ending", ["cancel", "bid", "fill or kill"])
+def test_the_open_business_of_a_frozen_brokers_customer(ending, seen):
+    hers = customers.open_sub(world := venue.listed(customers.with_customer()))
+    sale, resting = customers.sale(hers, 1, 20), replace(ask("broker", 5, 20), by=hers)
+    freeze = by_authority(party=customers.BROKER, power=Power.FREEZE, catches_later=True)
+    steps = [*sale, resting], freeze, settle(sale[0].id, "bob")
+    assert all(
+        x.succeeded for x in world.block(*(world.signed(x, "bob", "broker", "regulator", "court") for x in steps))
+    )
+    bid = venue.bid("bob", 5, 20, **(venue.FOK if ending == "fill or kill" else {}))
+    world.block(world.signed(venue.cancel(resting, "sse") if ending == "cancel" else bid, "sse", "bob"))
+    assert world.books.holding(BOND, hers).total == 399

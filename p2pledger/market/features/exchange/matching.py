@@ -22,7 +22,14 @@ from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
-from p2pledger.market.conditions.concerns import RULED_ACCOUNT, RULED_ASSET, account_flags, asset_flags, is_concerned
+from p2pledger.market.conditions.concerns import (
+    RULED_ACCOUNT,
+    RULED_ASSET,
+    account_flags,
+    asset_flags,
+    is_concerned,
+    trading_flags,
+)
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.retired import day_key
 from p2pledger.market.conditions.trades import note_ex_claims
@@ -117,7 +124,7 @@ class OrderBook:
         """
         books, row, effort = self.books, self.row, self.place.effort
         if effort.is_still_simple:
-            flags, reserved = account_flags(books, account), row.money if side is Side.BUY else row.security
+            flags, reserved = trading_flags(books, account), row.money if side is Side.BUY else row.security
             is_guarded = (
                 flags & ~RULED_ACCOUNT
                 or (asset_flags(books, row.money) | asset_flags(books, row.security)) & ~RULED_ASSET

@@ -16,9 +16,9 @@ from p2pledger.market.conditions.concerns import (
     RULED_ACCOUNT,
     RULED_ASSET,
     WATCHED_ASSET,
-    account_flags,
     asset_flags,
     is_concerned,
+    trading_flags,
 )
 from p2pledger.market.conditions.corporate_actions import ClaimDays
 from p2pledger.market.conditions.orders import OrderOver
@@ -62,7 +62,7 @@ def charge_legs(effort: WorkMeter, row: InstructionRow) -> None:
 
 
 def _is_guarded(books: Books, identifier: bytes, leg: LegRow) -> bool:
-    flags = account_flags(books, leg.giver, leg.taker)
+    flags = trading_flags(books, leg.giver, leg.taker)
     if flags & ~RULED_ACCOUNT or asset_flags(books, leg.asset) & ~RULED_ASSET:
         return True
     orders = books.rows(OrderOver, leg.taker) if flags & AccountFlag.ORDERED else ()
