@@ -204,7 +204,7 @@ def _texts_in(calls: Sequence[PlainCall]) -> tuple[set[str], set[str], set[str]]
     accounts, signers, books = set(), set(), set()
     for call in calls:
         for name, fields in call:
-            for key, signs in _account_fields(name):
+            for key, signs in account_fields(name):
                 if type(text := fields.get(key)) is str and text:
                     accounts.add(text)
                     if signs:
@@ -215,7 +215,8 @@ def _texts_in(calls: Sequence[PlainCall]) -> tuple[set[str], set[str], set[str]]
 
 
 @lru_cache(1_024)
-def _account_fields(name: str) -> list[tuple[str, bool]]:
+def account_fields(name: str) -> list[tuple[str, bool]]:
+    """Return the names of an operation's account fields, each with whether it is a likely signer."""
     kind = operation_kind(name)
     fields = [each.name for each in kind.form if isinstance(each, Account)]
     return [(each, each in SIGNER_FIELDS.get(kind.code, fields[:1])) for each in fields]

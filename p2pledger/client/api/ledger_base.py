@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
-from functools import cache, partial
+from functools import partial
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
@@ -17,7 +17,7 @@ from p2pledger.client.api.amendments import AMENDING_OPERATIONS, with_current_te
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
 from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
-from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, is_eligible, named_signers
+from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, account_fields, is_eligible, named_signers
 from p2pledger.client.api.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
@@ -45,7 +45,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.fast_parser import try_parse_operation
 from p2pledger.primitives.notation.operations import parse_operation
-from p2pledger.primitives.notation.values import Names, operation_kind, parse_scalar
+from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.text.amounts import SMALLEST_UNITS_NOTE, amount_of, parse_amount
@@ -516,13 +516,8 @@ def _account_texts(plain: Sequence[tuple[str, Mapping[str, Any]]], *, first_only
     An operation's first account is usually its signer.
     """
     last = 1 if first_only else None
-    given = [fields.get(field) for name, fields in plain for field in _account_fields(name)[:last]]
+    given = [fields.get(field) for name, fields in plain for field, _ in account_fields(name)[:last]]
     return [text for text in given if isinstance(text, str) and text]
-
-
-@cache
-def _account_fields(operation: str) -> list[str]:
-    return [field.name for field in operation_kind(operation).form if isinstance(field, Account)]
 
 
 def _expand_trades(

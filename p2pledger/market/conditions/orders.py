@@ -30,10 +30,10 @@ from p2pledger.market.conditions.late_seizures import Seized, note_seized
 from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, Attachment, OrderOver, rows_over
 from p2pledger.market.conditions.parties import (
     MOST_ACCOUNTS,
-    accounts_of,
     beneficial_party_of,
     customer_of,
     live_accounts_of,
+    owned_accounts,
     sub_accounts_of,
 )
 from p2pledger.market.conditions.pools import PoolFreeze
@@ -340,7 +340,7 @@ def _refresh_all(books: Books, subject: bytes, asset: bytes) -> None:
         set_asset_flag(books, asset, AssetFlag.ORDERED, reached)
         return
     is_reached = _reaches_party(books, subject)
-    for account in [*accounts_of(books, subject), *sub_accounts_of(books, subject)]:
+    for account in owned_accounts(books, subject):
         set_account_flag(books, account, AccountFlag.ORDERED, is_reached or _reaches_account(books, account))
 
 

@@ -224,6 +224,11 @@ def accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
     yield from finished_programs_of(books, party, max(0, room))
 
 
+def owned_accounts(books: Books, party: bytes) -> tuple[bytes, ...]:
+    """Return a party's accounts, and then its sub-accounts at brokers."""
+    return *accounts_of(books, party), *sub_accounts_of(books, party)
+
+
 def finished_programs_of(books: Books, party: bytes, limit: int) -> Iterator[bytes]:
     """Yield up to ``limit`` of a party's finished programs that no longer count against its limits."""
     return (key[32:] for key, _ in islice(books.rows(PartyAccount, finished_prefix(party)), limit))

@@ -164,7 +164,7 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
 def novate_in(cycle: Cycle, trade: Trade) -> dict[bytes, Trade]:
     """Novate a trade of a cycle to the central counterparty at today's prices. Return each account's side, or {}."""
     books, place, market = cycle.books, cycle.place, cycle.market
-    return novate_within_caps(books, place, market, trade, Prices(books, market, place.time_ms, place.rules_version))
+    return novate_within_caps(books, place, market, trade, Prices.at(books, place, market))
 
 
 def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
@@ -301,9 +301,7 @@ def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
         if amount < 0 < debit and order_on_cover(books, cycle.place, market, account):
             return False
         needs_prices = amount < 0 and debit > amount_in(books, market.money, account, market.cover_spot)
-        if needs_prices and debit > Prices(books, market, cycle.place.time_ms, cycle.place.rules_version).cover_value(
-            account
-        ):
+        if needs_prices and debit > Prices.at(books, cycle.place, market).cover_value(account):
             return False
     return True
 

@@ -200,9 +200,7 @@ def _cover(cycle: Cycle) -> None:
         net = cycle.net(market.money + creditor)
         cycle.put_net(market.money + creditor, replace(net, covered=net.covered + part))
         add_debt(books, market, debtor, creditor, part)
-    cycle.cost += len(credits) + share_cover(
-        books, place, market, debtor, claims, Prices(books, market, place.time_ms, place.rules_version)
-    )
+    cycle.cost += len(credits) + share_cover(books, place, market, debtor, claims, Prices.at(books, place, market))
     if place.has(Gate.CLEARING_DEBTS_STAY):
         for creditor, balance in before.items():
             carry(books, place, market, debtor, creditor, debt_of(books, market, debtor, creditor).balance - balance)

@@ -150,6 +150,11 @@ class Prices:
         self._published = Published(books=books, publishers=market.publishers, greatest_age=market.greatest_age)
         self._newest: dict[bytes, Fraction | None] = {}
 
+    @classmethod
+    def at(cls, books: Books, place: BlockContext, market: MarketRow) -> Prices:
+        """Return the prices at a block's time, under its rules."""
+        return cls(books, market, place.time_ms, place.rules_version)
+
     def _price(self, published: Published, asset: bytes, haircut: int = NO_RATE) -> Fraction:
         books, market = self._books, self._market
         outturn = books.row(CoverOutturn, CoverOutturn.key(market.id, asset))

@@ -188,7 +188,7 @@ def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) 
     if books.row(Guarantee, Guarantee.key(market.id, account, identifier)) is None:
         if row.by != market.central_counterparty and member_of(books, market, account) is None:
             return row
-        cost = replacement_cost(Prices(books, market, place.time_ms, place.rules_version), legs, account)
+        cost = replacement_cost(Prices.at(books, place, market), legs, account)
         set_cost(books, market, account, identifier, cost or 0)
         _schedule_review(books, place, market, account, identifier)
     if _may_stay_barred(books, place, market, trade, account):
@@ -209,7 +209,7 @@ def _may_stay_barred(books: Books, place: BlockContext, market: MarketRow, side:
     has_rules = any(books.row(HolderRules, asset) or is_restricted(books, asset) for asset in present - agreed)
     if agreed <= present or not has_rules:
         return False
-    return replacement_cost(Prices(books, market, place.time_ms, place.rules_version), side.legs, account) is not None
+    return replacement_cost(Prices.at(books, place, market), side.legs, account) is not None
 
 
 def _schedule_review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: bytes) -> None:
@@ -244,7 +244,7 @@ def review_sides(books: Books, place: BlockContext, market: MarketRow, account: 
 def _review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: Trade) -> bool:
     """Revalue or release a side, and return whether it is still open."""
     (identifier, row, legs), central = side, market.central_counterparty
-    prices = Prices(books, market, place.time_ms, place.rules_version)
+    prices = Prices.at(books, place, market)
     cost = replacement_cost(prices, legs, account)
     is_closed_out = member_of(books, market, account) is None and has_defaulted(books, market, account)
     if row.is_open:

@@ -43,7 +43,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """
     books = read.books
     for _, market in books.rows(MarketRow):
-        prices = Prices(books, market, read.place.time_ms, read.place.rules_version)
+        prices = Prices.at(books, read.place, market)
         for account in accounts:
             member = member_of(books, market, account)
             if member is not None and (missing := member.cap - prices.cover_value(account)) > 0:

@@ -76,7 +76,7 @@ def _require_member(books: Books, market: MarketRow, account: bytes) -> Member:
 
 
 def _require_covered(books: Books, place: BlockContext, market: MarketRow, account: bytes, cap: int) -> None:
-    prices = Prices(books, market, place.time_ms, place.rules_version)
+    prices = Prices.at(books, place, market)
     missing = cap - prices.cover_value(account)
     if missing <= 0:
         return

@@ -171,7 +171,7 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
     books, market = read.books, _market(read, fields)
     cycle, prices = (
         Cycle(books, read.place, market),
-        Prices(books, market, read.place.time_ms, read.place.rules_version),
+        Prices.at(books, read.place, market),
     )
     members = []
     for key, member in books.rows(Member, Member.prefix(market.id)):
@@ -318,7 +318,7 @@ def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
                 lacks = lacks_text(short_line(read, account, asset, -net.net, room - net.net))
                 what = f"{lacks} for its net in cycle {market.cycle} of {market.name}"
                 yield TaskLine("cover", reference, account, closes_ms, what)
-        prices = Prices(read.books, market, read.place.time_ms, read.place.rules_version)
+        prices = Prices.at(read.books, read.place, market)
         for account in sorted(accounts):
             member = member_of(read.books, market, account)
             if member is not None and (missing := member.cap - prices.cover_value(account)) > 0:

@@ -39,7 +39,7 @@ from p2pledger.market.conditions.orders import (
     over_key,
     rows_over,
 )
-from p2pledger.market.conditions.parties import accounts_of, sub_accounts_of
+from p2pledger.market.conditions.parties import owned_accounts
 from p2pledger.market.conditions.reorganisations import Change, Credit, scope_of
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.orders.deferral import DeferredOrder, leaves_outturns
@@ -235,11 +235,7 @@ def follow_election(
     for identifier, part in held.items():
         whole = units
         if (order := _deferred(books, identifier)) is not None and order.quantity:
-            accounts = (
-                (order.account,)
-                if order.account
-                else (*accounts_of(books, order.party), *sub_accounts_of(books, order.party))
-            )
+            accounts = (order.account,) if order.account else owned_accounts(books, order.party)
             others = sum(books.holding(credits[0].asset, each).total for each in accounts)
             part, whole = max(0, min(accepted, order.quantity - others)), accepted
             if deferred := books.row(DeferredOrder, key := DeferredOrder.key(identifier)):
@@ -314,7 +310,7 @@ def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes
     if subject == NOBODY and place.has(Gate.ONE_COMMIT_POINT):
         return  # The outturn has other holders too.
     for asset in _securities(books, change):
-        accounts = (*accounts_of(books, subject), *sub_accounts_of(books, subject)) if over.all_hold else (subject,)
+        accounts = owned_accounts(books, subject) if over.all_hold else (subject,)
         if not any(books.holding(asset, account).total for account in accounts):
             row = _over(books, subject, asset, identifier)
             row = (
