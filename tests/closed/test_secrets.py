@@ -74,6 +74,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "key": ["00" * 16],
         "label": LABELS,
         "money": [asset_text(CASH)],
+        "name": [asset_text(BOND)],
         "publisher": ["csdc"],
         "grouping": ["ultimate"],
         "max_age": [],

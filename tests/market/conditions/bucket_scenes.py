@@ -171,6 +171,7 @@ def _pledged() -> Scene:
     def use() -> bool:
         before = world.free("bob", BOND)
         world.wait_until((today + 1) * DAY_MS)
+        world.wait_until(world.now_ms + 3_600_000)  # A default needs a second failed attempt.
         return world.free("bob", BOND) == before + UNITS
 
     return Scene(world, BOND, Spot(Bucket.PLEDGED, contract.id), use, (EndContract(contract.id), "alice", "bob"))

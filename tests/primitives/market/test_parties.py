@@ -72,7 +72,7 @@ def test_roles_are_those_of_the_genesis() -> None:
 
 
 def test_the_codes_leave_room_for_instruments_between_them() -> None:
-    assert [kind.code for kind in PARTY_OPERATIONS] == [32, 33, 34, 35, 36, 42, 43, 44]
+    assert [kind.code for kind in PARTY_OPERATIONS] == [32, 33, 34, 35, 36, 42, 43, 44, 149]
 
 
 OPERATIONS = (

@@ -71,6 +71,8 @@ def arguments_of(name, own):
         "security": SHARE, "symbol": "", "accounts": (DAVE,), "trades": (), "label": "CS-1", "file": "code",
     }  # fmt: skip
     numbers = {"skip", "amount", "cycle", "removed", "number", "levels", "first", "day", "time_ms", "valid_until"}
+    if name == "key_uses":
+        return DAVE, bytes(16), b"", b"", b""
     if name == "proposals":
         return (0,)
     if name.startswith("program_"):
