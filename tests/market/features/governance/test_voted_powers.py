@@ -204,7 +204,7 @@ GRANTS_NO_POWER = """
     earmark refuse_trade relay_votes relay_validators report_fork checkpoint_link
     end_rscoin expel_mintette issue_rscoin open_rscoin_period redeem_rscoin
     request_approval add_approval_step decide_approval execute_approved
-    correct_instruction correct_value open_sub_account
+    correct_instruction correct_value set_face_value
     accept_quote decline_posting post_indication request_quotes send_quote withdraw_posting
     bid_rate cancel_offering open_campaign open_offering report_milestone reveal_secret subscribe vote_in_campaign
     leave_campaign
