@@ -134,6 +134,28 @@ def by_iso(t, office):
     return references
 
 
+async def test_fix_refuses_or_logs_an_unknown_face_value(office, tmp_path, caplog):
+    sides = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
+    terms = {"Symbol": BOND, "LastQty": 1_000, "LastPx": "100.25", "PriceType": 1}
+    old = session("OLD", ["broker-1"], ["trade_capture"])
+    new = session("NEW", ["broker-1"], ["trade_capture"], require_face_value=True)
+    async with p2pledger.connect(office.directory) as ledger:
+        (await ledger.do("set_face_value", by="CSDC", asset=BOND, face_value="0")).check()
+        site = Site(office.directory, tmp_path, ledger)
+        async with site.gateway(site.tenant("broker-1", old, new)):
+            async with site.trader("OLD", "broker-1") as trader:
+                for name in "AB":
+                    trader.trade(name, *sides, **terms)
+                    await trader.expect("AR", TrdRptStatus=0)
+            async with site.trader("NEW", "broker-1") as trader:
+                trader.trade("C", *sides, **terms)
+                await trader.expect("AR", "needs the face value", TrdRptStatus=1)
+                (await ledger.do("set_face_value", by="CSDC", asset=BOND, face_value="1")).check()
+                trader.trade("D", *sides, **terms)
+                await trader.expect("AR", TrdRptStatus=0)
+    assert caplog.text.count("so 1 is assumed") == 1
+
+
 @pytest.mark.parametrize("seed", range(4))
 async def test_every_notation_gives_the_same_legs(office, tmp_path, seed):
     t = draw(seed)

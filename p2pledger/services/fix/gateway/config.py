@@ -63,6 +63,7 @@ class SessionConfig:
     reuses_order_ids: bool = False
     time_zone: tzinfo = UTC
     has_portable_security_list: bool = False
+    requires_face_value: bool = False
 
     @property
     def signs(self) -> bool:
@@ -211,7 +212,7 @@ def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path |
     comp_id, sessions = table.get("comp_id", str, party), dict[str, SessionConfig]()
     known = "comp_id version rights accounts username password_hash certificate_sha256 ignored_tags dictionary"
     known += " transport_dictionary request_quota_mib message_quota_mib cancel_on_disconnect reuse_order_ids time_zone"
-    known += " portable_security_list"
+    known += " portable_security_list require_face_value"
     for each in table.tables("sessions", known):
         session = _session(each, comp_id, tls, dictionaries)
         if sessions.setdefault(session.settings.name, session) is not session:
@@ -277,6 +278,7 @@ def _session(
         reuses,
         zone,
         is_portable,
+        table.get("require_face_value", bool, False),
     )
 
 

@@ -90,6 +90,8 @@ class Market:
         self.is_venue = False
         self.default_face_values: dict[str, Decimal] = {}
         """The face values of the directory's settings, by ISIN."""
+        self.warned_securities: set[bytes] = set()
+        """The securities whose assumed face value has been logged."""
         self.accounts = {
             name: self._configured(name) for each in config.sessions for name in each.accounts.values() if name != ALL
         }

@@ -6,6 +6,7 @@ must agree.
 
 from __future__ import annotations
 
+import logging
 import re
 from decimal import Decimal
 from fractions import Fraction
@@ -41,6 +42,7 @@ from p2pledger.services.fix.message import Fields, Message
 from p2pledger.services.fix.tags import Tag
 from p2pledger.services.trade_amounts import Amount, Mismatch, TradeAmounts
 
+_log: Final = logging.getLogger("p2pledger.fix")
 _BUSINESS_DAYS: Final = {"1": 0, "2": 1, "3": 2, "4": 3, "5": 4, "9": 5}
 """The business days from the trade date to the settlement date, by SettlType."""
 _CONTRA_FIRM: Final = 17
@@ -114,11 +116,13 @@ def _currency(message: Message) -> str:
     return str(found.pop()) if found else ""
 
 
-async def _notation(market: Market, message: Message, security: bytes, book: BookLine | None) -> TradeAmounts:
+async def _notation(
+    market: Market, message: Message, security: bytes, book: BookLine | None, *, requires_face_value: bool = False
+) -> TradeAmounts:
     """Return the meaning of a message's quantities and prices, as amounts without any.
 
     Beside a price in percent, a quantity is a face amount. Released clients count 1 for each unit of a security
-    without a face value, so that is assumed unless lots or a book's price suggest otherwise.
+    without a face value, so that is assumed unless it is required, or lots or a book's price suggest otherwise.
     """
     lot_size = Decimal(1)
     if message.get(Tag.QtyType) == "1":
@@ -140,9 +144,14 @@ async def _notation(market: Market, message: Message, security: bytes, book: Boo
             raise Refusal(Cause.PRICE, f"{named(Tag.PriceType)} is needed, {why}")
         return notation._replace(price_per=quoted.pop() if quoted else 1)
     if face_value is None:
-        if 100 not in quoted and (lot_size != 1 or any(_is_far_below_book(message, each) for each in books)):
+        if 100 in quoted:  # The venue itself takes a price in percent to be for 100 units.
+            return notation._replace(price_per=100)
+        if requires_face_value or lot_size != 1 or any(_is_far_below_book(message, each) for each in books):
             what = f"{named(Tag.PriceType)} = 1 needs the face value of one unit"
             raise Refusal(Cause.QUANTITY, f"{what}. {SET_FACE_VALUE_HINT}")
+        if security not in market.warned_securities:
+            market.warned_securities.add(security)
+            _log.warning("%s has no face value, so 1 is assumed. %s", code_of(security), SET_FACE_VALUE_HINT)
         return notation._replace(price_per=100)
     if not face_value:
         raise Refusal(Cause.QUANTITY, f"the face value is unknown since a split. {SET_FACE_VALUE_HINT}")
@@ -257,7 +266,8 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     if not (currency := _currency(report) or (code_of(book.money) if book else "")):
         raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Currency)} is missing")
     money = await market.asset(currency, [book.money] if book else [])
-    notation = (await _notation(market, report, security, book))._replace(charges=_charges(market, report, currency))
+    notation = await _notation(market, report, security, book, requires_face_value=session.requires_face_value)
+    notation = notation._replace(charges=_charges(market, report, currency))
     quantity = _quantity(report, Tag.LastQty, notation, market.decimals(security))
     cash = _cash(report, Tag.LastQty, Tag.LastPx, notation, market.decimals(money))
     calendar, trade_day = await market.calendar(security), day(report, Tag.TradeDate)

@@ -42,6 +42,7 @@ key = {key}
 comp_id = {client}
 version = {version}
 portable_security_list = true
+require_face_value = true
 password_hash = "{password_hash}"
 rights = ["orders", "trade_capture", "market_data"]
 accounts = {accounts}

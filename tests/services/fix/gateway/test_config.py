@@ -82,6 +82,7 @@ def test_only_a_venue_starts_with_every_account(exchange, tmp_path, party, accou
     assert run("fix", "init", tmp_path, "--as", party, "--directory", exchange).exit_code == 0
     [client] = load_config(tmp_path / "gateway.toml").tenants[0].sessions
     assert client.accounts == {account: account}
+    assert client.requires_face_value
 
 
 def test_the_command_hashes_a_password(tmp_path):
