@@ -25,6 +25,7 @@ from p2pledger.services.importing.mapping import UNDECIDED, VALUES_OF, Format
 from p2pledger.services.importing.vocabulary import (
     MINOR_UNITS,
     NO_UNIT,
+    UNFILLED,
     UTC_OFFSETS,
     WORDS,
     Unit,
@@ -159,6 +160,13 @@ class Spelling:
         if not mark and len(decimal_marks(digits)) == 2 and (other := normalise_number_cell(digits, ",")) != number:
             raise ValueError(f"{text} may mean {number} or {other}. Name the decimal separator with --decimal")
         return number if number == "0" else sign + number, self._unit(label)
+
+    def order_status(self, column: Column, cell: Cell) -> str:
+        """Read a status in a list of orders, where only a mapping makes an open order a trade."""
+        text = unwrapped(text_in(cell))
+        if key_of(text) in UNFILLED and match_value(self._values.get("status", {}), text) is None:
+            raise UnknownValue("status", text, f"{text!r} may mean an unfilled order rather than a new trade")
+        return self._text(column, cell)
 
     def _unit(self, label: str) -> Unit:
         unit = unit_of(self._values.get("unit", {}).get(normalise_value(label), label))

@@ -104,16 +104,20 @@ class Search:
         self.positions: set[Position] = set()
         """The holdings that the corrected trades change."""
         self._own = set(market.own)
-        self.blind_day = -1
-        """The last day whose trades may be impossible to find by reference, or -1.
-
-        It is set if trades have retired from the ledger's state and no index is available to look them up.
-        """
+        self.lacks_history = False
+        """Whether trades have retired from the ledger's state, and no index is available to look them up."""
+        self._retired_ms = -1
         self.retired_day = -1
         """The last UTC day on which a retired trade can have ended, or -1 if none has retired.
 
         In a market's own time zone, that date may be one day later.
         """
+
+    def last_retired_day(self, calendar: str) -> int:
+        """Return the last day on which a retired trade may have settled, or -1. East of UTC, a day begins earlier."""
+        if self._retired_ms < 0:
+            return -1
+        return max(self.retired_day, self._market.calendars[calendar].day_of(self._retired_ms))
 
     async def all(self) -> None:
         counts = self._staging.counts("trades")
@@ -122,11 +126,12 @@ class Search:
             return
         is_scanned = self._market.reads_all and await self._scan(1 + total // _LOOKUPS_A_PAGE)
         retirement = await fetch_retention_status(self._market.client)
-        self.retired_day = retirement.until_ms // DAY_MS if retirement.height else -1
+        self._retired_ms = retirement.until_ms if retirement.height else -1
+        self.retired_day = self._retired_ms // DAY_MS
         async with AsyncExitStack() as stack:
             past, done = await self._index(stack), 0
             if retirement.height and past is None:
-                self.blind_day = self.retired_day
+                self.lacks_history = True
             if is_scanned:
                 await self._follow_scan(past)
             if is_scanned and not retirement.height:
@@ -268,7 +273,8 @@ class Search:
         if not live and not undone:
             return False
         booking = next((each for each in live if not each.is_same), (live or undone)[-1])
-        if not live and not is_repeated and trade.action and trade.trade_day <= self.blind_day:
+        may_be_retired = self.lacks_history and trade.trade_day <= self.last_retired_day(trade.calendar)
+        if not live and not is_repeated and trade.action and may_be_retired:
             self._staging.fail(
                 row, "reference", f"a later version of the trade may have been retired from the state. {_NEEDS_INDEX}"
             )

@@ -233,7 +233,7 @@ class RowReader:
         if gross and amount and gross[0] == amount[0] and not headings["gross_amount"].is_first_choice:
             gross = None  # A column such as Total may repeat the net amount.
 
-        charges, ignored = list[Number](), list[Number]()
+        charges, ignored, names = list[Number](), list[Number](), list[str]()
         header = (
             layout.names[layout.places["accrued_interest"]] if interest and "accrued_interest" in layout.places else ""
         )
@@ -250,7 +250,12 @@ class RowReader:
                 ignored.append(number)
             else:
                 charges.append(number)
+                names.append(name)
                 header = header or name
+        for at, name in enumerate(names[:-1] if amount_type == NET else ()):  # A total may also precede its parts.
+            if _may_be_total(name, charges[at], charges[:at] + charges[at + 1 :]):
+                ignored.append(charges.pop(at))
+                break
         lot_size = values["lot_size"][0] and _shifted(
             values["lot_size"][0], self._power("lot_size", values["lot_size"][1])
         )
@@ -344,9 +349,9 @@ def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
     return (MINOR_UNITS[name] + at + register, -2) if name in MINOR_UNITS else (name + at + register, 0)
 
 
-def _may_be_total(header: str, number: Number, earlier: Sequence[Number]) -> bool:
-    """Return whether a charge has a general name, and repeats the sum of the charges before it."""
-    return bool(_ALL_CHARGES.match(header)) and Decimal(number[0]) == sum(Decimal(each[0]) for each in earlier)
+def _may_be_total(header: str, number: Number, parts: Sequence[Number]) -> bool:
+    """Return whether a charge has a general name, and repeats the sum of other charges."""
+    return bool(_ALL_CHARGES.match(header)) and Decimal(number[0]) == sum(Decimal(each[0]) for each in parts)
 
 
 def _currency_code(text: str) -> str:

@@ -10,6 +10,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from decimal import Decimal
+from functools import partial
 from itertools import product
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -32,11 +33,13 @@ from p2pledger.services.importing.vocabulary import (
     CANCELLATIONS,
     CLASSIFIER,
     DESCRIBES,
+    EXECUTED,
     MONEY,
     NET,
     NO_UNIT,
     NOMINAL,
     NOT_LIVE,
+    ORDER,
     SCALED,
     TOTAL,
     WORDS,
@@ -53,6 +56,7 @@ Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell], str]]
 _MAX_LISTED_LINES: Final = 10
 _MAX_KEPT_LINES: Final = 1_000
 """The maximum number of total lines that are compared, and of notes below a table."""
+_MAX_STATUSES: Final = 200
 _MAX_COMPARED_GROUPS: Final = 200
 _HALF_A_CENT: Final = Decimal("0.005")
 """The tolerance of a total, since spreadsheets add in binary floating point."""
@@ -116,6 +120,7 @@ class TableReader:
         self._lacks_action = layout.table == "trades" and stated.isdisjoint(("action", "status", "cancelled"))
         self._is_net = self._headings.get("amount", Heading("")).notation == NET
         self._is_whole = True
+        self._statuses: set[str] = set()
         self.count = 0
 
     @property
@@ -228,6 +233,7 @@ class TableReader:
         of_kind = [(at, self._columns[name]) for at, name in enumerate(layout.places)]
         required = [at for at, column in of_kind if column.is_required]
         numbers, dates = ([at for at, column in of_kind if column.kind == kind] for kind in ("number", "date"))
+        status_at = list(layout.places).index("status") if "status" in layout.places else None
         actions = [layout.places[name] for name in ("action", "status", "cancelled") if name in layout.places]
         remarks = [
             at
@@ -293,6 +299,8 @@ class TableReader:
                 how = ". If it is a note, leave it out with --ignore" * (len(row) == 1)
                 self._problem(line, "", f"the row ends after cell {len(row)} of {min_width}{how}")
             else:
+                if status_at is not None and len(self._statuses) < _MAX_STATUSES:
+                    self._statuses.add(text_in(cells[status_at]))
                 for at in numbers:
                     spelling.observe_number(cells[at])
                 for at in dates:
@@ -412,7 +420,17 @@ class TableReader:
         read = self._spelling.reader(column, self._headings.get(name, Heading(name)).note)
         if name == "settlement_date" and (cycle := self._format.defaults.get(name, "")).upper().startswith("T"):
             return lambda cell: read(cell or cycle)
+        if name == "status" and name in self._layout.places and self._lists_orders():
+            return partial(self._spelling.order_status, column)
         return read
+
+    def _lists_orders(self) -> bool:
+        """Return whether the statuses seem to be those of orders. A list of trades may name their orders too."""
+        names, places = self._layout.names, self._layout.places
+        kinds = {EXECUTED.get(key_of(text)) for text in self._statuses}
+        if "order" in kinds or ORDER.search(names[places["status"]]):
+            return True
+        return any(map(ORDER.search, names)) and (any(kinds) or "settlement_date" not in places)
 
     def _number_or_none(self, cell: Cell) -> tuple[str, Unit]:
         try:

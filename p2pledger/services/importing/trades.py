@@ -255,13 +255,14 @@ class Trades:
         if trade.trade_day < market.horizon_day:
             first = day_text(market.horizon_day)
             raise BadCell("trade_date", f"the ledger cannot check for duplicates of trades from before {first}")
-        if is_new and trade.settle_day <= self.search.blind_day:
+        retired_day = self.search.last_retired_day(trade.calendar)
+        if is_new and self.search.lacks_history and trade.settle_day <= retired_day:
             raise BadCell(
                 "settlement_date",
                 "trades of that day were retired from the state; ruling out a duplicate needs a node with a history "
                 "index",
             )
-        if is_new and self._format.references == BY_CONTENT and trade.trade_day <= self.search.retired_day:
+        if is_new and self._format.references == BY_CONTENT and trade.trade_day <= retired_day:
             raise BadCell(
                 "trade_date", "trades of that day may have retired, so a row without a reference may repeat one"
             )

@@ -249,6 +249,12 @@ QUANTITY_NOTATIONS: Final = {
 """Matches the headers that state the notation of a quantity. The first match counts."""
 CLASSIFIER: Final = re.compile(r"status|\bstate\b|type|\btyp\b|kind|action|art$|状态|类型|业务", re.IGNORECASE)
 """Matches the header of a column that may say whether a row is a live trade."""
+ORDER: Final = re.compile(r"\border|\blimit|auftrag|委托", re.IGNORECASE)
+"""Matches a header that suggests a list of orders."""
+UNFILLED: Final = _words(unfilled="new, live, active, open, pending, neu, aktiv, offen, 新建, 有效")
+"""The statuses that mean "not settled" for a trade, but "not executed" for an order."""
+EXECUTED: Final = _words(order="filled, 已成", order_or_trade="executed, done, ausgeführt, 成交, 已成交")
+"""Maps the status of an execution to the kind of row that can have it."""
 NOT_LIVE: Final = re.compile(
     r"cancel|void(?:ed)?\b|storn|revers(?:al|ed)\b|rejected|已?(?:撤销|作废|冲正)|废单", re.IGNORECASE
 )

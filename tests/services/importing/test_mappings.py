@@ -1,7 +1,7 @@
 """Mappings for real files: the table's kind, positions, skipped rows, derived dates, and rows without references."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -134,6 +134,26 @@ def test_retired_rows_without_references_do_not_enter_again(tmp_path, index):
 
 
 @pytest.mark.slow
+def test_a_retired_day_is_that_of_the_market(tmp_path):
+    with started(tmp_path, index=True, overrides={"retention_days": 1, "duplicate_window_days": 9}) as cluster:
+        (desk := Desk(cluster, tmp_path)).run().check()
+        cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(2)}T09:00+13:00") - datetime.now(UTC))
+        format = replace(WHOLE_DAYS, defaults=DEFAULTS | {"calendar": "EAST"})
+        hours = {"opening_minute": "08:00", "settlement_minute": "10:00", "cut_off_minute": "16:00", "late": "move"}
+        with desk.ledger() as ledger:
+            ledger.market.set_calendar(by="CCDC", name="EAST", zone="Etc/GMT-13", weekend="", **hours).check()
+            load(desk, format, [sale(1, -2)]).check()
+            for wait in timedelta(minutes=70), timedelta(hours=26):
+                cluster.advance(wait)
+                for _ in range(3):
+                    ledger.transfer("broker-1", "broker-2", "CNY@ICBC", 1).check()
+            assert desk.holdings(BO)[0] == 1
+            assert not ledger.portal.call(ledger.inner.client.instructions).statement.lines
+        assert ["retired" in each.cause for each in load(desk, format, [sale(2, -2)]).problems] == [True]
+        assert entered(load(desk, format, [sale(1, -2), sale(2, -3)])) == 1
+
+
+@pytest.mark.slow
 def test_a_side_finds_its_rows_without_references_on_a_closed_network(desk):
     desk.run(holdings=[f"broker-1;{BOND};100"]).check()
     assert CliRunner().invoke(app, ["network", "readers", "close", "-d", str(desk.cluster.directory)]).exit_code == 0
@@ -149,6 +169,28 @@ def test_a_side_finds_its_rows_without_references_on_a_closed_network(desk):
     assert "break: " in load(side, format, [sale(2)]).problems[0].cause
     assert "whole_days = true" in load(side, replace(format, whole_days=False), [sale(2)]).problems[0].cause
     assert "closed network" in load(side, WHOLE_DAYS, [sale(1)]).problems[0].cause
+
+
+@pytest.mark.parametrize(
+    ("headers", "other", "lists_orders"),
+    [
+        ("Ref,Settle Date,Status", "Settled", False),
+        ("Ref,Comment,Status", "Executed", False),
+        ("Order ID,Settle Date,Status", "Settled", False),
+        ("Order ID,Settle Date,Status", "Executed", True),
+        ("Order ID,Comment,Status", "Cancelled", True),
+        ("Ref,Settle Date,Status", "Filled", True),
+        ("Ref,Settle Date,Order Status", "Cancelled", True),
+    ],
+)
+def test_an_open_order_is_not_a_trade(tmp_path, headers, other, lists_orders):
+    rows = [f"{TODAY},Sell,1,50,T{at},{TODAY},{status}" for at, status in enumerate(("Open", "PENDING", other))]
+    text = "\n".join([f"Trade Date,B/S,Qty,Amount,{headers}", *rows])
+    format = {"defaults": DEFAULTS, "columns": {headers.rpartition(",")[2]: "status"}}
+    refused = [(row, "unfilled order" in cause) for row, _, cause in problems(read(tmp_path, text, **format))]
+    assert refused == [(2, True), (3, True)] * lists_orders
+    decided = read(tmp_path, text, values={"status": {"Open": "skip", "PENDING": "new"}}, **format)
+    assert (len(decided), problems(decided)) == (2, [])
 
 
 def test_a_changed_row_does_not_leave_two_drafts(desk):

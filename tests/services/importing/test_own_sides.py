@@ -112,3 +112,23 @@ def test_no_row_enters_in_both_ways(firms):
     assert entered(firms.load(SELLER, "X,1,10", "Y,2,30", "W,4,80")) == 1
     assert firms.load(SELLER, "W,4,80", own_side=False).check().tables["trades"].present == 1
     assert firms.delivered() == 7
+
+
+@pytest.mark.parametrize("own_side", ["true", "false"])
+def test_a_face_amount_meets_the_other_firms_units(tmp_path, own_side):
+    with started(tmp_path) as cluster:
+        firms, cash = Firms(cluster, tmp_path), cluster.ledger().holdings(SELLER)["CNY@ICBC"]
+        with sync.connect(directory_of(cluster, tmp_path / "CSDC", "CSDC")) as ledger:
+            ledger.do("set_face_value", by="CSDC", asset=BOND, face_value="1000").check()
+        (mapping := tmp_path / "day.toml").write_text(f"own_side = {own_side}")
+        header = "Price,Firm,Counterparty,B/S,Ref,Trade Date,Settle Date,ISIN,Ccy,Accrued,Net Amount"
+        terms = f"T,{TODAY},{TODAY + timedelta(2)},{BOND},CNY@ICBC,-20.00,100230.00"
+        blotters = {
+            SELLER: f"Face Amount,{header}\n100000,100.25,{SELLER},{BUYER},Sell,{terms}",
+            BUYER: f"Units,{header}\n100,1002.50,{BUYER},{SELLER},Buy,{terms}",
+        }
+        for party in (SELLER, BUYER) * 2:
+            (path := tmp_path / f"{party}.csv").write_text(blotters[party])
+            import_market_sync(path, firms.homes[party], format=Format.load(mapping)).check()
+        assert firms.delivered() == 100
+        assert str(cluster.ledger().holdings(SELLER)["CNY@ICBC"] - cash) == "100230.01"
