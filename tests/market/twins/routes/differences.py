@@ -14,6 +14,7 @@ from p2pledger.market.conditions.parties import beneficial_owner_of, sub_account
 from p2pledger.market.features.obligations.rows import Obligation
 from tests.market.twins.market import ASSETS, CASH, ISSUER, PRICE_FEN
 from tests.market.twins.routes.hazards import (
+    BEFORE,
     HEIR,
     Coupon,
     CreditLine,
@@ -49,6 +50,10 @@ class Legitimate(Enum):
     )
     EX_FORWARD = "A forward brings no claim, so it is refused if agreed ex-dividend and due by the record date."
     ENTRY = "Holder rules apply to units that enter a register, also if their owner brings them there to sell them."
+    SUCCESSOR = (
+        "A suspension stops deliveries, not agreements. A trade for a later date waits, and after a merger it delivers "
+        "the successor, which is not suspended."
+    )
     NO_SALE = "In a subscription the issuer sells, so the seller's position and her obstacles do not matter."
 
 
@@ -87,6 +92,10 @@ def is_allowed(route, hazards, used):
             return Legitimate.NO_SALE
         if isinstance(hazard, CreditLine) and route.way not in ("instruction", "later instruction", "forward", "repo"):
             return Legitimate.NO_CREDIT
+        is_merged = any(getattr(each, "kind", "") == "merger" for each in hazards)
+        if isinstance(hazard, Suspension) and is_merged and route.way in ("later instruction", "forward"):
+            cannot_cross = route.registers == 2 and hazard.at == BEFORE  # A crossing is a delivery too.
+            return None if cannot_cross else Legitimate.SUCCESSOR
         return None
 
     if route.registers == 2 and Sanction("seller") in hazards:

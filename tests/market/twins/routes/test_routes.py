@@ -69,14 +69,15 @@ NEEDS = {
     Legitimate.CLOSE_OUT: (Route("forward"), Default("seller")),
     Legitimate.EX_FORWARD: (Route("forward"), Dividend(3, ex_day=1)),
     Legitimate.ENTRY: (Route(registers=2), Sanction("seller")),
+    Legitimate.SUCCESSOR: (Route("forward"), hazards.Reorganisation(3, "merger"), hazards.Suspension()),
     Legitimate.NO_SALE: (Route("subscription"), Freeze("seller")),
 }
 
 
 @pytest.mark.parametrize("difference", Legitimate)
 def test_each_legitimate_difference_occurs_and_is_counted(difference):
-    route, hazard = NEEDS[difference]
-    result = play(Pair(Route(), route, (hazard,)), NEWEST_RULES)
+    route, *met = NEEDS[difference]
+    result = play(Pair(Route(), route, tuple(met)), NEWEST_RULES)
     assert result.findings == []
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
 
