@@ -62,7 +62,7 @@ def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: 
         outturn = owed_for(books, place, change, abs(units), row.terms.by if units > 0 else row.terms.other)
         owed.update({asset: each if units > 0 else -each for asset, each in outturn.items()})
         row = row.owing(place, owed)
-    forget_late_receipts(books, row.terms.id)
+        forget_late_receipts(books, row.terms.id)
     books.put(ContractRow, key, row)
 
 
