@@ -84,9 +84,9 @@ static int read_netting(const struct p2l_state *state, struct p2l_calendar *cale
     if (p2l_state_width(state, NETTING) != sizeof key || !p2l_state_get(state, NETTING, key, &row))
         return 1;
     reader = p2l_reader_over(row);
-    /* Later rules versions append fields that the core does not need. */
-    if (!p2l_read_array(&reader, &fields) || fields <= NETTING_MARKET_FIELDS || !p2l_read_uint(&reader, &version) ||
-        !p2l_read_uint(&reader, &calendar->cycle) ||
+    /* Row version 2 appends `needs_currency`, which the core does not need. */
+    if (!p2l_read_array(&reader, &fields) || !p2l_read_uint(&reader, &version) || (version != 1 && version != 2) ||
+        fields != version + NETTING_MARKET_FIELDS || !p2l_read_uint(&reader, &calendar->cycle) ||
         !p2l_read_uint(&reader, &calendar->netting) || !p2l_read_array(&reader, &calendar->cycle_count) ||
         calendar->cycle_count > sizeof calendar->cycle_minutes / sizeof *calendar->cycle_minutes)
         return 0;
