@@ -99,14 +99,15 @@ class Position(PartRow):
     def unused(self, books: Books, row: CommitmentRow) -> int:
         return max(0, self.available(books, row) - row.reserved)
 
-    def draw(self, books: Books, row: CommitmentRow, amount: int) -> tuple[CommitmentRow, int]:
+    def draw(self, books: Books, row: CommitmentRow, amount: int, leg: int | None = None) -> tuple[CommitmentRow, int]:
         """Return the row after a new trade has used its reservation, and the part of the amount that is covered.
 
         Refuse with ``over_limit`` if a part is uncovered although the position is capped.
         """
         part = min(amount, self.available(books, row))
         if part < amount and row.is_capped:
-            raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(self.asset)}")
+            where = "committed position in " if leg is None else f"leg {leg}: committed position in "
+            raise Refused(Reason.OVER_LIMIT, where + asset_text(self.asset))
         return replace(row, reserved=max(0, row.reserved - part)), part
 
     def set_aside(self, books: Books, place: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:

@@ -137,10 +137,7 @@ def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: I
         position, part = Position(leg.giver, leg.asset, row.by), 0
         commitment = position.read(books)
         if commitment is not None and place.time_ms < commitment.ends_ms:
-            try:
-                commitment, part = position.draw(books, commitment, leg.amount)
-            except Refused as refusal:
-                raise Refused(refusal.reason, f"leg {index}: {refusal.rule}") from None
+            commitment, part = position.draw(books, commitment, leg.amount, index)
             if part:
                 position.write(books, _used(commitment, part))
                 _put_use(books, identifier, index, UseRow(part))
