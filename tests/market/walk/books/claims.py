@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from fractions import Fraction
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
@@ -33,8 +32,9 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
+from tests.market.walk.books import prices
 from tests.market.walk.books.outturns import Outturns
-from tests.market.walk.books.records import Task, name, published
+from tests.market.walk.books.records import Task, name
 
 _ROWS = InstructionRow, LegRow, Obligation, RepoRow, DebtRow, EscrowRow, ContractRow, CrossTradeRow
 
@@ -200,12 +200,11 @@ class Claims:
         """Lapsing rights that a repo's buyer owes count at the agreement's price of the last 7 days."""
         terms, row = self.outturns.terms, books.row(RepoRow if business[0] == "repo" else DebtRow, business[1])
         agreed = replace(books.row(AgreementRow, AgreementRow.key(row.agreement)).terms, greatest_age=7)
-        price = published(books, agreed, asset_text(terms.asset), terms.record_day, terms.asset)
-        for each in claims if terms.price and price is not None else ():
+        price = prices.price_of(books, agreed, terms.money, terms.record_day, terms.asset) if terms.price else None
+        for each in claims if price is not None else ():
             if each.asset == terms.asset and each.is_firm and not each.is_backed:
-                places = self.outturns.decimals[terms.money] - self.outturns.decimals[terms.asset]
                 due[each[:3]] -= each.amount
-                due[*each[:2], terms.money] += int(each.amount * price * Fraction(10) ** places)
+                due[*each[:2], terms.money] += int(each.amount * price)
 
     def _is_owed_by_seller(self, books: Books, trade: bytes, claims: list[Claim]) -> bool:
         """Only a buyer that has locked the trade, lacks the money or holds it back bears the loss of a delivery."""
