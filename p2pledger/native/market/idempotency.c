@@ -2,7 +2,7 @@
 
 #include "market/idempotency.h"
 
-#include "market/omnibus.h"
+#include "market/concerns.h"
 #include "messagepack.h"
 #include "generated/numbers.h"
 

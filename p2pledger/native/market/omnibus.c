@@ -42,40 +42,6 @@ int p2l_allocation_find_house(const struct p2l_state *state, struct p2l_allocati
     return operation->house != NULL;
 }
 
-/* Whether a row over all assets of a subject holds its party's units, or with `is_account` those of that account. */
-static int has_freeze(const struct p2l_state *state, const uint8_t *subject, int is_account)
-{
-    uint8_t prefix[32 + 16] = {0};
-    struct p2l_cursor cursor;
-    struct p2l_span key, row;
-    memcpy(prefix, subject, 32);
-    p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, NULL);
-    while (p2l_cursor_next(&cursor, &key, &row)) {
-        struct p2l_reader reader = p2l_reader_over(row);
-        uint64_t holds, base, takes, all_hold;
-        if (!p2l_read_versioned(&reader, 7) || !p2l_read_uint(&reader, &holds) || !p2l_read_uint(&reader, &base) ||
-            !p2l_read_uint(&reader, &takes) || !p2l_read_uint(&reader, &all_hold) || all_hold != 0 || (is_account && holds != 0))
-            return 1;
-    }
-    return 0;
-}
-
-const uint8_t *p2l_sub_account_broker(const struct p2l_state *state, const uint8_t *account, int *is_frozen)
-{
-    struct p2l_span row;
-    struct p2l_reader reader;
-    const uint8_t *broker, *custodian, *omnibus;
-    uint64_t tier, kind;
-    if (p2l_customer_of(state, account) == NULL || !p2l_state_get(state, OWNERS, account, &row))
-        return NULL;
-    reader = p2l_reader_over(row);
-    if (!p2l_read_versioned(&reader, 6) || !p2l_read_bytes(&reader, 32, &broker) || !p2l_read_bytes(&reader, 32, &custodian) ||
-        !p2l_read_uint(&reader, &tier) || !p2l_read_uint(&reader, &kind) || !p2l_read_bytes(&reader, 32, &omnibus))
-        return NULL;
-    *is_frozen = p2l_state_count(state, ORDERS_OVER) > 0 && (has_freeze(state, omnibus, 1) || has_freeze(state, broker, 0));
-    return broker;
-}
-
 /* Shares -------------------------------------------------------------------------------------------------------- */
 
 struct share {

@@ -21,9 +21,6 @@ int p2l_allocation_find_house(const struct p2l_state *state, struct p2l_allocati
 
 /* Both return P2L_REASON_OK, the reason of a refusal, or P2L_UNDECIDED. */
 int p2l_allocation_apply(struct p2l_dealings *dealings, const struct p2l_allocation *operation);
-/* The broker that signs for a sub-account, or NULL for any other account. `is_frozen`: whether a lasting freeze covers all assets
- * of its omnibus account. */
-const uint8_t *p2l_sub_account_broker(const struct p2l_state *state, const uint8_t *account, int *is_frozen);
 /* Whether the free units that remain in an account cover its customers' shares. */
 int p2l_shares_check(const struct p2l_state *state, const uint8_t *asset, const uint8_t *account, uint64_t remaining,
                      struct p2l_rule *rule);
