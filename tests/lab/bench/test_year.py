@@ -75,7 +75,7 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
     assert {rows for name, rows in added.items() if name.startswith(of_services)} == {0}
     assert after["tables"]["instructions"][1] < 1.01 * before["tables"]["instructions"][1]
     assert set(after["views"]) == set(VIEWS)
-    unplayed = {"identifiers", "proposal", "posted_draft", "contract", "contract_with_progress", "draw"}
+    unplayed = {"identifiers", "proposal", "posted_draft", "approval", "contract", "contract_with_progress", "draw"}
     refused = {name for name, view in after["views"].items() if view["refusal"]}
     assert refused == {*unplayed, "hash_lock", "reorganisation"}  # The split of day 10 has retired.
     read = {name: view["rows"] - before["views"][name]["rows"] for name, view in after["views"].items()}

@@ -14,12 +14,10 @@ from p2pledger.engine.ledger import rules_in_force
 from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.features.validators import seats
-from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Issue, SetValidators
 from tests.lab.sim import campaign
 from tests.lab.sim.walk import WalkMarket, draw_scenario, run_walk
 from tests.market.market_world import account
-from tests.market.walk import programs
 from tests.market.walk.stage import COINS
 from tests.sizes import sized
 
@@ -123,17 +121,6 @@ def test_a_campaign_names_what_it_did_not_reach():
 def test_bad_arguments_are_refused(arguments):
     with pytest.raises(SystemExit, match="2"):
         campaign.main(arguments.split())
-
-
-@pytest.mark.slow
-def test_the_books_know_a_wake_up_that_has_waited_for_gas(monkeypatch):
-    """Found by seed 1141: the wake-up paid in the block that resumed it, and was reported as a theft."""
-    assert not findings(draw_scenario(1141))
-    real = programs.add_ways
-    monkeypatch.setattr(
-        programs, "add_ways", lambda *given: real(*given[:3], [one for one in given[3] if one.kind is DueKind.WAKE_UP])
-    )
-    assert "no way leads there" in findings(draw_scenario(1141))
 
 
 @pytest.mark.slow

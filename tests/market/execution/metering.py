@@ -38,6 +38,10 @@ class Metered:
         self.rows += 1 + len(page)
         return page
 
+    def savepoint(self):
+        """For ``keys_changed``, which reads only the block's own changes."""
+        return self.state.savepoint()
+
 
 @pytest.fixture
 def steps(monkeypatch: pytest.MonkeyPatch) -> list[Metered]:

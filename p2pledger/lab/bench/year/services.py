@@ -165,7 +165,7 @@ class FeatureWorkload:
         self._books.pledge(day, day + 1, _INVESTOR, _CASH, 5 * _CENTS)
         self._ask(
             "investor",
-            "book_terms book trading_order trading_orders",
+            "book_terms book book_status trading_order trading_orders",
             book=_BOOK.id,
             order=bid.id,
             party=_INVESTOR,
