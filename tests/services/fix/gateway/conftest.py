@@ -5,9 +5,12 @@ from p2pledger.sync import Cluster
 from tests.services.fix.gateway.market import VENUE, Site, opening
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def exchange(tmp_path_factory):
-    """The directory of a running cluster of one node, which is the venue."""
+    """The directory of a running cluster of one node, which is the venue.
+
+    The node is a thread, so it must not outlive the module: other tests patch the rules of the whole process.
+    """
     directory = tmp_path_factory.mktemp("exchange")
     with Cluster([VENUE], seed=7, directory=directory, index=True, processes=False) as cluster:
         cluster.ledger().all_of(opening()).check()
