@@ -215,7 +215,9 @@ class Layout:
             return Heading(DESCRIBES) if is_unused else known
         heading = Heading("amount" if meaning == NET_AMOUNT else meaning)
         heading = next(filter(None, (_with_suffix(table, heading, suffix) for _, suffix in _splits(name))), heading)
-        if meaning == NET_AMOUNT or (meaning == "amount" and known.notation == NET):
+        # ``amount`` is the payment, unless the header itself says that it is gross, or leaves that open.
+        may_be_gross = known.meaning in ("amount", "gross_amount") and known.notation != NET
+        if meaning == NET_AMOUNT or (heading.meaning == "amount" and not may_be_gross):
             heading = heading._replace(notation=NET)
         return heading._replace(is_mapped=True)
 
