@@ -19,7 +19,9 @@ from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 
 SETTINGS_FILE: Final = "messages/settings.toml"
-SET_FACE_VALUE_HINT: Final = "Its depository sets it with 'p2pledger asset set-face-value'"
+SET_FACE_VALUE_HINT: Final = (
+    f"Its depository sets it with 'p2pledger asset set-face-value', or add it to {SETTINGS_FILE}"
+)
 
 
 def load_face_values(directory: Path | None) -> dict[str, Decimal]:

@@ -137,8 +137,8 @@ def by_iso(t, office):
 async def test_fix_refuses_or_logs_an_unknown_face_value(office, tmp_path, caplog):
     sides = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
     terms = {"Symbol": BOND, "LastQty": 1_000, "LastPx": "100.25", "PriceType": 1}
-    old = session("OLD", ["broker-1"], ["trade_capture"])
-    new = session("NEW", ["broker-1"], ["trade_capture"], require_face_value=True)
+    old = session("OLD", ["broker-1"], ["trade_capture"], require_face_value=False)
+    new = session("NEW", ["broker-1"], ["trade_capture"])
     async with p2pledger.connect(office.directory) as ledger:
         (await ledger.do("set_face_value", by="CSDC", asset=BOND, face_value="0")).check()
         site = Site(office.directory, tmp_path, ledger)
@@ -154,6 +154,19 @@ async def test_fix_refuses_or_logs_an_unknown_face_value(office, tmp_path, caplo
                 trader.trade("D", *sides, **terms)
                 await trader.expect("AR", TrdRptStatus=0)
     assert caplog.text.count("so 1 is assumed") == 1
+
+
+async def test_a_released_session_keeps_its_notation_under_rules_version_6(tmp_path):
+    sides = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
+    async with (
+        p2pledger.Cluster(1, seed=7, index=True, processes=False, rules=6) as cluster,
+        p2pledger.connect(cluster.directory) as ledger,
+    ):
+        site = Site(cluster.directory, tmp_path, ledger)
+        tenant = site.tenant("broker-1", session("OLD", ["broker-1"], ["trade_capture"]))
+        async with site.gateway(tenant), site.trader("OLD", "broker-1") as trader:
+            trader.trade("A", *sides, Symbol=BOND, LastQty=1_000, LastPx="100.25", PriceType=1)
+            await trader.expect("AR", TrdRptStatus=0)
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -63,7 +63,8 @@ class SessionConfig:
     reuses_order_ids: bool = False
     time_zone: tzinfo = UTC
     has_portable_security_list: bool = False
-    requires_face_value: bool = False
+    requires_face_value: bool | None = None
+    """None requires it once the ledger's rules have face values."""
 
     @property
     def signs(self) -> bool:
@@ -278,7 +279,7 @@ def _session(
         reuses,
         zone,
         is_portable,
-        table.get("require_face_value", bool, False),
+        table.get("require_face_value", bool) if "require_face_value" in table.values else None,
     )
 
 

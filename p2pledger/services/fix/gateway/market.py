@@ -349,9 +349,9 @@ class Market:
         """Return a security's books at the tenant's venue."""
         return await self.listed(self._venue, "", asset_text(security)) if self._venue else []
 
-    async def has_own_references(self) -> bool:
+    async def has_rule(self, gate: Gate) -> bool:
         self._rules_version = self._rules_version or (await read_standing(self.client)).in_force
-        return Gate.TRADES_SETTLE_ONCE.applies(self._rules_version)
+        return gate.applies(self._rules_version)
 
     async def calendar(self, security: bytes, name: str = "") -> CalendarRow:
         """Return the calendar of this name, or else that of the security's register."""

@@ -13,6 +13,7 @@ from fractions import Fraction
 from typing import Final
 
 from p2pledger.client.api.client import RequestFailed
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
@@ -266,7 +267,9 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     if not (currency := _currency(report) or (code_of(book.money) if book else "")):
         raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Currency)} is missing")
     money = await market.asset(currency, [book.money] if book else [])
-    notation = await _notation(market, report, security, book, requires_face_value=session.requires_face_value)
+    if (is_required := session.requires_face_value) is None:
+        is_required = await market.has_rule(Gate.FACE_VALUES)
+    notation = await _notation(market, report, security, book, requires_face_value=is_required)
     notation = notation._replace(charges=_charges(market, report, currency))
     quantity = _quantity(report, Tag.LastQty, notation, market.decimals(security))
     cash = _cash(report, Tag.LastQty, Tag.LastPx, notation, market.decimals(money))
@@ -282,7 +285,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     origin, counterparty = (Origin.VENUE, b"") if market.is_venue else (Origin.PARTY, seller if by == buyer else buyer)
     legs = Leg(seller, buyer, security, quantity), Leg(buyer, seller, money, cash)
     own_reference = ""
-    if not market.is_venue and await market.has_own_references():
+    if not market.is_venue and await market.has_rule(Gate.TRADES_SETTLE_ONCE):
         own_reference = report[Tag.TradeReportID].encode()[-_MAX_REFERENCE_BYTES:].decode(errors="ignore")
     terms = reference, trade_day, settle_day, calendar.name
     return Instruct(by, salt, origin, counterparty, *terms, 0, len(legs), legs, own_reference)

@@ -21,7 +21,7 @@ async def instruction(site, identifier):
 
 @versions
 async def test_a_venue_reports_a_trade(site, version):
-    both = session("BACK", ["broker-1", "broker-2"], ["trade_capture"], version)
+    both = session("BACK", ["broker-1", "broker-2"], ["trade_capture"], version, require_face_value=False)
     tenant = site.tenant(VENUE, both, assets=[BOND])
     async with site.gateway(tenant), site.trader("BACK", version=version) as back:
         holdings = await site.ledger.holdings("broker-1")
