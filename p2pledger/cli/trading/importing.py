@@ -276,7 +276,8 @@ def _print(report: Report) -> None:
         lines = [(each.reference, " and ".join(each.steps), each.was, each.state) for each in report.corrections]
         print(table(("trade", "correction", "had", "state"), lines))
         if any(each.state in ("drafted", "waiting") for each in report.corrections):
-            print("A trade stands until its correction is signed. If it is pending, your side puts it on hold.")
+            meanwhile = "It can settle meanwhile" if report.approvals else "If it is pending, your side puts it on hold"
+            print(f"A trade stands until its correction is signed. {meanwhile}.")
     if report.drafts:
         drafts = [(draft, "; ".join(names)) for draft, names in report.drafts.items()]
         print(table(("draft", "has yet to sign"), drafts[:_MAX_DRAFTS_SHOWN]))
@@ -284,6 +285,8 @@ def _print(report: Report) -> None:
     for request, count in report.approvals.items():
         print(f"in approval request {request}: {counted(count, 'step')}")
         say(f"next: a colleague runs 'p2pledger account approval show {request[:16]}', then 'approve' or 'reject'")
+    if report.approvals and any(each.waiting for each in report.tables.values()):
+        say("After the approval, import again for the rows that wait.")
     for each in report.breaks:
         print(f"BREAK  {each}")
     if report.is_dry_run:
@@ -294,9 +297,11 @@ def _print(report: Report) -> None:
     else:
         hidden = f"; {report.unreadable:,} are hidden in this closed network" if report.unreadable else ""
         compared = f"reconciled: no break in {counted(report.reconciled, 'holding')}"
+        compared = compared if report.reconciled else "no holding was compared"
         if left := sum(each.drafted + each.waiting + each.failed for each in report.tables.values()):
-            compared = f"NOT COMPLETE: the ledger lacks {counted(left, 'row')}; the others show no break"
-        print((compared if report.reconciled else "no holding was compared") + hidden)
+            others = "the others show no break" if report.reconciled else compared
+            compared = f"NOT COMPLETE: the ledger lacks {counted(left, 'row')}; {others}"
+        print(compared + hidden)
 
 
 class Progress:

@@ -21,10 +21,11 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.approvals import MAX_STEPS
 from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encode_operations
-from p2pledger.primitives.market.instructions import Instruct, SetHold, Settle
+from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct, SetHold, Settle
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalLine
 from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import DRAFT_DAYS, Job, Sender, salt_of
 from p2pledger.services.importing.staging import Row, Staging, State
@@ -103,11 +104,21 @@ class ApprovalSender(Sender):
         self._withdrawn.add(salt)
         await super().withdraw(row, salt)
 
-    async def finish(self) -> None:
+    def _overrules(self, salt: bytes, step: _Pending, *, is_correcting: bool) -> bool:
+        """Return whether a row that needs no step makes a pending one obsolete. A repeat leaves its correction."""
+        row = self._staging.find("trades", salt)
+        if row is None:
+            return False
+        is_restating = any(isinstance(each, Instruct | CorrectInstruction) for each in step.business)
+        is_booking = isinstance(step.business[0], Instruct) and not any(isinstance(x, Settle) for x in step.business)
+        return is_booking or bool(Trade(*row.data).action) or (is_correcting and is_restating)
+
+    async def finish(self, *, is_correcting: bool) -> None:
         """Reject the outdated steps, and post the new ones. Raises ``Refused`` if one was executed meanwhile."""
         outdated: defaultdict[ApprovalLine, list[int]] = defaultdict(list)
         for salt, steps in self._pending.items():
-            if salt in self._steps or salt in self._withdrawn or self._staging.find("trades", salt):
+            is_replaced = salt in self._steps or salt in self._withdrawn
+            if is_replaced or self._overrules(salt, steps[0], is_correcting=is_correcting):
                 for step in steps:
                     if salt in self._steps and step.business == _business(self._steps[salt]):
                         del self._steps[salt]

@@ -47,6 +47,10 @@ _BOTH_SIDES: Final = (
     "each row books both sides, so a trade settles twice if the counterparty states it under another reference. "
     "--own-side prevents that"
 )
+_OPEN_DRAFTS: Final = (
+    "some rows are in open drafts or requests that book both sides, so they settle twice if the counterparty states "
+    "them under other references. In that case decline or reject those, and import again"
+)
 _LOCK_POLL_S: Final = 0.1
 _ON_LEDGER: Final = (State.PRESENT, State.ENTERED)
 _STATED: Final = (*_ON_LEDGER, State.NEW, State.DRAFTED, State.WAITING)
@@ -151,6 +155,7 @@ class _Run:
         self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
         self._standing, self._holdings = Standing(market, staging), Holdings(market, staging)
         self._trades = Trades(market, staging, progress, options, format)
+        self._is_correcting, self._is_own_side = options.correct, format.own_side
         self._accounts: set[bytes] = set()
         self._warnings: tuple[str, ...] = ()
 
@@ -169,7 +174,7 @@ class _Run:
         opening = Counter({place: sum(units) for place, units in held.items()})
         opening.subtract(await trades.moved())
         await holdings.check_empty(opening)
-        trades.adopt_drafts(self._sender)
+        has_own_drafts = trades.adopt_drafts(self._sender)
         await trades.check_new(self._sender.has_draft)
         if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
             free = Counter({place: units for place, (units, _) in held.items()})
@@ -180,15 +185,15 @@ class _Run:
         if isinstance(self._sender, ApprovalSender) and self._staging.counts("parties")[State.NEW]:
             why = "she alone would hold their keys"
             raise InvalidInput("one clerk cannot import new parties", why=why, code="no_key")
-        if trades.has_blotter and self._staging.counts("trades")[State.NEW]:
-            self._warnings = (_BOTH_SIDES,)
-            self._progress(f"warning: {_BOTH_SIDES}", 0, 0)
+        if has_own_drafts or (trades.has_blotter and self._staging.counts("trades")[State.NEW]):
+            self._warnings = (_OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES,)
+            self._progress(f"warning: {self._warnings[0]}", 0, 0)
 
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)
         await self._sender.withdraw_superseded()
         if isinstance(self._sender, ApprovalSender):
-            await self._sender.finish()
+            await self._sender.finish(is_correcting=self._is_correcting)
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
 
     async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:
@@ -228,6 +233,8 @@ class _Run:
 
         places |= {place for place in held if place[1] in assets and starts_from_files(place)}
         places = {place for place in places if market.absent.isdisjoint(place)}
+        if self._is_own_side:  # Counterparties and arriving cover settle the trades of other files at any moment.
+            places = set(filter(starts_from_files, places))
         readable, breaks = [place for place in places if market.may_read(*place)], []
         for place in readable:
             expected = (entered if starts_from_files(place) else opening).get(place, 0) + moved[place]

@@ -57,7 +57,7 @@ class Trades:
         self.search = (OwnSideSearch if format.own_side else Search)(market, staging, progress, options)
         self.corrections = Corrections(market, staging)
         self.has_blotter = False
-        """Whether a row is written from one party's view, and yet books both sides."""
+        """Whether a row is written from one party's view or signed by one party, and yet books both sides."""
         self.positions: set[Position] = set()
         """The holdings that the trades change."""
 
@@ -83,8 +83,6 @@ class Trades:
         by, both_salt = await self._own_party(party) if self._format.own_side else b"", salt
         if by:
             salt = side_key(by, salt)
-        elif party:
-            self.has_blotter = True
         try:
             self._staging.claim("trades", salt, row, "reference")
         except BadCell:
@@ -105,6 +103,8 @@ class Trades:
                 is_daily=self._options.is_daily,
                 as_both=(both_salt, trade.calendar),
             )
+        elif party or bool(self._market.keys_of(trade.seller)) != bool(self._market.keys_of(trade.buyer)):
+            self.has_blotter = True
         self.positions.update(dict(trade.changes()))
         self._by_dates[trade.trade_day, trade.settle_day, trade.calendar] = trade
         if action or replaces or trade.doubt:
@@ -122,12 +122,21 @@ class Trades:
             raise BadCell("party", "own_side needs the party whose side this is. Give --party")
         return await self._market.account("party", party)
 
-    def adopt_drafts(self, sender: Sender) -> None:
-        """Turn each own side that an open draft would book too into a row of both sides."""
-        for row in self._staging.rows("trades", State.NEW) if self._format.own_side and sender.has_drafts else ():
+    def adopt_drafts(self, sender: Sender) -> bool:
+        """Turn each own side that an open draft would book too into a row of both sides, and refuse the opposite case.
+
+        Return whether one of these drafts is ours, and stays open.
+        """
+        has_own = False
+        for row in self._staging.rows("trades", State.NEW) if sender.has_drafts else ():
             both = Trade(*row.data).both_sides()
-            if not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
+            if not self._format.own_side:
+                if sender.has_draft(side_key(self._market.own[0], both.salt)):
+                    self._staging.fail(row, "reference", "it waits for approval as one side. Give --own-side")
+            elif not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
                 self._staging.set_data(row, tuple(both))
+                has_own |= sender.has_draft(both.salt) and not both.is_cancellation
+        return has_own
 
     async def _read_trade(
         self, row: Row, salt: bytes = b"", reference: str = "", marks: tuple[str, bool, str] = ("", False, "")
