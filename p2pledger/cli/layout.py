@@ -495,7 +495,7 @@ AFTER_REFUSAL: Final = {
     "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",
     "key_reused": "'p2pledger tx find' shows the first use. Give only a new transaction a new key",
     "fee_too_low": "Allow more with --max-fee",
-    "unauthorised": "Omit --sign, so that all required signers sign, or name all of them",
+    "unauthorised": "Omit --sign, so that all required signers sign. If colleagues must sign too, use --for-approval",
     "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",
     "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
     "not_permitted": "'p2pledger party permissions explain' shows every rule that was evaluated",

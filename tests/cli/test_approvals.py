@@ -2,6 +2,7 @@
 
 import time
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 
 import pytest
@@ -17,6 +18,7 @@ from p2pledger.primitives.policies import Policy
 from tests.cli.market import BOND, CASH
 from tests.cluster.institutions.market import market_in
 from tests.market.small_market import key
+from tests.services.importing.firms import BUYER, SELLER, Firms
 
 pytestmark = pytest.mark.slow
 
@@ -205,3 +207,74 @@ def test_clerks_of_an_institution_have_client_directories(tmp_path):
         market.at("A", "account", "set-policy", "--account", "A", "--policy", f"2 of {', '.join(keys)}")
         request = market.at("ann", "account", "open", "--opener", "A", "--policy", "1 of ann", "--for-approval")
         assert market.at("ben", "account", "approval", "approve", request["id"])["status"] == "executed"
+
+
+def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
+    (ann, ben), ledger = clerks, cluster.ledger()
+    firms = Firms(cluster, tmp_path)
+
+    def load(*rows, options=("--own-side",), code=0):
+        return ann("import", firms.file(SELLER, *rows), *options, code=code)
+
+    def approve():
+        waiting = ledger.approvals(SELLER)
+        return sum(ben("account", "approval", "approve", each.id.hex())["executed_count"] for each in waiting)
+
+    morning, correcting = ("A,1,10", "B,2,31", "C,4,80", "D,8,200"), ("--own-side", "--correct")
+    load("A,1,11", *morning[1:], "E,16,500")
+    assert "Give --own-side" in load(*morning, options=(), code=2)["problems"][0]["cause"]
+    load(*morning, "E,16,500,cancel")
+    assert not ann("party", "tasks", BUYER)["lines"]
+    assert approve() == 4
+    firms.load(BUYER, "1,1,10", "2,2,30", "3,4,80", "5,16,500", "6,32,1100").check()
+
+    load("B,2,32", options=correcting)
+    load(*morning, options=correcting)  # She takes that correction back.
+    assert approve() == 0
+    load("B,2,30", options=correcting)
+    assert ledger.approvals(SELLER)[0].descriptions[0].startswith("correct_instruction B: broker-1 delivers 2 ")
+    late = "C,4,80,cancel", "F,32,1100,,D"
+    assert load(*late)["tables"]["trades"]["waiting"] == 1
+    load(*morning)  # A repeat leaves the queued corrections alone.
+    assert approve() == 3
+    for count in (1, 0):
+        load(*late)
+        assert approve() == count
+    assert firms.delivered() == 1 + 2 + 32
+
+
+def test_a_clerks_hint_works_for_each_step_of_a_day(cluster, clerks, tmp_path, p2pledger):
+    (ann, ben), ledger = clerks, cluster.ledger()
+    Firms(cluster, tmp_path).load(BUYER, "B,2,30").check()
+    digest = ann("instruction", "show", "B")["digest"]
+    trade = ledger.draft("trade", seller=BUYER, buyer=SELLER, security=BOND, quantity=5, price=f"500 {CASH}")
+    posted = ledger.post(trade, by=BUYER).id.hex()
+    ann("tx", "trade", SELLER, BUYER, BOND, 1, CASH, 10, "--draft", tmp_path / "own.draft")
+    terms = f"--trade-day 2026-01-05 --settle-day 2099-01-05 --legs {SELLER},{BUYER},{BOND},7"
+    for step in (
+        f"instruction affirm --instruction B --account {SELLER} --legs {digest}",
+        f"instruction enter --by {SELLER} --counterparty {BUYER} --own-reference A {terms}",
+        f"instruction correct --instruction A --by {SELLER} --settle-day 2099-01-06",
+        f"instruction hold --instruction A --party {SELLER} --on on",
+        f"instruction hold --instruction A --party {SELLER} --on off",
+        f"instruction cancel --instruction A --by {SELLER}",
+        f"tx transfer {SELLER} {BUYER} {CASH} 1",
+        f"draft decline {posted} {SELLER}",
+        f"draft post {tmp_path / 'own.draft'} --by {SELLER}",
+    ):
+        alone = p2pledger(*step.split(), "-d", tmp_path / "ann")
+        assert (bool(alone.code), "use --for-approval" in alone.talk) == (True, True), alone
+        assert ben("account", "approval", "approve", ann(*step.split(), "--for-approval")["id"])["status"] == "executed"
+    assert [each.missing for each in ledger.drafts(BUYER)] == [(BUYER,)]
+
+
+def test_an_approval_outlasts_a_file_draft_on_a_busy_network(tmp_path):
+    with sync.Cluster(1, seed=7, processes=False, overrides={"replay_window": 100}) as cluster:
+        hire_clerks(cluster, tmp_path)
+        with sync.connect(tmp_path / "ann") as ann, sync.connect(tmp_path / "ben") as ben:
+            request, ledger = ann.request_approval([payment(1)]), cluster.ledger()
+            expiry = ann.draft_of([payment(1)]).transaction.valid_until
+            cluster.advance(timedelta(hours=8))
+            while ledger.transfer("broker-2", "broker-3", CASH, 1).check().height <= expiry + 20:
+                pass
+            assert ben.approve(ben.approval(request.id)).status == "executed"

@@ -497,5 +497,7 @@ def _show(what: str, institution: Institution, as_json: bool, **more: object) ->
 def _say_next(institution: Institution, proposal: Path | None) -> None:
     if proposal is not None:
         say(f"next: send {proposal} to a member, who runs 'p2pledger network proposal make'")
+        if not (institution.card.roles or institution.card.has_node):
+            say("A clerk needs no admission: send card.toml to your firm instead (see 'p2pledger docs approvals')")
     if institution.card.has_node:
         say(f"next: p2pledger node run --directory {institution.directory}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
@@ -48,6 +49,20 @@ def account_named_by(names: Names, who: str) -> bytes:
 
     account: bytes = parse_field(Account("account"), who, names)
     return account
+
+
+def with_card_keys(policy: str) -> str:
+    """Replace each path of a card in a written policy by the card's member key."""
+    from p2pledger.client.access.cards import parse_cards, read_toml
+    from p2pledger.primitives.errors import InvalidInput
+
+    def member_key(path: re.Match[str]) -> str:
+        cards = parse_cards(read_toml(Path(path[0]), "card"), path[0])
+        if len(cards) != 1 or not cards[0].member_key:
+            raise InvalidInput("a card in a policy must have exactly one member key", where=path[0], code="bad_field")
+        return cards[0].member_key
+
+    return re.sub(r"[^\s,]+\.toml(?![^\s,:])", member_key, policy)
 
 
 def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:

@@ -25,7 +25,7 @@ from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
-from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.names import account_named_by, known_names, with_card_keys
 from p2pledger.cli.shared.risks import confirm, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
 from p2pledger.client.api.amendments import AMENDING_OPERATIONS, note_on_omitted_terms, with_current_terms
@@ -139,6 +139,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     def run(sign: list[str] | None = None, *, sending: Sending, **given: Any) -> None:
         fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
         fields |= {key: merge_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
+        if "policy" in fields:
+            fields["policy"] = with_card_keys(fields["policy"])
         if "text" in fields and operation == _APPEND:
             if "data" in fields:
                 raise InvalidInput("--text and --data exclude each other", hint="Leave one out", code="usage")

@@ -11,15 +11,16 @@ import typer
 
 from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
-from p2pledger.cli.shared.approvals import request_approval
+from p2pledger.cli.shared.approvals import ForApprovalOption, request_approval
 from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
-from p2pledger.cli.shared.sending import PlainSending
+from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 from p2pledger.cli.shared.waiting import print_waits, waits_for
 from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import resolve_identifier
+from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -47,6 +48,7 @@ def post(
     *,
     sending: PlainSending,
     accept_risk: AcceptRiskOption = False,
+    for_approval: ForApprovalOption = False,
 ) -> None:
     """Post a draft on the ledger for others to sign. If it needs your signature and others', this also signs it.
 
@@ -56,9 +58,17 @@ def post(
     import time
 
     from p2pledger.client.access.directory import ClusterState
+    from p2pledger.client.api.approvals import unsigned_operations
     from p2pledger.client.api.drafts import Draft
 
     draft, cluster = Draft.load(file), ClusterState.load(sending.directory)
+
+    async def step(drafts: PostedDrafts) -> Sequence[Operation]:
+        return unsigned_operations(draft, drafts.client)
+
+    if for_approval:
+        _request(step, by, sending, sending.timeout, has_other_signers=bool(key or unsigned), deadline=deadline)
+        return
 
     async def run(drafts: PostedDrafts) -> PostedDraft:
         now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
@@ -108,12 +118,22 @@ def decline(
     key: KeyOption = None,
     *,
     sending: PlainSending,
+    for_approval: ForApprovalOption = False,
 ) -> None:
     """Decline a draft on the ledger, or withdraw your own. This ends the draft for all signers.
 
     \b
     Example: p2pledger draft decline ID broker-2 --reason "wrong price"
     """
+    from p2pledger.primitives.notation.operations import parse_operation
+
+    async def step(drafts: PostedDrafts) -> Sequence[Operation]:
+        fields = {"draft": (await _draft_named(drafts, identifier)).hex(), "by": who, "reason": reason}
+        return [parse_operation("decline_draft", fields, drafts.names)]
+
+    if for_approval:
+        _request(step, who, sending, sending.timeout, has_other_signers=bool(key))
+        return
 
     async def run(drafts: PostedDrafts) -> PostedDraft:
         named = await _draft_named(drafts, identifier)
@@ -156,8 +176,6 @@ def sign_posted(
 
     With ``path``, write a file for one account's key holders to sign.
     """
-    from p2pledger.primitives.errors import InvalidInput
-
     if not who or (path and len(who) > 1):
         hint = f"Name one account: p2pledger draft sign {identifier} WHO"
         raise InvalidInput("--draft takes only one signer" if who else "no signer is given", hint=hint, code="usage")
@@ -184,19 +202,35 @@ def sign_posted(
 
 def request_signature(identifier: str, who: str, common: Common, timeout_s: float) -> None:
     """Ask an account's other keys to approve its signature on a posted draft."""
+
+    async def step(drafts: PostedDrafts) -> Sequence[Operation]:
+        named = await _draft_named(drafts, identifier)
+        return (await drafts.signature_draft(named, account_named_by(drafts.names, who))).transaction.operations
+
+    _request(step, who, common, timeout_s)
+
+
+def _request(
+    step: Callable[[PostedDrafts], Awaitable[Sequence[Operation]]],
+    who: str,
+    options: Common | Sending,
+    timeout_s: float,
+    *,
+    has_other_signers: bool = False,
+    **terms: str,
+) -> None:
+    """Request the approval of one step for the account ``who``."""
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.posted import PostedDrafts
 
-    remote = RemoteNetwork(common.directory)
+    if has_other_signers:
+        raise InvalidInput("--for-approval cannot be used with --key or --unsigned", code="usage")
+    remote = RemoteNetwork(options.directory)
 
     async def build(client: Client) -> list[Sequence[Operation]]:
-        drafts = PostedDrafts(client, (), await known_names(client, remote), timeout_s)
-        draft = await drafts.signature_draft(
-            await _draft_named(drafts, identifier), account_named_by(drafts.names, who)
-        )
-        return [draft.transaction.operations]
+        return [await step(PostedDrafts(client, (), await known_names(client, remote), timeout_s))]
 
-    request_approval(remote, build, common.node, timeout_s, common.as_json)
+    request_approval(remote, build, options.node, timeout_s, options.as_json, who=who, **terms)
 
 
 def _session(

@@ -14,7 +14,7 @@ from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import Operation, Transfer, decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalStepLine
@@ -47,6 +47,7 @@ class StepDescriber:
         self._steps = {step: tuple(with_drafts_expanded(operations_of(step))) for step in steps}
         self.drafts: dict[bytes, Sequence[Operation]] = {}
         self.instructions: dict[bytes, InstructionStatement] = {}
+        self.own_references: dict[bytes, str] = {}
 
     def pending_operations(self) -> list[Operation]:
         """Return the operations of the pending steps, with those of the drafts that they post or sign."""
@@ -87,13 +88,30 @@ class StepDescriber:
         if isinstance(operation, SignDraft | ExecuteDraft):
             return f"sign draft {operation.draft.hex()[:8]}"
         terms = [_leg_text(leg, names) for leg in _legs_of(operation)]
-        omitted = ("salt", "legs") if terms or isinstance(operation, Affirm) else ("salt",)
+        omitted = {"salt", "legs"} if terms or isinstance(operation, Affirm) else {"salt"}
+        if isinstance(operation, Instruct):
+            name = f"{name} {escape_invisible(operation.own_reference)}".strip()
+            omitted |= _implied_fields(operation)
         if found := self.instructions.get(getattr(operation, "instruction", b"")):
             legs = ", ".join(_leg_text(leg, names) for leg in found.legs)
-            terms.append(f"{escape_invisible(found.line.reference)} ({legs}, on {day_text(found.line.settle_day)})")
+            name = f"{name} {escape_invisible(self.own_references.get(found.line.id) or found.line.reference)}".strip()
+            terms.append(f"{'so far ' * bool(terms)}({legs}, on {day_text(found.line.settle_day)})")
         rows = [] if isinstance(operation, Transfer) else operation_rows([operation], names)[1:]
         terms += [f"{label.strip()} {value}" for label, value in rows if label.split()[0] not in omitted]
         return f"{name}: {', '.join(terms)}"
+
+
+def _implied_fields(instruct: Instruct) -> set[str]:
+    """Return the fields that add nothing to an instruction's own reference and legs."""
+    sides = {account for leg in instruct.legs for account in (leg.giver, leg.taker)}
+    is_implied = {
+        "own_reference": True,
+        "origin": instruct.origin == Origin.PARTY,
+        "counterparty": sides == {instruct.by, instruct.counterparty},
+        "tolerance": not instruct.tolerance,
+        "leg_count": instruct.leg_count == len(instruct.legs),
+    }
+    return {field for field in is_implied if is_implied[field]}
 
 
 def _legs_of(operation: Operation) -> Sequence[Leg | LegLine]:

@@ -153,6 +153,8 @@ class ApprovalQueue:
                         describer.drafts[each] = (await drafts.get(each)).operations
                     else:
                         describer.instructions[each] = (await self.client.instruction(each)).statement
+                        terms = (await self.client.instruction_terms(each)).statement
+                        describer.own_references[each] = terms.own_reference
                 except RequestFailed as error:
                     if error.code not in (f"unknown_{kind}", "retired", "not_entitled"):
                         raise
@@ -166,10 +168,12 @@ class ApprovalQueue:
         note: str = "",
         once: str = "",
         content: bytes = b"",
+        who: str = "",
     ) -> ApprovalRequest:
         """Request approval for the first signer of which a key is local. A step that needs others posts a draft.
 
-        ``content`` identifies the call for ``once``. The default is a digest of the operations.
+        ``content`` identifies the call for ``once``. The default is a digest of the operations. ``who`` names the
+        only signer to consider.
         """
         signers = [
             (await self._read(partial(self.client.signers, encode_operations(each)))).statement.accounts
@@ -178,6 +182,7 @@ class ApprovalQueue:
         if not signers or not all(signers):
             raise no_signers_error() if signers else InvalidInput("there is nothing to approve", code="usage")
         common = [account for account in signers[0] if all(account in each for each in signers)]
+        common = [account for account in common if not who or account == self.names.find_account(who)]
         by = next(iter([account for account in common if (await self._local_keys(account))[1]]), None)
         if by is None:
             raise InvalidInput("no local key belongs to an account that signs every step", code="no_key")
