@@ -85,6 +85,7 @@ def calendar(
     working_days: Sequence[int] = (),
     half_days: Sequence[HalfDay] = (),
     offset_changes: Sequence[OffsetChange] = (),
+    real_time: bool = False,
 ) -> SetCalendar:
     """Monday to Friday; it opens at 8:00, settles at 14:00, and its cut-off is at 16:00."""
     return SetCalendar(
@@ -100,6 +101,7 @@ def calendar(
         tuple(working_days),
         tuple(half_days),
         tuple(offset_changes),
+        real_time,
     )
 
 

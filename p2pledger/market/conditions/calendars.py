@@ -101,6 +101,7 @@ class CalendarRow(TableRow):
     half_days: Annotated[tuple[HalfDay, ...], since(4)] = ()
     offset_changes: Annotated[tuple[OffsetChange, ...], since(4)] = ()
     closed_days: Annotated[tuple[ClosedDay, ...], since(4)] = ()
+    real_time: Annotated[bool, since(7)] = False
 
     @property
     def title(self) -> str:
@@ -156,14 +157,13 @@ class CalendarRow(TableRow):
         return following, before
 
     def next_open(self, day: int, time_ms: int) -> str:
-        """Return a text that names the next open day, for use in a refusal.
+        """Return a text that names the next open day, for use in a refusal."""
+        return f"{self.title}: next open day {_named(self.open_day_from(day, time_ms))}"
 
-        That is the first business day from ``day`` on whose cut-off has not passed at ``time_ms``.
-        """
+    def open_day_from(self, day: int, time_ms: int) -> int:
+        """Return the first business day from ``day`` on whose cut-off has not passed at ``time_ms``."""
         day = self.business_day_from(max(day, self.day_of(time_ms)))
-        if time_ms > self.cut_off_ms(day):
-            day = self.business_day_from(day + 1)
-        return f"{self.title}: next open day {_named(day)}"
+        return self.business_day_from(day + 1) if time_ms > self.cut_off_ms(day) else day
 
     # Times
 

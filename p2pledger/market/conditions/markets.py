@@ -13,6 +13,8 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.primitives.chain.activation import FIRST_RULES
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
@@ -47,6 +49,8 @@ DEFAULT_KIND: Final = 10
 
 Settlement and the compiled core look up such rows too.
 """
+LAST_ATTEMPT_MS: Final = 15 * 60_000
+"""How long before the cut-off a gross market tries the trades that have missed its settlement time."""
 _COVER: Final = b"netting cover".ljust(16, b"\0")
 _CYCLE: Final = b"netting cycle".ljust(16, b"\0")
 
@@ -174,11 +178,44 @@ def next_cycle_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -
     return latest_ms
 
 
-def first_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
+def is_netted(books: Books, name: str) -> bool:
+    return (market := market_of(books, name)) is not None and market.mode is not NettingMode.GROSS
+
+
+def gross_attempt_ms(
+    books: Books, calendar: CalendarRow, day: int, time_ms: int, rules_version: int, *, is_ready: bool = True
+) -> int | None:
+    """Return when a gross market tries an instruction that is matched now; None if it nets, or before version 7.
+
+    ``is_ready`` means that all participants have affirmed, and none holds it. After the settlement time they keep at
+    least half of the remaining day, in which they can hold, lock, allocate or settle it.
+    """
+    if not Gate.REAL_TIME_SETTLEMENT.applies(rules_version) or is_netted(books, calendar.name):
+        return None
+    day = calendar.open_day_from(day, time_ms)
+    if calendar.real_time and is_ready:
+        return max(time_ms, calendar.opening_ms(day))
+    if time_ms <= (settlement_ms := calendar.settlement_ms(day)):
+        return settlement_ms
+    cut_off_ms = calendar.cut_off_ms(day)
+    return max(cut_off_ms - LAST_ATTEMPT_MS, (time_ms + cut_off_ms) // 2, time_ms)
+
+
+def first_attempt_ms(
+    books: Books,
+    calendar: CalendarRow,
+    day: int,
+    time_ms: int,
+    rules_version: int = FIRST_RULES,
+    *,
+    is_ready: bool = True,
+) -> int:
     """Return the time of the first settlement attempt for an instruction that is matched now and due on ``day``.
 
-    That is the time of the next cycle. If the market nets only cash, it is the opening of ``day``, or now if later.
+    With netting that is the next cycle. If the market nets only cash, it is the opening of ``day``, or now if later.
     """
+    if (gross_ms := gross_attempt_ms(books, calendar, day, time_ms, rules_version, is_ready=is_ready)) is not None:
+        return gross_ms
     market = market_of(books, calendar.name)
     if market is not None and market.mode is NettingMode.CASH:
         return max(time_ms, calendar.opening_ms(day))

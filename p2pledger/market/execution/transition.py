@@ -89,7 +89,7 @@ from p2pledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.market.features.orders.stop import require_open
 from p2pledger.market.features.programs.receipts import runs_in, stored
-from p2pledger.market.features.settlement.fails.waiting import schedule_funded
+from p2pledger.market.features.settlement.fails.reviews import schedule_retries
 from p2pledger.market.features.validators.elastic import count_block
 from p2pledger.market.holdings.backlog import note_backdated
 from p2pledger.market.holdings.due import next_due_ms
@@ -255,7 +255,7 @@ def _execute(
             all_codes.append(bytes(codes))
             done += columns.count
         last = Books(branch)
-        schedule_funded(last, place)
+        schedule_retries(last, place, parent, branch)
         if not is_stopped(branch):
             note_backdated(last, place, next_due_ms(branch))
         last.post(branch)

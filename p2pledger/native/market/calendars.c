@@ -8,7 +8,7 @@
 
 #include <stdlib.h>
 
-enum { MINUTE_MS = 60000, DAY_MINUTES = 1440, DAY_MS = DAY_MINUTES * MINUTE_MS };
+enum { MINUTE_MS = 60000, DAY_MINUTES = 1440, DAY_MS = DAY_MINUTES * MINUTE_MS, LAST_ATTEMPT_MS = 15 * MINUTE_MS };
 enum { NO_OFFSET = 1440, AS_ON_OTHER_DAYS = 1440, FIRST_WEEKDAY = 3 };
 
 /* Reading ------------------------------------------------------------------------------------------------------- */
@@ -54,7 +54,7 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
     const uint8_t *ignored;
 
     if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
-        !((version == 1 && count == 11) || (version == 2 && count == 15)) ||
+        !((version == 1 && count == 11) || (version == 2 && count == 15) || (version == 3 && count == 16)) ||
         !p2l_read_bytes(&reader, 32, &ignored) || !p2l_read_text(&reader, 0, 16, &ignored) ||
         !p2l_read_uint(&reader, &calendar->version) || !p2l_read_uint(&reader, &calendar->utc_offset) ||
         !read_days(&reader, 1, &numbers, &weekend) || !read_days(&reader, 1, &numbers, &calendar->holidays) ||
@@ -68,6 +68,8 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
                           read_days(&reader, 2, &numbers, &calendar->offset_changes) &&
                           read_closed_days(&reader, numbers, &calendar->closed_days)))
         return 0;
+    if (version == 3 && reader.position != reader.end)
+        calendar->real_time = *reader.position++ == 0xc3;
     return reader.position == reader.end;
 }
 
@@ -265,6 +267,23 @@ static int64_t next_cycle_ms(const struct p2l_calendar *calendar, int64_t day, i
         day = p2l_calendar_business_day_from(calendar, day + 1);
     }
     return latest_ms;
+}
+
+int64_t p2l_calendar_gross_attempt_ms(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms, int is_ready)
+{
+    const int64_t now_ms = (int64_t)time_ms, today = p2l_calendar_day_of(calendar, time_ms);
+    int64_t due_ms, left_ms;
+    day = p2l_calendar_business_day_from(calendar, day > today ? day : today);
+    if (now_ms > cut_off_ms(calendar, day))
+        day = p2l_calendar_business_day_from(calendar, day + 1);
+    if (calendar->real_time && is_ready) {
+        due_ms = p2l_calendar_opening_ms(calendar, day);
+        return due_ms > now_ms ? due_ms : now_ms;
+    }
+    if (now_ms <= (due_ms = settlement_ms(calendar, day)))
+        return due_ms;
+    left_ms = cut_off_ms(calendar, day) - now_ms;
+    return now_ms + (left_ms > 2 * LAST_ATTEMPT_MS ? left_ms - LAST_ATTEMPT_MS : left_ms > 0 ? left_ms / 2 : 0);
 }
 
 int64_t p2l_calendar_first_attempt_ms(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms)

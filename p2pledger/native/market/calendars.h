@@ -18,6 +18,7 @@ struct p2l_days {
 struct p2l_calendar {
     uint8_t key[16];
     uint64_t version, utc_offset, opening_minute, cut_off_minute, settlement_minute, late;
+    int real_time;
     unsigned weekend; /* a bit for each weekday */
     struct p2l_days holidays, working_days, closed_days;
     struct p2l_days half_days /* cut-off, settlement */, offset_changes /* time; offset */;
@@ -46,7 +47,9 @@ int64_t p2l_calendar_opening_ms(const struct p2l_calendar *calendar, int64_t day
 int p2l_calendar_settlement_day(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms, int64_t *settles);
 /* Until when what is meant for a day can be settled. */
 int64_t p2l_calendar_expiry_ms(const struct p2l_calendar *calendar, int64_t day);
-/* When an instruction for a day is tried that is matched at this time. */
+/* The first attempt of an instruction that is matched at this time, in a gross market from rules version 7 on. */
+int64_t p2l_calendar_gross_attempt_ms(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms, int is_ready);
+/* The same in any other case. */
 int64_t p2l_calendar_first_attempt_ms(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms);
 
 #endif

@@ -227,6 +227,31 @@ static int carry(struct p2l_journal *journal, struct p2l_instruction *head, cons
     return count >= 0;
 }
 
+static uint64_t first_attempt_ms(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                                 const struct p2l_instruction *row)
+{
+    const int64_t day = (int64_t)row->effective_day;
+    if (dealings->rules_version < GATE_REAL_TIME_SETTLEMENT || calendar->netting != NETTING_GROSS)
+        return (uint64_t)p2l_calendar_first_attempt_ms(calendar, day, dealings->time_ms);
+    return (uint64_t)p2l_calendar_gross_attempt_ms(calendar, day, dealings->time_ms,
+                                                   row->affirmed == row->participants && row->holds == 0);
+}
+
+/* Brings a matched instruction's attempt forward after its last affirmation (settlement/real_time.py). */
+static int advance_attempt(struct p2l_dealings *dealings, struct p2l_instruction *row)
+{
+    const struct p2l_calendar *calendar;
+    uint64_t due_ms;
+    if (dealings->rules_version < GATE_REAL_TIME_SETTLEMENT || row->affirmed != row->participants || row->holds != 0 ||
+        (row->due_kind != DUE_SETTLE && row->due_kind != DUE_RECYCLE))
+        return 1;
+    if ((calendar = p2l_calendar_find(&dealings->calendars, dealings->journal.state, row->calendar)) == NULL)
+        return 0;
+    due_ms = first_attempt_ms(dealings, calendar, row);
+    return calendar->netting != NETTING_GROSS || due_ms >= row->due_ms ||
+           p2l_instruction_due(&dealings->journal, row, row->due_kind, due_ms);
+}
+
 /* It is matched: from now on it is due at the settlement times of its calendar, from its day on. The row is not written. */
 static int set_matched(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, struct p2l_instruction *row)
 {
@@ -236,8 +261,7 @@ static int set_matched(struct p2l_dealings *dealings, const struct p2l_calendar 
     row->rule_size = 0;
     p2l_instruction_reason(row, row->holds != 0 ? "PREA" : reason);
     return !p2l_calendar_is_closed(calendar, day) && p2l_use_limits(dealings, row) &&
-           p2l_instruction_due(&dealings->journal, row, DUE_SETTLE,
-                               (uint64_t)p2l_calendar_first_attempt_ms(calendar, day, dealings->time_ms));
+           p2l_instruction_due(&dealings->journal, row, DUE_SETTLE, first_attempt_ms(dealings, calendar, row));
 }
 
 /* The two become one, of which `head` is the principal. */
@@ -475,7 +499,8 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         return 0;
     said.affirmed = 1;
     row.affirmed++;
-    if (!p2l_affirmation_write(journal, row.id, &said) || (row.matched == MATCHED && !p2l_use_limits(dealings, &row)))
+    if (!p2l_affirmation_write(journal, row.id, &said) ||
+        (row.matched == MATCHED && !(p2l_use_limits(dealings, &row) && advance_attempt(dealings, &row))))
         return 0;
     if (row.has_pair)
         return p2l_instruction_write_both(journal, &row, &follower);

@@ -24,6 +24,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.outcomes import Timeline
+from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.market.instructions import Origin
 
 __all__ = ["VenueTimes", "venue_times"]
@@ -71,7 +72,9 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
     @lru_cache(4_096)
     def due_ms_of(calendar: str, day: int, entry: Moment) -> int:
         books = Books(past.index.at(entry.height))
-        return first_attempt_ms(books, require_calendar(books, calendar), day, entry.time_ms)
+        # Only an index from before version 7 lacks headers, and earlier versions schedule alike.
+        rules_version = past.header(entry.height).protocol_version if past.index.header(entry.height) else FIRST_RULES
+        return first_attempt_ms(books, require_calendar(books, calendar), day, entry.time_ms, rules_version)
 
     instructions = Instructions(past, read)
     ended = (instructions.at(change.key, change.height) for change in instructions.ended(after))

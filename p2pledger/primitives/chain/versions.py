@@ -141,6 +141,8 @@ class Gate(Enum):
     TRADES_SETTLE_ONCE = 7, "Affirming a trade that one has also instructed pairs the two, or is refused if in doubt."
     UNMATCHED_WAIT_IS_LIMITED = 7, "An instruction stays unmatched for at most 90 days, whatever its settlement date."
 
+    REAL_TIME_SETTLEMENT = 7, "A market can settle in real time, and a gross trade that matches late is tried that day."
+
     PRICES_HAVE_CURRENCIES = 7, "A price in another currency is converted at a published rate, or values nothing."
     FIXINGS_KEEP_THEIR_TIME = 7, "A delayed fixing uses the values that had been published when it was due."
     DEFAULT_BRINGS_NO_GAIN = 7, "A close-out counts a derivative's remaining payments, and debts in every currency."

@@ -113,6 +113,8 @@ class SetCalendar(Operation):
     """Dates with an earlier cut-off, each with that time and optionally a settlement time."""
     offset_changes: Annotated[tuple[OffsetChange, ...], within(0, MAX_OFFSET_CHANGES), ASCENDING, since(4)] = ()
     """Changes of the offset from UTC, such as for daylight saving time."""
+    real_time: Annotated[bool, since(7)] = False
+    """Whether a due trade settles as soon as it is matched and covered, from the opening to the cut-off."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1774,6 +1774,7 @@ class Operations(Generic[_T]):
         working_days: str | Sequence[_Number] | None = None,
         half_days: str | Sequence[_Record] | None = None,
         offset_changes: str | Sequence[_Record] | None = None,
+        real_time: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Creates or replaces a calendar. Locked instructions keep their dates and times."""
@@ -1792,6 +1793,7 @@ class Operations(Generic[_T]):
         working_days: str | Sequence[_Number] | None = None,
         half_days: str | Sequence[_Record] | None = None,
         offset_changes: str | Sequence[_Record] | None = None,
+        real_time: bool | str | None = None,
         zone: str,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:

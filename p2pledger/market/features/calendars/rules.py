@@ -16,6 +16,7 @@ from p2pledger.market.conditions.calendars import (
     require_calendar,
     weekday_of,
 )
+from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.features.calendars.rows import put_calendar
 from p2pledger.primitives.frozen_records import replace
@@ -38,8 +39,9 @@ class SetCalendarRule:
     signed by   by
     needs       at least one business weekday; opening before cut-off, with settlement between them; a plain name; extra
                 working days that fall on a weekend and are not holidays; half-days with an earlier cut-off than usual,
-                and settlement between opening and cut-off
-    changes     the calendar and its version; locked instructions keep their times, and closed days stay closed
+                and settlement between opening and cut-off; for real time, a market that does not net
+    changes     the calendar and its version; scheduled attempts and locked instructions keep their times, and closed
+                days stay closed
     refuses     not_permitted, bad_calendar
     """
 
@@ -53,6 +55,8 @@ class SetCalendarRule:
         if present is not None and acting_for(books, present.owner) != operation.by:
             raise Refused(Reason.NOT_PERMITTED, present.title)
         require_sound(operation)
+        if operation.real_time and is_netted(books, operation.name):
+            raise Refused(Reason.BAD_CALENDAR, "a market that nets cannot settle in real time")
         row = CalendarRow(
             operation.by if present is None else present.owner,
             operation.name,
@@ -68,6 +72,7 @@ class SetCalendarRule:
             operation.half_days,
             operation.offset_changes,
             () if present is None else present.closed_days,
+            operation.real_time,
         )
         put_calendar(books, place, row)
 

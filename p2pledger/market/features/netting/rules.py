@@ -101,7 +101,7 @@ class SetNettingRule:
     needs       times within the calendar's hours; a money for cash netting, cover or a central counterparty; publishers
                 for eligible assets; to change more than the times: no members, an empty cycle, and no open trade with
                 the central counterparty; to change the money: no recorded losses; from rules version 5 on, at most 256
-                markets with terms
+                markets with terms; for netting, a calendar without real-time settlement
     changes     the terms, and their version unless only the times change; waiting instructions keep their times
     refuses     not_permitted, unknown_calendar, unknown_asset, unknown_account, bad_netting
     """
@@ -152,6 +152,7 @@ class SetNettingRule:
 
 def _require_sound(books: Books, calendar: CalendarRow, terms: SetNetting) -> None:
     _require(terms.mode is not NettingMode.GROSS or not terms.times, "a gross market has no cycles")
+    _require(terms.mode is NettingMode.GROSS or not calendar.real_time, "a real-time market cannot net")
     for minute in terms.times:
         is_open = calendar.opening_minute <= minute < calendar.cut_off_minute
         _require(is_open, f"{minute // 60:02}:{minute % 60:02} is outside the hours of {calendar.title}")

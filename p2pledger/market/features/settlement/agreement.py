@@ -42,6 +42,7 @@ from p2pledger.market.features.settlement import match_index, matching
 from p2pledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.market.features.settlement.credit.usage import free_credit, use_commitments, use_limits
 from p2pledger.market.features.settlement.fails.outages import extended, note_delay
+from p2pledger.market.features.settlement.fails.waiting import forget_blocked
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.near_matches import differing_fields, find_own_side
@@ -339,7 +340,8 @@ def match_instruction(books: Books, place: BlockContext, identifier: bytes, row:
     calendar = require_calendar(books, row.calendar)
     place.effort.is_unusual |= calendar.closed_day(row.effective_day) is not None
     row = moved_on(books, row)
-    due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms)
+    is_ready = row.affirmed == row.participants and not row.holds
+    due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms, place.rules_version, is_ready=is_ready)
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     reason = waiting_reason(calendar, row, place.time_ms)
     put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule=""))
@@ -427,6 +429,7 @@ def close(
     read_converting_assets(books, identifier)
     free_credit(books, identifier, row)
     forget_former_legs(books, identifier, row)
+    forget_blocked(books, identifier)
     if row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED and row.counterparty:
         stop_waiting(books, identifier, row)
     row = with_due(books, identifier, row, None, 0)

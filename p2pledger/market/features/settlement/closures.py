@@ -75,9 +75,10 @@ def foreseen(books: Books, row: InstructionRow) -> InstructionRow:
     if later is row:
         later = replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, row.effective_day)))
     waits = row.reason in (IsoReason.FUTU, IsoReason.CYCL)
+    day = calendar.business_day_from(closed.day)
     return replace(
         later,
-        due_ms=calendar.settlement_ms(calendar.business_day_from(closed.day)),
+        due_ms=calendar.opening_ms(day) if calendar.real_time else calendar.settlement_ms(day),
         reason=IsoReason.FUTU if waits else row.reason,
         rule=truncate_rule_name(closed.title) if waits else row.rule,
     )

@@ -35,8 +35,9 @@ from p2pledger.market.features.settlement.fails.penalties import assess_penaltie
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
 from p2pledger.market.features.settlement.fails.retention import RETENTIONS
 from p2pledger.market.features.settlement.fails.retries import retry_funded
+from p2pledger.market.features.settlement.fails.reviews import Review, review_fails
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow
-from p2pledger.market.features.settlement.fails.waiting import Waiting
+from p2pledger.market.features.settlement.fails.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
@@ -75,6 +76,7 @@ SETTLEMENT: Final = Feature(
         AffirmedSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
+        *(Blocked, Review),
     ),
     rules={**instruction_rules.RULES, **settling.RULES, **fail_rules.RULES, **credit_rules.RULES},
     # SETTLE and RECYCLE belong to netting, which passes instructions of gross markets on to ``settling.settle_due``.
@@ -86,6 +88,7 @@ SETTLEMENT: Final = Feature(
         DueKind.ASSESS_PENALTIES: assess_penalties,
         DueKind.COLLECT_PENALTIES: collect_penalties,
         DueKind.RETRY_FUNDED: retry_funded,
+        DueKind.REVIEW_FAILS: review_fails,
         DueKind.WATCH_CUT_OFF: watch_cut_off,
         DueKind.REINDEX_UNMATCHED: reindex_unmatched,
         DueKind.UNAFFIRMED_TIMEOUT: time_out_unaffirmed,

@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.agreement import (
 from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.market.features.settlement.fees import digest_for
+from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_earlier_attempt
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
     SUPERSEDED,
@@ -235,7 +236,7 @@ class AffirmRule:
         row = replace(row, affirmed=row.affirmed + 1)
         if row.matched is Matched.MATCHED:
             use_limits(books, identifier, row)
-            put_instruction(books, identifier, row)
+            put_instruction(books, identifier, with_earlier_attempt(books, place, identifier, row))
         elif not row.counterparty:
             match_if_all_agree(books, place, identifier, row)
         elif operation.account == row.counterparty:
@@ -318,6 +319,7 @@ class SetHoldRule:
         put_instruction(books, identifier, row)
         if not operation.on and row.settlement is Settlement.FAILING:
             retry_released(books, place, identifier, row)
+        retry_in_real_time(books, place, identifier, row)
 
 
 class CancelRule:

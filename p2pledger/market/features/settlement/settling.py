@@ -17,7 +17,8 @@ of its settlement date. If it cannot settle, it is *failing*, with a reason. It 
 each business day for 20 business days, then cancelled. A locked instruction that an order stops stays *pending* and is
 retried every business day until it settles; if an order seized its reserved units, the rest is returned. A quarantine
 may hold it likewise. If a side is short and all consent, the ledger settles the largest possible part. See ``fails/``
-for parts, penalties, retries within the day and outages.
+for parts, penalties, retries within the day and outages, and ``conditions/markets.py`` for the first attempt of a
+trade that matches late or in a real-time market.
 
 The core settles unlocked instructions that pass validation, on the same rows (``native/market/settlement.c``): keep
 both in sync.
@@ -41,6 +42,7 @@ from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.conditions.markets import gross_attempt_ms
 from p2pledger.market.conditions.money import require_not_held
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.reorganisations import Closure, Involved
@@ -60,9 +62,10 @@ from p2pledger.market.features.settlement.fails.outages import (
 from p2pledger.market.features.settlement.fails.parts import Trade, cut_off_part, greatest_part, trade_of
 from p2pledger.market.features.settlement.fails.penalties import note_fail, note_part
 from p2pledger.market.features.settlement.fails.settings import next_attempt_ms, open_day
-from p2pledger.market.features.settlement.fails.waiting import wait_for_units
+from p2pledger.market.features.settlement.fails.waiting import note_blocked, wait_for_units
 from p2pledger.market.features.settlement.former_legs import agreed_legs, outturn_assets
 from p2pledger.market.features.settlement.market_claims import note_claims
+from p2pledger.market.features.settlement.real_time import has_settled_in_real_time
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     RULES_VERSION,
@@ -223,9 +226,9 @@ def lock_instruction(
         for leg in legs:
             holders.promise(books, leg.asset, leg.taker, leg.amount)
     settle_from_ms = calendar.opening_ms(day)
-    row = with_due(
-        books, identifier, row, DueKind.SETTLE, calendar.next_settlement_ms(day, max(place.time_ms, settle_from_ms))
-    )
+    if (due_ms := gross_attempt_ms(books, calendar, day, place.time_ms, place.rules_version)) is None:
+        due_ms = calendar.next_settlement_ms(day, max(place.time_ms, settle_from_ms))
+    row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     locked = replace(
         row,
         settlement=Settlement.PENDING,
@@ -368,7 +371,7 @@ class LockInstructionRule:
     needs       an accepted, matched instruction that all participants have affirmed and none holds; a cut-off that has
                 not passed; permission, venue and eligibility for every leg; enough free units of every deliverer
     changes     the units move from free to settling; the time, rules version and calendar times are recorded;
-                settlement is scheduled
+                settlement is scheduled. Nothing, if it has settled in a real-time market
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, irrevocable, instruction_closed,
                 bad_legs, not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, the guards
     """
@@ -380,6 +383,8 @@ class LockInstructionRule:
         permissions.require(books, place, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         _require_part(books, identifier, operation.by)
+        if has_settled_in_real_time(books, row):
+            return
         if row.is_open and row.is_locked:
             raise Refused(Reason.IRREVOCABLE)
         locked, _ = lock_instruction(books, place, identifier, row, operation.code)
@@ -393,7 +398,8 @@ class SettleRule:
     signed by   by
     needs       the requirements of *lock_instruction*, unless it is locked; the market has opened on its settlement
                 date
-    changes     all units move to their receivers; the instruction is settled, and final
+    changes     all units move to their receivers; the instruction is settled, and final. Nothing, if it has already
+                settled in a real-time market
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, as
                 *lock_instruction*, too_early, quarantined, the guard of regulatory orders
     """
@@ -407,6 +413,8 @@ class SettleRule:
         _require_part(books, identifier, operation.by)
         if place.effort.is_still_simple:
             place.effort.is_unusual = is_unusual_settlement(books, identifier, row)
+        if has_settled_in_real_time(books, row):
+            return
         charge_legs(place.effort, row)
         settle_instruction(books, place, identifier, row, operation.code)
 
@@ -533,6 +541,8 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
             wait_for_units(books, place, identifier, row, short_leg)
         if place.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
             start_watch(books, place, calendar, day)
+    if calendar.real_time and open_day(calendar, place.time_ms) is not None:
+        note_blocked(books, identifier, row, short_leg_of(refusal))
     again_ms = next_attempt_ms(books, calendar, row.effective_day, place.time_ms)
     row = with_due(books, identifier, row, DueKind.RECYCLE, again_ms)
     put_instruction(books, identifier, replace(row, reason=reason, rule=rule))

@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.fails.parts import (
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
+from p2pledger.market.features.settlement.real_time import retry_in_real_time
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -160,6 +161,7 @@ class AllowPartialRule:
             require_revocable(row)
             if operation.account not in trade_of(books, scope, row, operation.asset).sides:
                 raise Refused(Reason.NOT_A_PARTICIPANT)
+            retry_in_real_time(books, place, scope, row)
         consent = PartialConsent(operation.on, operation.least)
         books.put(PartialConsent, PartialConsent.key(operation.account, scope), consent)
 

@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.instruments import class_of
-from p2pledger.market.conditions.markets import market_of, next_cycle_ms
+from p2pledger.market.conditions.markets import LAST_ATTEMPT_MS, market_of, next_cycle_ms
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.netting import NettingMode
@@ -63,8 +63,16 @@ def open_day(calendar: CalendarRow, time_ms: int) -> int | None:
 
 
 def next_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
-    """Return the time of a failed trade's next attempt: the next retry, cycle or settlement time from ``day`` on."""
+    """Return the time of a failed trade's next attempt: the next retry, cycle or settlement time from ``day`` on.
+
+    A real-time market also tries at each opening and shortly before each cut-off.
+    """
     again_ms, today = next_cycle_ms(books, calendar, day, time_ms + 1), calendar.day_of(time_ms)
+    if calendar.real_time:
+        first = calendar.open_day_from(day, time_ms)
+        opening_ms, following = calendar.opening_ms(first), calendar.business_day_from(first + 1)
+        times = opening_ms, calendar.cut_off_ms(first) - LAST_ATTEMPT_MS, calendar.opening_ms(following)
+        again_ms = min(again_ms, next((each for each in times if each > time_ms), again_ms))
     rules = fail_rules_of(books, calendar.name)
     if rules is None or not rules.retry_minutes or today < day or not calendar.is_business_day(today):
         return again_ms

@@ -1,4 +1,4 @@
-"""Failing instructions that wait for units until today's cut-off, in markets with rules for fails.
+"""Failing instructions that wait for units until today's cut-off, in markets with real time or rules for fails.
 
 A failed attempt lists the instruction under the holding that was short. The task ``RETRY_FUNDED`` (``retries.py``)
 checks one holding. It is scheduled
@@ -6,6 +6,7 @@ checks one holding. It is scheduled
 * after the failed attempt, so that it runs when the instructions due at the same time have settled;
 * by a retry, for the holdings that the retry may credit, so that a chain settles link by link;
 * at the end of a block, for the funded ones among a bounded sample of the listed holdings;
+* by a pass over all of them, if there are more (``reviews.py``);
 * a minute before the cut-off, for holdings that the samples missed;
 * at the cut-off, for receipts that waited in a backlog, and after it, to delete the rows or follow a later cut-off.
 
@@ -14,7 +15,7 @@ No movement of units reads these rows, so the bulk path is unaffected.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain, islice, takewhile
 from typing import ClassVar, Final
 
@@ -65,6 +66,14 @@ class Waiting(PartRow):
         return unreserved(books, place, self.account, self.asset) >= self.needed
 
 
+@dataclass(frozen=True, slots=True)
+class Blocked(PartRow):
+    """An instruction of a real-time market that may become able to settle without new units, keyed by its id."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 226
+
+
 def holding_id(asset: bytes, account: bytes) -> bytes:
     return object_id(Settle.code, account, asset)
 
@@ -94,6 +103,22 @@ def wait_for_units(books: Books, place: BlockContext, identifier: bytes, row: In
         _add(books, place, Waiting(identifier, asset, giver, needed, until_ms))
 
 
+def note_blocked(books: Books, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
+    """List a failed instruction for review, unless only units, a release or an affirmation can cure it."""
+    if row.holds or not row.is_agreed:
+        return
+    if short_leg is not None:  # An omnibus account can also cure a shortfall by changing its customers' shares.
+        leg = legs_of(books, identifier)[short_leg]
+        if not allocated(books, leg.giver, leg.asset) or not _has_parts_left(books, identifier):
+            return
+    books.put(Blocked, Blocked.key(identifier), Blocked())
+
+
+def forget_blocked(books: Books, identifier: bytes) -> None:
+    if books.row(Blocked, Blocked.key(identifier)) is not None:
+        books.put(Blocked, Blocked.key(identifier), None)
+
+
 def retry_released(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have a failing instruction retried in the next block, because a hold on it was released."""
     if (until_ms := _waits_until_ms(books, place, row)) is not None:
@@ -112,9 +137,9 @@ def keep_waiting(books: Books, place: BlockContext, waiting: Waiting) -> None:
 
 
 def _waits_until_ms(books: Books, place: BlockContext, row: InstructionRow) -> int | None:
-    if not place.has(Gate.RETRY_WHEN_FUNDED) or fail_rules_of(books, row.calendar) is None:
-        return None
     calendar = require_calendar(books, row.calendar)
+    if not place.has(Gate.RETRY_WHEN_FUNDED) or not (calendar.real_time or fail_rules_of(books, row.calendar)):
+        return None
     day = open_day(calendar, place.time_ms)
     return None if day is None else calendar.cut_off_ms(day)
 
@@ -125,6 +150,10 @@ def _allows_parts(books: Books, identifier: bytes, row: InstructionRow) -> bool:
         require_consent(books, identifier, row, trade.sides, trade.delivery.asset, trade.delivery.amount - 1)
     except Refused:
         return False
+    return _has_parts_left(books, identifier)
+
+
+def _has_parts_left(books: Books, identifier: bytes) -> bool:
     return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
 
 
@@ -136,17 +165,23 @@ def _add(books: Books, place: BlockContext, waiting: Waiting) -> None:
         schedule(books, time_ms, DueKind.RETRY_FUNDED, holding)
 
 
-def schedule_funded(books: Books, place: BlockContext) -> None:
+def schedule_funded(books: Books, place: BlockContext) -> bool:
     """At the end of a block, schedule retries for the holdings that now have the units which an instruction waits for.
 
     Only a bounded sample of the holdings is examined. The block's height determines where the sample starts.
+    Return whether the sample has certainly covered them all.
     """
-    if not place.has(Gate.RETRY_WHEN_FUNDED) or books.is_empty(Waiting.table):
-        return
-    if next(queue_heads(books), None) is None:
-        return
+    if not place.has(Gate.RETRY_WHEN_FUNDED) or next(queue_heads(books), None) is None:
+        return True
     start = Waiting.key(object_id(Settle.code, bytes(32), place.height.to_bytes(16, "big")))
     wrapped = takewhile(lambda head: head[0] <= start, queue_heads(books))
-    for key, waiting in islice(chain(queue_heads(books, after=start), wrapped), MAX_SAMPLED):
+    heads = list(islice(chain(queue_heads(books, after=start), wrapped), MAX_SAMPLED))
+    check_heads(books, place, heads)
+    return len(heads) < MAX_SAMPLED
+
+
+def check_heads(books: Books, place: BlockContext, heads: Iterable[tuple[bytes, Waiting]]) -> None:
+    """Schedule a retry for each funded one among these results of ``queue_heads``."""
+    for key, waiting in heads:
         if place.time_ms <= waiting.until_ms and waiting.is_funded(books, place):
             schedule(books, place.time_ms, DueKind.RETRY_FUNDED, key[1:33])

@@ -1,0 +1,37 @@
+"""Brings an instruction's next settlement attempt forward, when its last obstacle may have gone.
+
+Real-time settlement has no path of its own. The instruction's ordinary task is due at once
+(``conditions/markets.py``), so the next block runs it, in the core and within the budget of all tasks.
+"""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.markets import gross_attempt_ms
+from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, put_instruction, with_due
+from p2pledger.market.holdings.due import DueKind
+
+
+def with_earlier_attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Schedule an agreed gross trade without a hold as if it had just matched, if that is earlier. Return its row."""
+    if not row.is_agreed or row.holds or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
+        return row
+    calendar = require_calendar(books, row.calendar)
+    due_ms = gross_attempt_ms(books, calendar, row.effective_day, place.time_ms, place.rules_version)
+    if due_ms is None or due_ms >= row.due_ms:
+        return row
+    return with_due(books, identifier, row, DueKind(row.due_kind), due_ms)
+
+
+def retry_in_real_time(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Have an instruction tried as soon as its market is open, if that market settles in real time."""
+    if require_calendar(books, row.calendar).real_time:
+        if (earlier := with_earlier_attempt(books, place, identifier, row)) is not row:
+            put_instruction(books, identifier, earlier)
+
+
+def has_settled_in_real_time(books: Books, row: InstructionRow) -> bool:
+    """Return whether a request to lock or settle has nothing left to do. Its sender cannot outrun the ledger."""
+    return row.settlement is Settlement.SETTLED and require_calendar(books, row.calendar).real_time

@@ -1,0 +1,208 @@
+"""When trades settle without a further call: in real-time markets, and after a late match elsewhere."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.settlement.fails import reviews
+from p2pledger.market.features.settlement.rows import IsoReason, Settlement
+from p2pledger.market.holdings.movement import MovedInBulk
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.calendars import CloseDay, HalfDay
+from p2pledger.primitives.market.fails import AllowPartial
+from p2pledger.primitives.market.instructions import Cancel, SetHold
+from p2pledger.primitives.market.money import Quarantine
+from p2pledger.primitives.market.netting import NettingMode, SetNetting
+from p2pledger.primitives.market.orders import Power
+from tests.market.authority import by_authority
+from tests.market.features.settlement.fails import ALICE, BOB, CAROL, CHAIN, agreed, chain, charges, market, run, sold
+from tests.market.market_world import BOND, CASH, ROLES, SHARE, account, founded, in_bulk, with_money
+from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
+
+OPERATOR = account("operator")
+
+
+def opened(*, real_time=True, **terms):
+    """It is 14:30 in a market that opens at 8:00, has its settlement time at 14:00 and cuts off at 16:00."""
+    world = founded(**terms)
+    world.do(calendar(real_time=real_time), "operator", at_ms=at(TODAY, 14, 30))
+    return world
+
+
+def idle(world, seconds=2):
+    """Return the blocks that an otherwise idle network makes."""
+    return world.pass_days(seconds / 86_400)
+
+
+def is_settled(world, trade):
+    return state(world, trade).settlement is Settlement.SETTLED
+
+
+def freeze(world, **terms):
+    order = by_authority(power=Power.FREEZE, account=ALICE, asset=BOND, catches_later=True, **terms)
+    world.do(order, "regulator", "court")
+    return by_authority(power=Power.RELEASE, lifts=order.id)
+
+
+def test_a_trade_settles_in_the_block_after_its_match_on_the_bulk_path():
+    world = opened()
+    for by, other in (("alice", "bob"), ("bob", "alice")):
+        side = instruct(by, dvp(), other, calendar="TARGET")
+        assert in_bulk(world, side, by)
+    matched_ms, [block] = world.now_ms, idle(world)
+    assert [type(each) for each in block.due.told] == [MovedInBulk]
+    assert state(world, side.id).final.time_ms == matched_ms + 1
+    world.do([lock(side.id, "bob"), settle(side.id, "bob")], "bob")
+    world.refuse("not_a_participant", settle(side.id, "carol"), "carol")
+    assert (world.free("bob", BOND), world.free("alice", CASH)) == (1_010, 51_000)
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_later_trade_settles_at_the_opening(is_locked, is_closed):
+    world = opened()
+    trade = matched(world, calendar="TARGET", settle_day=TODAY + 1)
+    if is_locked:
+        world.do(lock(trade, "bob"), "bob")
+    if is_closed:
+        world.do(CloseDay(OPERATOR, "TARGET", TODAY + 1, "Typhoon"), "operator")
+    world.pass_days(3)
+    assert state(world, trade).final.time_ms == at(TODAY + 1 + is_closed, 8)
+
+
+@pytest.mark.parametrize("days", [0, 1])
+def test_a_held_trade_settles_on_its_release(days):
+    world, made = opened(), instruct("alice", dvp(), "bob", calendar="TARGET")
+    world.do([made, affirm(made, "bob"), SetHold(made.id, BOB, True)], "alice", "bob")
+    idle(world, 2 + days * 86_400)
+    assert state(world, made.id).reason is IsoReason.PREA
+    world.do(SetHold(made.id, BOB, False), "bob")
+    idle(world)
+    assert is_settled(world, made.id)
+
+
+@pytest.mark.parametrize(("real_time", "time"), [(True, (14, 30, 0, 1)), (False, (15, 45, 0, 999))])
+def test_the_last_affirmation_counts_as_the_match(real_time, time):
+    world, legs = opened(real_time=real_time), [*dvp(), leg("carol", "bob", SHARE, 1)]
+    made = instruct("alice", legs, "bob", calendar="TARGET", settle_day=TODAY + 1)
+    world.do([made, affirm(made, "bob")], "alice", "bob")
+    run(world, at(TODAY + 1, 14, 29, 59))
+    assert in_bulk(world, affirm(made, "carol"), "carol")
+    world.pass_days(1)
+    assert state(world, made.id).final.time_ms == at(TODAY + 1, *time)
+
+
+def test_a_chain_settles_in_the_block_after_its_cover():
+    world = opened()
+    trades = agreed(world, chain(CHAIN, SHARE, 1_500))
+    assert len(idle(world, 600)) == 1
+    world.do(Issue(SHARE, ALICE, 500), "issuer")
+    assert len(idle(world, 600)) == 1
+    assert all(is_settled(world, each) for each in trades)
+
+
+def test_cover_after_the_cut_off_settles_at_the_opening_with_one_penalty():
+    world = market()
+    world.do(calendar(real_time=True), "operator")
+    trade = sold(world)
+    run(world, at(TODAY, 17))
+    world.do(Issue(SHARE, ALICE, 9_000), "issuer")
+    world.pass_days(2)
+    assert state(world, trade).final.time_ms == at(TODAY + 1, 8)
+    assert [each[:3] for each in charges(world)] == [(0, ALICE, 5_000)]
+
+
+def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch):
+    monkeypatch.setattr(reviews, "WAITING_PAGE", 5)
+    monkeypatch.setattr("p2pledger.market.features.settlement.fails.waiting.MAX_SAMPLED", 1)
+    world, names = opened(), [name for name in ROLES if name != "bob"][:12]
+    trades = [agreed(world, chain((name, "bob"), SHARE, 5_000))[0] for name in names]
+    for name, trade in zip(names, trades, strict=True):
+        world.do(Issue(SHARE, account(name), 5_000), "issuer")
+        idle(world, 1)
+        assert is_settled(world, trade)
+        assert not idle(world, 60)
+
+
+@pytest.mark.parametrize("end", ["release", "expiry", "quarantine"])
+def test_blocked_trades_settle_page_by_page_when_the_obstacle_ends(end):
+    world, end_ms = opened(), at(TODAY, 15)
+    if end == "quarantine":
+        with_money(world).do(quarantine := Quarantine(account("regulator"), CASH, True, bytes(32)), "regulator")
+        lifting = replace(quarantine, on=False)
+    else:
+        lifting = freeze(world, expires_ms=end_ms if end == "expiry" else at(TODAY + 9))
+    trades = agreed(world, [("alice", "bob", dvp(), "TARGET")] * 20)
+    assert len(idle(world, 1_700)) == 1
+    world.do(Issue(SHARE, CAROL, 1), "issuer", at_ms=end_ms - 150)  # A pass is under way when the obstacle ends.
+    run(world, end_ms - 1)
+    assert not any(is_settled(world, each) for each in trades)
+    if end != "expiry":
+        world.do(lifting, "regulator", "court", at_ms=end_ms)
+    assert max(block.due.cost for block in idle(world)) <= 3 * reviews.BLOCKED_PAGE
+    assert all(is_settled(world, each) for each in trades)
+    assert not world.version.count(Table.FAILS)
+
+
+def test_a_frozen_locked_trade_settles_on_the_release():
+    world = opened()
+    trade = matched(world, calendar="TARGET", settle_day=TODAY + 1)
+    world.do(lock(trade, "bob"), "bob")
+    release = freeze(world, consumes=(Bucket.SETTLING,))
+    world.pass_days(1)
+    assert state(world, trade).reason is IsoReason.SBLO
+    world.do(release, "regulator", "court")
+    idle(world)
+    assert is_settled(world, trade)
+
+
+def test_a_part_settles_on_the_last_consent():
+    world = opened()
+    trade = matched(world, dvp(quantity=2_000), calendar="TARGET")
+    world.do([AllowPartial(ALICE, True), AllowPartial(BOB, True, trade)], "alice", "bob")
+    idle(world)
+    assert world.free("bob", BOND) == 2_000
+
+
+@pytest.mark.parametrize("due_per_block", [1, 1_000])
+def test_lasting_fails_make_few_blocks_and_leave_no_rows(due_per_block):
+    world = opened(due_per_block=due_per_block)
+    freeze(world)
+    trades = agreed(world, [("alice", "bob", dvp(), "TARGET"), *chain(CHAIN[:2], SHARE, 5_000)])
+    world.do(Issue(SHARE, CAROL, 1), "issuer")
+    idle(world)
+    assert len(world.pass_days(1)) <= (6 if due_per_block > 1 else 16)
+    world.do([Cancel(each, by) for each in trades for by in (ALICE, BOB)], "alice", "bob")
+    world.pass_days(1)
+    assert not world.version.count(Table.FAILS)
+
+
+def test_real_time_excludes_netting_and_needs_version_7():
+    world, netting = opened(), SetNetting(OPERATOR, "TARGET", NettingMode.BOTH, (), CASH, b"", (), ())
+    world.refuse("bad_netting", netting, "operator", rule="a real-time market cannot net")
+    world.do([calendar(), netting], "operator")
+    world.refuse("bad_calendar", calendar(real_time=True), "operator")
+    assert state(world, matched(world, calendar="TARGET")).due_ms == at(TODAY + 1, 14)
+    assert calendar(real_time=True).min_rules_version() == 7
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+@pytest.mark.parametrize(
+    ("rules_version", "name", "matched_ms", "settled_ms"),
+    [
+        (7, "TARGET", at(TODAY, 15), at(TODAY, 15, 45, 0, 999)),
+        (7, "TARGET", at(TODAY, 15, 50), at(TODAY, 15, 55, 0, 499)),
+        (7, "HALF", at(TODAY, 14, 40), at(TODAY, 15, 15, 0, 999)),
+        (7, "", at(TODAY, 15), at(TODAY, 23, 44, 59, 999)),
+        (6, "TARGET", at(TODAY, 15), at(TODAY + 1, 14)),
+    ],
+)
+def test_a_late_match_is_tried_before_the_cut_off(is_locked, rules_version, name, matched_ms, settled_ms):
+    world, made = opened(real_time=False, rules_version=rules_version), instruct("alice", dvp(), "bob", calendar=name)
+    world.do(calendar("HALF", half_days=[HalfDay(TODAY, 930)]), "operator")
+    world.do([made, affirm(made, "bob"), *[lock(made.id, "bob")] * is_locked], "alice", "bob", at_ms=matched_ms)
+    world.pass_days(2)
+    assert state(world, made.id).final.time_ms == settled_ms
+    world.refuse("instruction_closed", settle(made.id, "bob"), "bob")
