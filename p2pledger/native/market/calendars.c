@@ -69,7 +69,7 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
                           read_closed_days(&reader, numbers, &calendar->closed_days)))
         return 0;
     if (version == 3 && reader.position != reader.end)
-        calendar->real_time = *reader.position++ == 0xc3;
+        calendar->real_time = row.data[reader.position++] == 0xc3;
     return reader.position == reader.end;
 }
 
