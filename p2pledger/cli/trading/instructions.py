@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -60,6 +60,7 @@ __all__ = ["instruction_app", "instruction_table"]
 
 instruction_app = typer.Typer(help="Settlement instructions.", no_args_is_help=True)
 
+_REFERENCES_AT_ONCE: Final = 250
 InstructionArgument = Annotated[
     str,
     typer.Argument(
@@ -98,16 +99,35 @@ async def instruction_pages(
             return replace(page, statement=replace(page.statement, lines=tuple(lines)))
 
 
-async def _own_reference(client: Queries, identifier: bytes) -> str:
-    """Return an instruction's own reference; empty if it has retired, or the node's release has none."""
-    from p2pledger.engine.rpc.connection import RequestFailed
+async def _queue_pages(client: Queries, party: bytes, only: str, after: bytes, limit: int) -> Viewed[ReasonList]:
+    """Return up to ``limit`` trades of one of the desk's queues, or all for CSV."""
+    from p2pledger.primitives.responses.open_trades import OpenTrades
+    from p2pledger.primitives.responses.views import ReasonLine, ReasonList
 
+    lines: list[ReasonLine] = []
+    while True:
+        room = limit if wants_csv() else limit - len(lines)
+        page: Viewed[Any] = await client.view(OpenTrades, "open_trades", party, only, after, room)
+        lines += [ReasonLine(each.line, each.why) for each in page.statement.lines]
+        if not (after := page.statement.next) or (len(lines) >= limit and not wants_csv()):
+            return replace(page, statement=ReasonList(tuple(lines), after))
+
+
+async def _own_references(client: Queries, identifiers: Sequence[bytes]) -> dict[bytes, str]:
+    """Return each instruction's own reference; empty if it has retired, or the node's release has none."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+    from p2pledger.primitives.responses.open_trades import OwnReferences
+
+    found = dict.fromkeys(identifiers, "")
     try:
-        return (await client.instruction_terms(identifier)).statement.own_reference
+        for start in range(0, len(identifiers), _REFERENCES_AT_ONCE):
+            some = tuple(identifiers[start : start + _REFERENCES_AT_ONCE])
+            answer = await client.view(OwnReferences, "own_references", some)
+            found.update(zip(some, answer.statement.references, strict=False))
     except RequestFailed as error:
-        if error.code not in ("unknown_view", "unknown_instruction", "retired"):
+        if error.code != "unknown_view":
             raise
-        return ""
+    return found
 
 
 def status_text(line: InstructionLine) -> str:
@@ -141,7 +161,7 @@ def instruction_show(
         nonlocal own
         maker = account_named_by(names, by) if by else b""
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
-        answer, own = await client.instruction_reasons(wanted), await _own_reference(client, wanted)
+        answer, own = await client.instruction_reasons(wanted), (await _own_references(client, [wanted]))[wanted]
         return answer
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at)
@@ -255,6 +275,15 @@ def instruction_list(
     reference: Annotated[
         str, typer.Option("--reference", metavar="TEXT", help="Only instructions with this reference.")
     ] = "",
+    only: Annotated[
+        str,
+        typer.Option(
+            "--only",
+            metavar="QUEUE",
+            help="Only the party's open trades in this queue: breaks, affirm, unmatched, fails, held, cancellations, "
+            "approvals or open.",
+        ),
+    ] = "",
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
@@ -263,26 +292,35 @@ def instruction_list(
     \b
     Example: p2pledger instruction list --party broker-1
     """
-    behind = reference_of("after", after) if after else b""
+    from p2pledger.primitives.errors import InvalidInput
+
+    behind, own = reference_of("after", after) if after else b"", dict[bytes, str]()
+    if only and (not who or by or reference):
+        raise InvalidInput("--only needs --party, and takes neither --by nor --reference", code="usage")
 
     async def ask(client: Queries, names: Names) -> Viewed[ReasonList]:
         party, maker = (account_named_by(names, each) if each else b"" for each in (who, by))
-        page = await instruction_pages(client, party, maker, reference, behind, limit)
-        if common.as_json or wants_csv():
-            return page
-        lines = [
-            replace(x, line=replace(x.line, reference=x.line.reference or await _own_reference(client, x.line.id)))
-            for x in page.statement.lines
-        ]
-        return replace(page, statement=replace(page.statement, lines=tuple(lines)))
+        if only:
+            page = await _queue_pages(client, party, only, behind, limit)
+        else:
+            page = await instruction_pages(client, party, maker, reference, behind, limit)
+        own.update(await _own_references(client, [each.line.id for each in page.statement.lines]))
+        return page
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at, lists="instructions")
     found = answer.statement
     if common.as_json:
-        lines = [{**plain_of(each.line), "why": each.why} for each in found.lines]
+        lines = [{**plain_of(x.line), "why": x.why, "own_reference": own[x.line.id]} for x in found.lines]
         emit_statement("instruction.list", answer, lines=lines)
         return
-    print_list(found.lines, *instruction_columns(names))
+    columns = dict(instruction_columns(names))
+    if wants_csv():
+        columns["own reference"] = lambda each: own[each.line.id]
+    else:
+        columns["reference"] = lambda each: each.line.reference or own[each.line.id]
+    print_list(found.lines, *columns.items())
+    if only == "approvals":
+        say("New instructions that await approval are in 'p2pledger account approval list'")
     if found.next:
         say(f"more: --after {found.next.hex()}")
 

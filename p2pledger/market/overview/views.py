@@ -16,9 +16,18 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import View
 from p2pledger.market.features.retention.views import explained
-from p2pledger.market.overview import amendments, directory, holdings, identifiers, settled, shortages, tasks
+from p2pledger.market.overview import (
+    amendments,
+    directory,
+    holdings,
+    identifiers,
+    open_trades,
+    settled,
+    shortages,
+    tasks,
+)
 from p2pledger.market.reading import budget
-from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import NotEntitled, Reader, Tells
 from p2pledger.primitives.codec import Fields, Value
@@ -30,6 +39,7 @@ from p2pledger.primitives.schema.fields import (
     AssetName,
     Blob,
     Number,
+    Reference,
     Text,
 )
 from p2pledger.primitives.schema.forms import ListOf
@@ -56,6 +66,13 @@ _ALL: Final = (
     ),
     View("tasks", tasks.tasks, (Account("party"),), Tells.OWN),
     View("tasks_page", tasks.tasks_page, (Account("party"), CURSOR), Tells.OWN),
+    View(
+        "open_trades",
+        open_trades.open_trades,
+        (Account("party"), Text("only", 0, 16), Reference("after", optional=True), Number("limit", 1, PAGE)),
+        Tells.OWN,
+    ),
+    View("own_references", open_trades.own_references, (open_trades.INSTRUCTIONS,), Tells.OWN),
     # Parties are public. Their accounts are listed only for readers who may read everything.
     View("directory", directory.directory, (Account("after", optional=True),), Tells.PUBLIC),
     View("signers", directory.signers, (_OPERATIONS,), Tells.PUBLIC),

@@ -41,6 +41,7 @@ from p2pledger.services.web import (
     reports,
     repos,
     searching,
+    signing,
     statements,
     submitting,
     votes,
@@ -64,6 +65,7 @@ RESOURCES: Final = (
     *submitting.RESOURCES,  # Routes are tried in order, and these are the busiest.
     *drafts.RESOURCES,
     *approvals.RESOURCES,
+    *signing.RESOURCES,
     *network.RESOURCES,
     *votes.RESOURCES,
     *chain.RESOURCES,
@@ -137,6 +139,9 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
     async def declared(request: Request) -> Response:
         return Response(declared_script(), media_type="text/javascript")
 
+    async def schemas(request: Request) -> Response:
+        return Response(signing.schemas_script(), media_type="text/javascript")
+
     resources = [Route(one.path, answering(one), methods=[one.method]) for one in RESOURCES]
     resources += [Route("/openapi.json", openapi), Route("/live", stream)]
 
@@ -155,6 +160,7 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         Mount(API, Router(resources, redirect_slashes=False)),
         Route("/health", health, methods=["GET", "OPTIONS"]),  # OPTIONS is the default of HAProxy's checks.
         Route("/declared.js", declared),
+        Route("/schemas.js", schemas),
         Mount("/", StaticFiles(directory=STATIC, html=True)),
     ]
     handlers: dict[Any, Any] = {P2PLedgerError: problem, HTTPException: problem, Exception: problem}

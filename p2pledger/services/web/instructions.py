@@ -13,6 +13,7 @@ from p2pledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.holdings.due import DueItem, DueKind, due_key
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.matching import TradeBreaks
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL, within
@@ -125,6 +126,12 @@ def due(look: ReadContext, party: MaybeAccount = b"", after: AfterDue = b"", lim
     return _queue(look, party, after, limit, is_stuck=False)
 
 
+def trade_breaks(look: ReadContext, who: Account, after: Annotated[Reference, OPTIONAL] = b"") -> TradeBreaks:
+    """A party's unmatched instructions that nearly match one of the counterparty, with both sides' values."""
+    found: TradeBreaks = look.view("trade_breaks", who, after)
+    return found
+
+
 def instruction(look: ReadContext, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
     """One instruction by identifier or reference, with its lifecycle, each side's reason code, any shortfall, and a
     settlement forecast."""
@@ -157,5 +164,6 @@ RESOURCES: Final[tuple[Resource, ...]] = (
     read("/instructions", instructions, _TAG),
     read("/instructions/{instruction}", instruction, _TAG),
     read("/exceptions", exceptions, _TAG),
+    read("/parties/{who}/breaks", trade_breaks, _TAG),
     read("/due", due, _TAG),
 )

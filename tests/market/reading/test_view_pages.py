@@ -56,7 +56,7 @@ SINGLE = {
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers sub_accounts",
     "the operations in the question": "explain present_terms shortages signers",
-    "the accounts in the question": "venue_standing",
+    "the accounts or instructions in the question": "own_references venue_standing",
 }
 """The views that need no cursor, by their subject."""
 

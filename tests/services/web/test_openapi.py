@@ -44,6 +44,7 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
         "publisher": "CSDC",
         "book": market.ledger("broker-8").book("GOV/17").id,
         "order": market.ledger("broker-8").trading_order("ASK-1", by="broker-8").id,
+        "instructions": objects["instruction"],
         "levels": "5",
         "height": objects["block"],
         "number": "1",

@@ -207,6 +207,7 @@ class _Year:
             "calendar": GROSS,
             "market": NETTED,
             "instruction": trade.sale.id,
+            "instructions": (trade.sale.id,),
             "reference": trade.sale.reference,
             "repo": self.business.last_repo,
             "operation": Transfer.code,

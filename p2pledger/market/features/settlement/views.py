@@ -72,7 +72,7 @@ party.
 """
 
 
-def _line(identifier: bytes, row: InstructionRow, code: str) -> InstructionLine:
+def instruction_line(identifier: bytes, row: InstructionRow, code: str) -> InstructionLine:
     return InstructionLine(
         identifier,
         row.by,
@@ -117,7 +117,7 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
         for order in orders_over(read.books, leg.asset, account) if not read.scope.hides_customer(account, leg.asset)
     }  # fmt: skip
     return InstructionStatement(
-        _line(identifier, row, standing.code(row.by)),
+        instruction_line(identifier, row, standing.code(row.by)),
         row.origin.name.lower(),
         row.calendar,
         row.trade_day,
@@ -217,7 +217,7 @@ def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes
         row = foreseen(read.books, row)
         standing = Standing(read, key, row)
         side = _side_of(read.books, key, row, accounts) if len(accounts) > 1 else party
-        lines.append(ReasonLine(_line(key, row, standing.code(side or row.by)), standing.sentence))
+        lines.append(ReasonLine(instruction_line(key, row, standing.code(side or row.by)), standing.sentence))
     return ReasonList(tuple(lines), pager.next)
 
 
@@ -273,6 +273,8 @@ def venue_report(read: Reading, fields: Fields) -> VenueReport:
                 counts[OUTCOMES[outcome_of(row)]] += 1
                 if key > after and len(page) < limit:
                     page.append((key, row))
-    lines = [_line(key, foreseen(read.books, row), Standing(read, key, row).code(venue)) for key, row in page]
+    lines = [
+        instruction_line(key, foreseen(read.books, row), Standing(read, key, row).code(venue)) for key, row in page
+    ]
     assets = tuple(VenueAsset(key[:16], row.on) for key, row in read.books.rows(Venue) if key[16:] in accounts)
     return VenueReport(venue, read.name(venue), assets, **counts, lines=tuple(lines))

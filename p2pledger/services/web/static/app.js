@@ -16,6 +16,7 @@ const PAGES = {
   search: "search",
   member: "member",
   members: "member",
+  work: "work",
   instruction: "instruction",
   instructions: "instructions",
   exceptions: "instructions",
@@ -54,7 +55,7 @@ const PAGES = {
 /** Group -> its pages. The first row of the navigation has the groups, the second the pages of the current one. */
 const MENU = {
   overview: ["overview"],
-  desks: ["members", "drafts"],
+  desks: ["members", "work", "drafts"],
   settlement: ["trades", "instructions", "exceptions", "clearing", "links"],
   securities: ["instruments", "books", "board", "repos", "contracts", "programs"],
   oversight: ["reports", "orders", "proposals"],
@@ -140,7 +141,7 @@ function readerSwitch(status) {
   return h("details", { class: "menu" },
     h("summary", {}, token() ? h("bdi", {}, name || t("token")) : t("sign_in")),
     token() ? h("form", {},
-      name && h("a", { href: address("member", name) }, t("desk.title", { party: name })),
+      h("a", { href: address("work") }, t("menu.work")),
       h("button", { type: "button", onclick: () => { signOut(); navigate(); } }, t("sign_out"))) : signInForm());
 }
 

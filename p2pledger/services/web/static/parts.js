@@ -229,3 +229,20 @@ export async function pages(path, parameters = {}, field = "lines") {
   const next = answer.next && Object.fromEntries(new URL(answer.next, location.href).searchParams);
   return { rows: answer[field], more: next ? () => pages(path, { ...parameters, ...next }, field) : null, answer };
 }
+
+/** Like `pages`, but reads on until the list ends or has `maxRows`. */
+export async function allPages(path, parameters, maxRows = Infinity) {
+  const found = await pages(path, parameters);
+  while (found.more && found.rows.length < maxRows) {
+    const { rows, more } = await found.more();
+    found.rows.push(...rows);
+    found.more = more;
+  }
+  return found;
+}
+
+/** Rows that are already read, as pages for `table`: drawing thousands at once would stall the browser. */
+export function inPages(rows, minRows = 0) {
+  const size = Math.max(100, minRows);
+  return { rows: rows.slice(0, size), more: rows.length > size ? () => inPages(rows.slice(size)) : null };
+}

@@ -73,6 +73,7 @@ def arguments_of(name, own):
     numbers = {"skip", "amount", "cycle", "removed", "number", "levels", "first", "day", "time_ms", "valid_until"}
     if name == "key_uses":
         return DAVE, bytes(16), b"", b"", b""
+    known |= {"only": "", "instructions": (known["instruction"],)}
     if name == "proposals":
         return (0,)
     if name.startswith("program_"):

@@ -24,6 +24,7 @@ PAGES = (
     "?repos",
     "?proposals",
     "?member=broker-1",
+    "?work=broker-1&only=open",
     "?decisions=broker-1",
     "?instructions",
     "?exceptions",

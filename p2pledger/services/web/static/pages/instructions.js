@@ -22,7 +22,7 @@ export const instructionTable = (caption, none) => ({ rows, more }) =>
     ],
   });
 
-const reason = (line, why) =>
+export const reason = (line, why) =>
   (why || line.code) && h("span", { class: "why" }, line.code && [h("code", { title: said("code", line.code) }, line.code), " "], text(why && (language() === "en" || !line.code) ? why : said("code", line.code)));
 
 /** Messages are no part of the ledger: they have no past. */

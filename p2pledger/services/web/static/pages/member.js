@@ -61,7 +61,7 @@ async function desk(who, signal) {
     body: [
       heading([t("desk"), party.roles.length > 0 && ` · ${party.roles.map((role) => said("role", role)).join(", ")}`], text(name),
         defaults.map((line) => link(address("clearing", line.market), mark("bad", t("desk.default", { market: line.market })))),
-        h("div", { class: "choices" }, link(address("decisions", who), t("decision.all")), link(address("statement", who), t("statement")), link(address("proofs", "", { account: who }), t("proof.get")))),
+        h("div", { class: "choices" }, link(address("work", who), t("menu.work")), link(address("decisions", who), t("decision.all")), link(address("statement", who), t("statement")), link(address("proofs", "", { account: who }), t("proof.get")))),
       following(signal, load, day, today),
       h("div", { class: "sections" }, ahead),
     ],
@@ -118,6 +118,7 @@ const OBJECTS = {
 function taskLink(task, party) {
   const label = said("task", task.what);
   if (task.what === "cast_vote") return link(address("proposals"), label);
+  if (task.what === "approve_request") return link(address("work", party, { only: "approvals" }), label);
   if (deciding(task)) return link(address("decisions", party), label);
   // The reference of a serviced bond or a mirror is its asset.
   return task.reference.includes("@") ? reference("instrument", task.reference, label) : referenced(OBJECTS[task.what], task, label);

@@ -78,8 +78,9 @@ export function decode(data, what) {
   return whole;
 }
 
-/** Integers, bytes, texts and arrays of them: what has to be hashed or signed. */
+/** Booleans, integers, bytes, texts and arrays of them: what has to be hashed or signed. */
 export function encode(value) {
+  if (typeof value === "boolean") return Uint8Array.of(value ? 0xc3 : 0xc2);
   if (typeof value === "bigint") return integer(value);
   if (value instanceof Uint8Array) return join(head(value.length, 0xc4, [8, 16, 32]), value);
   if (typeof value === "string") {

@@ -1,0 +1,137 @@
+"""A party's open trades, sorted into the queues of a settlement desk, with the actions that each allows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
+from p2pledger.market.features.approvals.views import requests_of
+from p2pledger.market.features.settlement.breaks import Breaks, terms_of
+from p2pledger.market.features.settlement.closures import foreseen
+from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
+from p2pledger.market.features.settlement.reasons import MEANINGS, Standing
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    Matched,
+    Processing,
+    Settlement,
+    participants_of,
+    require_instruction,
+)
+from p2pledger.market.features.settlement.views import concerns, instruction_line
+from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
+from p2pledger.market.reading.budget import Pager, page_of
+from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
+from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.approvals import from_bitmap
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
+from p2pledger.primitives.responses.open_trades import QUEUES, OpenTrade, OpenTrades, OwnReferences, TradeAction
+from p2pledger.primitives.schema.forms import ListOf, Reference
+
+INSTRUCTIONS: Final = ListOf("instructions", Reference("instruction"), 1, PAGE)
+_MAX_SCANNED: Final = 2_000
+
+
+def open_trades(read: Reading, fields: Fields) -> OpenTrades:
+    """A party's open trades, each once, with its possible actions. ``only`` selects one queue: breaks, affirm,
+    unmatched, fails, held, cancellations or approvals."""
+    party, only = fields.binary("party", 32), fields.text("only", most=16) or "open"
+    after, limit = optional(fields, "after"), fields.integer("limit", least=1, most=PAGE)
+    if only not in QUEUES:
+        raise NoView("bad_field", f"there is no queue {only!r}; the queues are: {', '.join(QUEUES)}")
+    accounts = read.with_managed(read.accounts_for("the trades of", party))
+    queue, pager = _Queue(read, accounts, only), Pager(read, max_rows=_MAX_SCANNED)
+    principals: dict[bytes, bytes] = {}
+
+    def lines() -> Iterator[OpenTrade]:
+        for key, row in pager.rows(read.indexed(OPEN_INSTRUCTIONS, accounts, after)):
+            if trade := queue.trade(key, row):
+                principals[trade.line.id] = key
+                yield trade
+
+    page, cursor = page_of(lines(), lambda trade: principals[trade.line.id], after, limit)
+    return OpenTrades(page, cursor or pager.next)
+
+
+class _Queue:
+    def __init__(self, read: Reading, accounts: set[bytes], name: str) -> None:
+        self._read, self._accounts, self._name = read, accounts, name
+        self._breaks, self._requests = Breaks(read), _requests_by_instruction(read, accounts)
+
+    def trade(self, key: bytes, row: InstructionRow) -> OpenTrade | None:
+        """Return the trade of a principal instruction, or None if it is not in the queue."""
+        read, accounts = self._read, self._accounts
+        is_ours, is_matched = row.by in accounts, row.matched is Matched.MATCHED
+        near = self._breaks.line(key, row) if is_ours or row.counterparty in accounts else None
+        if near and not is_ours:  # Our side of the break stands for both.
+            return None
+        own = {account: said for account, said in participants_of(read.books, key) if account in accounts}
+        actions = tuple(
+            [TradeAction(name, account) for account in own for name in _actions(row, account, own[account])]
+        )
+        requests = tuple(sorted({each for side in (key, row.pair) for each in self._requests.get(side, ())}))
+        is_in = {
+            "breaks": near,
+            "affirm": any(each.action == "affirm" for each in actions),
+            "unmatched": is_ours and not is_matched and not near,
+            "fails": row.settlement is Settlement.FAILING,
+            "held": row.holds,
+            "cancellations": row.cancels,
+            "approvals": requests,
+            "open": True,
+        }
+        if not is_in[self._name]:
+            return None
+        if row.pair and not is_ours and row.counterparty in accounts and not is_in["affirm"]:
+            key, row = row.pair, require_instruction(read.books, row.pair)
+        row = foreseen(read.books, row)
+        if near and near.is_duplicate:
+            code, why, near = "OTHR", "it may repeat a trade that you have affirmed", None
+        elif near and near.differences:
+            code = near.differences[0].code
+            why = "; ".join(f"{x.field.replace('_day', ' date')} {x.ours} against {x.theirs}" for x in near.differences)
+        elif not is_matched and row.counterparty and row.processing is Processing.ACCEPTED:
+            code, why = "CMIS", "you have not affirmed it" if is_in["affirm"] else MEANINGS["CMIS"]
+        else:
+            standing = Standing(read, key, row)
+            code, why = standing.code(next(iter(own or accounts))), standing.sentence
+        theirs, differences = (near.theirs, near.differences) if near else (None, ())
+        line, queues = instruction_line(key, row, code), tuple(filter(is_in.get, QUEUES))
+        return OpenTrade(line, why, terms_of(read, key, row), theirs, differences, queues, actions, requests)
+
+
+def _actions(row: InstructionRow, account: bytes, said: AffirmationRow) -> Iterator[str]:
+    if row.is_locked:
+        return
+    is_matched, is_sender = row.matched is Matched.MATCHED, account == row.by
+    if row.processing is Processing.ACCEPTED:
+        if not said.affirmed:
+            yield "affirm"
+        if is_sender and not is_matched and row.leg_count <= MAX_CORRECTED_LEGS and not row.transformed_ms:
+            yield "correct"
+    yield "release" if said.held else "hold"
+    decides = is_matched and (row.origin is Origin.VENUE or row.counterparty in (b"", account))
+    if not said.cancels and (is_sender or decides or not said.affirmed):
+        yield "cancel"
+
+
+def _requests_by_instruction(read: Reading, accounts: set[bytes]) -> dict[bytes, set[bytes]]:
+    found: dict[bytes, set[bytes]] = {}
+    for request in requests_of(read, accounts):
+        if request.pending_count and (row := read.books.row(ApprovalRow, ApprovalRow.key(request.id))):
+            pending = from_bitmap(row.pending)
+            for index, (_, step) in enumerate(read.books.rows(ApprovalStep, ApprovalStep.prefix(request.id))):
+                operations = step.operations if pending >> index & 1 else ()
+                for each in with_drafts_expanded(map(decode_operation, operations)):
+                    if instruction := getattr(each, "instruction", b""):
+                        found.setdefault(instruction, set()).add(request.id)
+    return found
+
+
+def own_references(read: Reading, fields: Fields) -> OwnReferences:
+    """The own references that the senders of these instructions gave."""
+    rows = ((key, read.books.row(InstructionRow, key)) for key in INSTRUCTIONS.read(fields))
+    return OwnReferences(tuple([row.own_reference if row and concerns(read, key, row) else "" for key, row in rows]))

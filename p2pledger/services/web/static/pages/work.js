@@ -1,0 +1,187 @@
+// The settlement desk: a firm's open trades and approval requests by queue, with actions on the selected rows.
+
+import { address, at, go, here } from "../address.js";
+import { get, part, token } from "../api.js";
+import { h, renew, show } from "../dom.js";
+import { canSign, signer } from "../keys.js";
+import { account, accounts, instruction, link, short, text } from "../links.js";
+import { keepFresh } from "../live.js";
+import { acting, allPages, block, empty, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
+import { Description } from "../signing/description.js";
+import { encodeOperation, legsDigest, termsOf } from "../signing/operations.js";
+import { editTerms, nameOf, review, signatures } from "../signing/review.js";
+import { readRequest } from "../signing/sender.js";
+import { instructionState } from "../states.js";
+import { amount, number, said, t, time } from "../words.js";
+import { reason } from "./instructions.js";
+import { visible } from "./transaction.js";
+
+const QUEUES = ["breaks", "affirm", "unmatched", "fails", "held", "cancellations", "approvals", "open"];
+const MAX_TRADES = 2000;
+
+const correction = (id, by, terms) => encodeOperation("correct_instruction", { ...terms, instruction: id, by });
+/** Action -> its operation for a trade and one of the firm's accounts. */
+const OPERATIONS = {
+  accept: ({ id, theirs }, by) => correction(id, by, termsOf(theirs)),
+  affirm: ({ id, terms }, by) => encodeOperation("affirm", { instruction: id, account: by, legs: legsDigest(termsOf(terms)) }),
+  correct: ({ id }, by, edited) => correction(id, by, edited),
+  hold: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: true }),
+  release: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: false }),
+  cancel: ({ id }, by) => encodeOperation("cancel", { instruction: id, by }),
+};
+
+const actorsOf = (row, action) => row.actions.filter((each) => each.action === action).map((each) => each.account);
+
+async function act(action, rows) {
+  if (!OPERATIONS[action]) return review(action, rows);
+  const edited = action === "correct" ? await editTerms(rows.map((row) => row.terms)) : [];
+  if (!edited) return false;
+  const steps = rows.flatMap((row, place) => actorsOf(row, action).map((by) => ({ by, operations: [OPERATIONS[action](row, by, edited[place])] })));
+  return review(action, [...Map.groupBy(steps, (step) => step.by)].map(([by, own]) => ({ by, steps: own.map((step, place) => ({ ...step, number: place + 1 })) })));
+}
+
+/** Reads all open trades at once, so that queues switch instantly. A firm with too many gets the start of one queue. */
+async function readTrades(party, queue) {
+  const read = (only) => allPages("views/open_trades", { party, only, limit: 250 }, MAX_TRADES);
+  const all = await read("");
+  const found = all.more && queue !== "open" ? await read(queue) : all;
+  const rows = found.rows.map((trade) => {
+    const { line, terms, theirs, actions } = trade;
+    const accepting = theirs && theirs.legs.length === theirs.leg_count ? actorsOf(trade, "correct") : [];
+    const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, ...terms.legs.flatMap((leg) => [leg.asset, leg.giver_name ?? leg.giver_owner, leg.taker_name ?? leg.taker_owner])];
+    return { ...trade, id: line.id, words: words.join(" "), actions: [...actions, ...accepting.map((each) => ({ action: "accept", account: each }))] };
+  });
+  return { rows: sortedBy(rows, (row) => `${row.line.settle_day} ${nameOf(row.terms)}`), hasAllQueues: !all.more, isCut: Boolean(found.more) };
+}
+
+/** Reads the open requests. `known` are earlier rows, which are kept unless they have changed. */
+async function readRequests(who, known) {
+  const { rows } = await allPages("approvals", { who });
+  return Promise.all(sortedBy(rows, (line) => line.expires_at).map(async (line) => {
+    const version = JSON.stringify(line);
+    const same = known.find((each) => each.version === version);
+    if (same) return same;
+    let request = { ...line, steps: [] };
+    const totals = await readRequest(line.id)
+      .then(async (found) => (await Description.of((request = found).steps)).totals(found.steps))
+      .catch((error) => mark("bad", said("problem", error.code ?? "unverified")));
+    const mayApprove = request.steps.length > 0 && (request.status === "approved" || !request.signed.includes(signer()?.key));
+    const actions = [...(mayApprove ? ["approve"] : []), "reject"].map((action) => ({ action, account: request.by }));
+    return { ...request, version: Array.isArray(totals) && version, totals, actions, words: `${line.id} ${line.note}` };
+  }));
+}
+
+const requestColumns = () => [
+  { head: t("request"), cell: (row) => [short(row.id), h("div", {}, text(visible(row.note)))] },
+  { head: t("request.totals"), cell: (row) => row.totals },
+  { head: t("draft.signatures"), cell: signatures },
+  { head: t("until"), cell: (row) => time(row.expires_at, { seconds: false }) },
+];
+
+function tradeColumns(queue, party) {
+  const isOwn = (row, id) => party.accounts.includes(id) || row.actions.some((each) => each.account === id);
+  const legLine = (row, leg) => h("div", { class: "leg" },
+    h("small", {}, isOwn(row, leg.giver) ? t("work.deliver") : isOwn(row, leg.taker) ? t("work.receive") : [account(leg, "giver"), " → ", account(leg, "taker")]), " ", amount(leg.amount, leg.asset));
+  const values = (side) => ({ head: t(`work.${side}`), number: true, cell: (row) => row.differences.map((each) => h("div", { class: side }, text(visible(each[side])))) });
+  return [
+    { head: t("reference"), cell: (row) => [instruction(row.id, nameOf(row.terms)), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held")))] },
+    { head: t("counterparty"), cell: (row) => [account(row.line, isOwn(row, row.line.by) ? "counterparty" : "by"), row.theirs && h("span", { class: "why" }, text(nameOf(row.theirs)))] },
+    { head: t("field.legs"), cell: (row) => [row.terms.legs.slice(0, 4).map((leg) => legLine(row, leg)), row.terms.legs.length > 4 && "…"] },
+    { head: t("settle_day"), cell: (row) => text(row.line.settle_day) },
+    ...(queue === "breaks"
+      ? [{ head: t("work.differs"), cell: (row) => (row.theirs ? row.differences.map((each) => h("div", {}, said("differs", each.field))) : text(row.why)) }, values("ours"), values("theirs")]
+      : [{ head: t("state"), cell: ({ line, why }) => [instructionState(line), reason(line, why)] }]),
+  ];
+}
+
+const signInNotice = () => h("div", { class: "notice screen" }, canSign() ? h("div", { class: "fields" }, h("p", {}, t("work.sign_in")), keyChooser()) : t("problem.cannot_sign"));
+
+async function chooseFirm() {
+  const own = token() ? await get("own-parties") : { parties: [] };
+  if (own.parties.length === 1) go(address("work", own.parties_names[0]), { replace: true });
+  return { title: t("menu.work"), body: [heading("", t("menu.work")), !signer() && signInNotice(), block("", [accounts(own, "parties"), link(address("members"), t("work.choose"))])] };
+}
+
+export default async function ({ id, parameters, signal }) {
+  if (!id) return chooseFirm();
+  const party = await get(`parties/${part(id)}`);
+  const [selected, mayAct] = [new Set(), Boolean(signer()) && !at()];
+  const [tabs, buttons, result, list] = [h("div", { class: "queues" }), h("div", { class: "buttons" }), h("div", {}), h("div", { class: "rows" })];
+  const search = h("input", { type: "search", name: "find", "aria-label": t("work.find"), placeholder: t("work.find"), oninput: () => draw() });
+  let [queue, trades, requests, isActing, loads] = [QUEUES.find((each) => each === parameters.get("only")) ?? QUEUES[0], null, [], false, 0];
+
+  const rowsOf = (name) => (name === "approvals" ? requests : trades.rows.filter((row) => row.queues.includes(name)));
+  const matching = () => rowsOf(queue).filter((row) => search.value.toLowerCase().split(" ").every((word) => row.words.toLowerCase().includes(word)));
+  const targets = (action) => matching().filter((row) => selected.has(row.id) && actorsOf(row, action).length);
+
+  async function load() {
+    const [turn, before] = [++loads, JSON.stringify(trades && rowsOf(queue))];
+    const found = await Promise.all([readTrades(party.account, queue), readRequests(party.account, requests)]);
+    if (turn !== loads) return;
+    [trades, requests] = found;
+    if (JSON.stringify(rowsOf(queue)) === before) drawControls();
+    else draw(list.querySelectorAll("tbody tr").length);
+  }
+
+  const open = (name) => acting(result, async () => {
+    queue = name;
+    selected.clear();
+    history.replaceState(null, "", here({ only: name }));
+    if (!trades.hasAllQueues) await load();
+    draw();
+  });
+
+  const run = (action) => acting(result, async () => {
+    if (isActing) return;
+    isActing = true;
+    if (await act(action, targets(action)).finally(() => { isActing = false; })) selected.clear();
+    list.ariaBusy = "true";
+    await load().finally(() => { list.ariaBusy = null; });
+  });
+
+  function drawControls() {
+    const rows = matching();
+    const count = rows.filter((row) => selected.has(row.id)).length;
+    const size = (name) => (trades.hasAllQueues || name === "approvals" ? number(rowsOf(name).length) : name === queue ? number(rowsOf(name).length) + (trades.isCut ? "+" : "") : "…");
+    renew(tabs, QUEUES.map((name) => h("button", { value: name, class: size(name) === "0" && "none", "aria-pressed": String(name === queue), onclick: open(name) }, h("strong", {}, size(name)), " ", said("queue", name))));
+    renew(buttons, mayAct && rows.length > 0 && [
+      h("button", { name: "all", onclick: selectAll }, count === rows.length ? t("work.select_none") : t("work.select_all", { count: number(rows.length) })),
+      ["approve", "reject", ...Object.keys(OPERATIONS)].filter((action) => rows.some((row) => actorsOf(row, action).length)).map((action) => {
+        const { length } = targets(action);
+        return h("button", { name: action, class: ["approve", "accept", "affirm"].includes(action) && "first", disabled: !length, onclick: run(action) }, said("act", action), length > 0 && ` (${number(length)})`);
+      }),
+    ]);
+    for (const box of list.querySelectorAll("input")) box.checked = selected.has(box.value);
+  }
+
+  function selectAll() {
+    if (matching().every((row) => selected.has(row.id))) selected.clear();
+    else matching().forEach((row) => selected.add(row.id));
+    drawControls();
+  }
+
+  function draw(minRows = 0) {
+    const toggle = ({ target }) => {
+      selected[target.checked ? "add" : "delete"](target.value);
+      drawControls();
+    };
+    const tick = { head: "", cell: (row) => h("input", { type: "checkbox", value: row.id, "aria-label": row.terms ? nameOf(row.terms) : row.words, checked: selected.has(row.id), onchange: toggle }) };
+    const columns = [...(mayAct ? [tick] : []), ...(queue === "approvals" ? requestColumns() : tradeColumns(queue, party))];
+    show(list,
+      trades.isCut && queue !== "approvals" && h("p", { class: "notice" }, t("work.cut")),
+      matching().length ? table({ caption: said("queue", queue), columns, ...inPages(matching(), minRows) }) : empty(t("work.none")));
+    drawControls();
+  }
+
+  await load();
+  keepFresh(signal, async () => isActing || list.ariaBusy || load());
+  return {
+    title: `${t("menu.work")} · ${party.name || id}`,
+    body: [
+      heading(t("menu.work"), text(party.name || id), link(address("member", id), t("work.positions"))),
+      !signer() && !at() && signInNotice(),
+      tabs,
+      h("section", { class: "work" }, h("div", { class: "toolbar screen" }, search, buttons), result, list),
+    ],
+  };
+}

@@ -1,0 +1,150 @@
+// Describes encoded operations in business terms. Every field comes from the bytes, and affirmed terms and signed drafts
+// are checked against their hashes. Names, decimals and the terms of other instructions are the node's word.
+
+import { get } from "../api.js";
+import { h } from "../dom.js";
+import { account, short, text } from "../links.js";
+import { visible } from "../pages/transaction.js";
+import { mark } from "../parts.js";
+import { bytesOf, hexOf } from "../proof/bytes.js";
+import { amount, number, said, t, time } from "../words.js";
+import { DAY_MS, contentId, decimalOf, decodeOperation, legsDigest, schemaWithCode, taggedHash, termsOf } from "./operations.js";
+
+const LOOKED_UP_AT_ONCE = 50;
+/** These can activate rules that halt the ledger, which only the command line checks. */
+const GOVERNANCE = ["propose", "cast_vote", "activate_rules"];
+const WITH_LEGS = ["instruct", "add_legs", "correct_instruction"];
+
+/** Returns a map of the accounts, assets, instructions or drafts that the node knows. */
+export async function lookUp(kind, identifiers) {
+  const [wanted, found] = [[...new Set(identifiers)].filter(Boolean), new Map()];
+  while (wanted.length) {
+    const answer = await get("lookup", { [kind]: wanted.splice(0, LOOKED_UP_AT_ONCE).join(",") });
+    for (const line of answer[kind]) found.set(line.id ?? line.account ?? line.asset, line);
+  }
+  return found;
+}
+
+function valuesOfKind(kind, field, value) {
+  if (field.item) return (value ?? []).flatMap((each) => valuesOfKind(kind, field.item, each));
+  return field.fields ? field.fields.flatMap((each) => valuesOfKind(kind, each, value?.[each.name])) : field.kind === kind ? [value] : [];
+}
+
+const decodeAll = (encoded) => encoded.map(decodeOperation).flatMap((each) => [each, ...(each.name === "post_draft" ? decodeAll(each.fields.operations) : [])]);
+const dayText = (day) => new Date(Number(day) * DAY_MS).toJSON()?.split("T")[0] ?? String(day);
+const clock = (minutes) => [minutes / 60n, minutes % 60n].map((each) => String(each).padStart(2, "0")).join(":");
+const title = ({ name, fields }) => (name === "set_hold" ? said("act", fields.on ? "hold" : "release") : said("operation", name));
+const referenceOf = ({ fields, terms }) => visible(terms?.own_reference || terms?.reference || fields.own_reference || "");
+
+function legsOf({ name, fields, terms }) {
+  if (name === "transfer") return [{ ...fields, giver: fields.source, taker: fields.target }];
+  return WITH_LEGS.includes(name) ? fields.legs : terms?.legs ?? [];
+}
+
+export class Description {
+  /** Decodes `steps`, which each have encoded `operations`, and looks up the records that they name. */
+  static async of(steps) {
+    const decoded = new Map(steps.map((step) => [step, decodeAll(step.operations)]));
+    const all = () => [...decoded.values()].flat();
+    const posted = new Set(all().filter((each) => each.name === "post_draft").map((each) => taggedHash("pd1", bytesOf(each.hex))));
+    const signsDraft = (each) => each.name === "sign_draft" && !posted.has(each.fields.draft);
+    const drafts = await lookUp("drafts", all().filter(signsDraft).map((each) => each.fields.draft));
+    for (const operations of decoded.values()) {
+      for (const each of operations.filter(signsDraft)) {
+        const draft = drafts.get(each.fields.draft);
+        if (draft && contentId("pd1", "post_draft", draft) === each.fields.draft) operations.push(...decodeAll(draft.operations));
+        else each.problem = "unverified";
+      }
+    }
+    const created = new Map(all().filter((each) => each.name === "instruct").map(({ schema, fields }) => [taggedHash("ob1", [schema.code], bytesOf(fields.by + fields.salt)), fields]));
+    const known = await lookUp("instructions", all().map((each) => each.fields.instruction).filter((id) => !created.has(id)));
+    for (const each of all()) {
+      const { instruction, legs } = each.fields;
+      each.terms = created.get(instruction) ?? (known.has(instruction) ? termsOf(known.get(instruction)) : null);
+      if (each.name === "affirm" && (!each.terms || legsDigest(each.terms) !== legs)) Object.assign(each, { terms: null, problem: "unverified" });
+      if (GOVERNANCE.includes(each.name)) each.problem = "governance";
+    }
+    const named = (kind, ofLeg) => all().flatMap((each) => [...valuesOfKind(kind, each.schema, each.fields), ...(each.terms?.legs ?? []).flatMap(ofLeg)]);
+    const [accounts, assets] = await Promise.all([lookUp("accounts", named("Account", (leg) => [leg.giver, leg.taker])), lookUp("assets", named("AssetName", (leg) => leg.asset))]);
+    return Object.assign(new Description(), { decoded, accounts, assets });
+  }
+
+  hasProblem(step) {
+    return this.decoded.get(step).some((each) => each.problem);
+  }
+
+  /** Returns the number of operations of each kind, with the sums of their legs. */
+  totals(steps) {
+    const kinds = Map.groupBy(steps.flatMap((step) => this.decoded.get(step)), title);
+    return [...kinds].map(([kind, operations]) => h("div", { class: "totals" },
+      h("div", {}, h("strong", {}, `${number(operations.length)} × ${kind}`), " ", operations.length <= 3 && text(operations.map(referenceOf).filter(Boolean).join(", "))),
+      this.#legs([...Map.groupBy(operations.flatMap(legsOf), (leg) => leg.asset + leg.giver + leg.taker).values()]
+        .map((legs) => ({ ...legs[0], amount: legs.reduce((sum, leg) => sum + leg.amount, 0n) })))));
+  }
+
+  step(step) {
+    return this.decoded.get(step).map((operation) => {
+      const { name, schema, fields, terms, problem } = operation;
+      const omitted = { transfer: Object.keys(fields), post_draft: ["operations"], set_hold: ["on"], affirm: ["legs"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
+      const isCorrection = name === "correct_instruction";
+      const dates = terms && !isCorrection ? [{ name: "trade_day", kind: "Day" }, { name: "settle_day", kind: "Day" }, { name: "calendar" }] : [];
+      return h("div", { class: "totals" },
+        h("div", {}, h("strong", {}, title(operation)), " ", text(referenceOf(operation))),
+        h("div", {},
+          problem && mark("bad", said("problem", problem)),
+          this.#legs(legsOf(operation), isCorrection && terms?.legs),
+          h("span", { class: "why" }, this.#record(dates, terms), this.#record(schema.fields, fields, ["salt", ...omitted], isCorrection && terms))));
+    });
+  }
+
+  #legs(legs, formerLegs) {
+    return h("div", { class: "movements" }, legs.map((leg) => {
+      const former = (formerLegs || []).filter((each) => ["giver", "taker", "asset"].every((name) => each[name] === leg[name]));
+      return h("div", {}, this.#account(leg.giver), " → ", this.#account(leg.taker), " ",
+        former.length === 1 && former[0].amount !== leg.amount && [h("del", {}, this.#amount(former[0].amount, leg.asset)), " "], this.#amount(leg.amount, leg.asset));
+    }));
+  }
+
+  #account(id) {
+    return account({ ...this.accounts.get(id), account: id });
+  }
+
+  #amount(units, asset = "") {
+    const known = this.assets.get(asset);
+    return known ? amount(decimalOf(units, known.decimals), asset) : amount(units, units ? `${t("review.units")} ${visible(asset)}` : "");
+  }
+
+  #record(fields, values, omitted = [], former = null) {
+    const assetsIn = (some) => some.filter((each) => each.kind === "AssetName").map((each) => values[each.name]).filter(Boolean);
+    return fields.map((field, at) => {
+      const [value, before] = [values[field.name] ?? "", former?.[field.name]];
+      const isChanged = before !== undefined && before !== value;
+      if (omitted.includes(field.name) || (value === "" && !isChanged)) return null;
+      const asset = field.of ? assetsIn(fields.filter((each) => each.name === field.of))[0] : assetsIn(fields.slice(0, at)).at(-1) ?? assetsIn(fields)[0];
+      return [h("span", { class: "term" }, said("field", field.name), ": ", isChanged && [h("del", {}, this.#value(field, before)), " "], this.#value(field, value, asset)), " "];
+    });
+  }
+
+  #value(field, value, asset) {
+    if (field.item) return value.map((each) => h("div", {}, this.#value(field.item, each)));
+    if (field.fields) return this.#record(field.fields, value);
+    if (field.zero && !value) return field.zero;
+    switch (field.kind) {
+      case "Account": return this.#account(value);
+      case "Amount": return this.#amount(value, asset);
+      case "Quantity": return this.#amount(value);
+      case "Price": return number(decimalOf(value, 8));
+      case "Rate": return `${decimalOf(value - 10_000_000_000n, 7)} %`;
+      case "Day": return dayText(value);
+      case "TimeMs": return value < 8e15 ? time(new Date(Number(value)).toJSON()) : String(value);
+      case "TimeOfDay": return clock(value);
+      case "UtcOffset": return value < 1440n ? `-${clock(1440n - value)}` : `+${clock(value - 1440n)}`;
+      case "Weekday": return new Date(Number(value + 4n) * DAY_MS).toUTCString().slice(0, 3);
+      case "Choice": return field.members[value];
+      case "OperationCode": return schemaWithCode(value)?.name ?? String(value);
+      case "Reference": return short(value);
+      case "SigningPolicy": return text(`${value[0]} of ${value[1].map(([key, weight]) => `${hexOf(key)}:${weight}`).join(", ")}`);
+      default: return text(visible(value));
+    }
+  }
+}

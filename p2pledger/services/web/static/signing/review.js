@@ -1,0 +1,136 @@
+// The dialogs in which a clerk edits, reads and signs. They show and sign the same encoded operations.
+
+import { Problem, get } from "../api.js";
+import { h, show } from "../dom.js";
+import { signer } from "../keys.js";
+import { account, short, text } from "../links.js";
+import { visible } from "../pages/transaction.js";
+import { acting, failure, inPages, mark, table } from "../parts.js";
+import { ascii } from "../proof/bytes.js";
+import { number, said, t } from "../words.js";
+import { Description, lookUp } from "./description.js";
+import { termsOf } from "./operations.js";
+import { Sender } from "./sender.js";
+
+export const nameOf = (terms) => visible(terms.own_reference || terms.reference || terms.id.slice(0, 12));
+
+export const signatures = (request) => [
+  mark(request.status === "waiting" ? "wait" : "warn", t(`request.${request.status}`, request)),
+  request.signed.map((key) => h("span", { class: "why" }, key === request.prepared_by ? t("request.prepared_by") : t("request.signed_by"), " ", short(key), key === signer()?.key && ` (${t("request.you")})`)),
+];
+
+/** Opens a modal dialog. `closed` resolves when it is closed. */
+function openDialog(title, body, ...controls) {
+  const close = h("button", { type: "button", name: "close", onclick: () => dialog.close() }, t("review.close"));
+  const dialog = h("dialog", { "aria-label": title }, h("h2", { tabindex: -1, autofocus: true }, title), h("div", { class: "content" }, body), h("div", { class: "filter" }, controls, close));
+  dialog.addEventListener("cancel", (event) => close.disabled && event.preventDefault());
+  dialog.addEventListener("click", (event) => { // Following a link here would lose the review.
+    if (!event.target.closest("a")) return;
+    event.target.closest("a").target = "_blank";
+    event.stopPropagation();
+  });
+  document.querySelector("main").append(dialog);
+  dialog.showModal();
+  return { dialog, close, closed: new Promise((done) => dialog.addEventListener("close", () => done(dialog.remove()))) };
+}
+
+function limited(value, maxBytes) {
+  if (ascii(value).length > maxBytes) throw new Problem({ code: "long_text", detail: value });
+  return value;
+}
+
+/** Lets the clerk edit instructions. Returns their new terms, or null if she gives up. */
+export async function editTerms(instructions) {
+  const [edited, result] = [structuredClone(instructions), h("div", {})];
+  const input = (record, name, label, type = "text") => h("label", {}, label, h("input", { type, name, value: record[name], max: type === "date" && "9999-12-31", min: type === "date" && "1970-01-01", required: name !== "reference", oninput: ({ target }) => { record[name] = target.value; } }));
+  const form = h("form", {}, edited.map((terms) => [h("h3", {}, text(nameOf(terms))), h("div", { class: "filter" },
+    terms.legs.map((leg) => input(leg, "amount", leg.asset)),
+    ["trade_day", "settle_day"].map((name) => input(terms, name, said("field", name), "date")), input(terms, "reference", t("review.reference")))]));
+  let found = null;
+  const next = acting(result, () => {
+    if (!form.reportValidity()) return;
+    found = edited.map((terms) => termsOf({ ...terms, reference: limited(terms.reference.trim(), 35) }));
+    dialog.close();
+  });
+  const { dialog, closed } = openDialog(t("act.correct"), form, result, h("button", { class: "first", name: "review", onclick: next }, t("review.next")));
+  await closed;
+  return found;
+}
+
+/** Does the action for one group of steps. Returns their outcomes, or a word for what became of all. */
+async function perform(action, sender, group, note, kept) {
+  const lists = group.steps.map((step) => step.operations);
+  if (action === "approve") return await sender.approve(group) ?? "signed";
+  if (action === "reject") {
+    const steps = group.steps.filter((step) => !kept.has(step));
+    if (steps.length || !group.steps.length) await sender.reject(group, steps.length < group.steps.length ? steps : [], note);
+    return "rejected";
+  }
+  return sender.needsApproval ? sender.prepare(lists, note).then(() => "requested") : sender.submit(lists);
+}
+
+/**
+ * Shows steps, and signs them if the clerk confirms. Returns whether she did.
+ *
+ * groups  verified requests to approve or reject, or else `{by, steps}` for each account that acts
+ */
+export async function review(action, groups) {
+  const steps = groups.flatMap((group) => group.steps);
+  const [words, network, accounts] = await Promise.all([Description.of(steps), get("network"), lookUp("accounts", groups.map((group) => group.by))]);
+  const [status, kept, isRejection] = [h("div", { role: "status" }), new Set(), action === "reject"];
+  let [sent, isSigned] = [0, false];
+  const senders = groups.map((group) => new Sender({ ...accounts.get(group.by), account: group.by }, network, (count) => show(status, t("review.progress", { count: number(sent += count) }))));
+  const isRequest = !groups[0].id && senders.some((each) => each.needsApproval);
+  const flawed = new Set(steps.filter((step) => words.hasProblem(step)));
+
+  const stepTable = (rows, last) => table({ caption: t("review.steps"), ...inPages(rows), columns: [
+    { head: "#", cell: (step) => number(step.number) }, { head: t("review.steps"), cell: (step) => words.step(step) }, ...(last ? [last] : []),
+  ] });
+  const choice = { head: t("act.reject"), cell: (step) => h("input", { type: "checkbox", "aria-label": `${t("act.reject")} ${step.number}`, checked: !kept.has(step), onchange: () => kept.delete(step) || kept.add(step) }) };
+  const untick = () => {
+    steps.forEach((step) => kept.add(step));
+    body.querySelectorAll("input").forEach((box) => { box.checked = false; });
+  };
+  const body = h("div", {}, h("p", { class: "why" }, groups[0].id ? t("review.verified") : t("review.decoded"), " ", t("review.names")), groups.map((group) => [
+    h("h3", {}, account(accounts.get(group.by)), group.id && [" · ", short(group.id), " ", text(visible(group.note))]),
+    group.id && h("div", { class: "buttons" }, signatures(group)),
+    group.steps.length > 1 && h("div", { class: "summary" }, words.totals(group.steps)),
+    stepTable(group.steps.toSorted((one, other) => flawed.has(other) - flawed.has(one)), isRejection && choice),
+  ]));
+
+  function report(group, result) {
+    const done = (word, count) => h("p", { class: "notice good" }, t(`done.${word}`, { count: number(count) }));
+    if (typeof result === "string") return done(result, group.steps.filter((step) => !kept.has(step)).length);
+    const refused = new Map(group.steps.map((step, at) => [step, result[at]]).filter(([, outcome]) => outcome.code !== "ok"));
+    return [refused.size < result.length && done("executed", result.length - refused.size), refused.size > 0 && [
+      h("p", { class: "notice bad" }, t("done.refused", { count: number(refused.size) })),
+      stepTable([...refused.keys()], { head: t("review.reason"), cell: (step) => [text(refused.get(step).reason), h("span", { class: "why" }, text(refused.get(step).rule))] }),
+    ]];
+  }
+
+  const note = h("input", { name: "note", autocomplete: "off" });
+  const sign = acting(status, async () => {
+    const [written, reports] = [limited(note.value, 200), []];
+    const warn = (event) => event.preventDefault();
+    addEventListener("beforeunload", warn);
+    isSigned = close.disabled = body.inert = true;
+    for (const [at, group] of groups.entries()) {
+      const shown = await perform(action, senders[at], group, written, kept).then((result) => report(group, result), (error) => [failure(error), h("p", {}, t("review.interrupted"))]);
+      reports.push(groups.length > 1 && h("h3", {}, short(group.id ?? group.by), " ", text(group.note)), shown);
+    }
+    removeEventListener("beforeunload", warn);
+    show(body, h("div", { role: "alert" }, reports));
+    close.disabled = body.inert = false;
+    show(close.parentNode, close);
+    close.focus();
+  });
+  const isBlocked = flawed.size > 0 && !isRejection;
+  const fee = network.parameters.least_fee;
+  show(status, isBlocked ? mark("bad", t("review.blocked")) : [isRequest && t("review.needs_approval"), " ", fee > 0 && t("review.fee", { fee: number(fee) })]);
+  const { close, closed } = openDialog(said("act", action), body, status,
+    (isRequest || isRejection) && h("label", {}, isRejection ? t("review.reason") : t("review.note"), note),
+    isRejection && steps.length > 1 && h("button", { name: "untick", onclick: () => isSigned || untick() }, t("review.untick")),
+    h("button", { class: "first", name: "sign", disabled: isBlocked, onclick: sign }, t("draft.sign", { name: signer().name })));
+  await closed;
+  return isSigned;
+}

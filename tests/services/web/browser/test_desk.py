@@ -1,0 +1,235 @@
+"""Clerks work at the settlement desk of a closed network. Each browser tab gets one key."""
+
+import csv
+import time
+from contextlib import contextmanager
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.cluster.index_folder import folder_of
+from p2pledger.primitives.names import genesis_account_id, opened_account_id
+from p2pledger.primitives.policies import Policy
+from p2pledger.services.web.guard import Reach
+from p2pledger.services.web.read_context import ReadContext
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.market.small_market import key
+from tests.services.web.browser.conftest import Page
+from tests.services.web.conftest import bearer, key_file, keypair, served
+from tests.services.web.market import BOND, CASH, MARKUP, SHARE
+from tests.sizes import sized
+
+pytestmark = pytest.mark.slow
+
+US, THEM = "broker-1", "broker-2"
+KEYS = {name: key(name).public_key for name in ("ann", "ben")}
+
+
+def side(by, own, quantity, price, *, days=9, security=BOND):
+    today, due = (time.strftime("%F", time.gmtime(time.time() + 86_400 * each)) for each in (0, days))
+    legs = [f"{US},{THEM},{security},{quantity}", f"{THEM},{US},{CASH},{price}"]
+    terms = {"own_reference": own, "trade_day": today, "settle_day": due, "legs": legs}
+    terms |= {"origin": "party", "tolerance": 0, "leg_count": 2}
+    return "instruct", {"by": by, "counterparty": THEM if by == US else US, **terms}
+
+
+class Clerk(Page):
+    def sign_in(self, file):
+        self.driver.switch_to.new_window("tab")
+        self.tab = self.driver.current_window_handle
+        self.resize(1280, 800)
+        self.open("?work")
+        self.choose("main input[name=key]", file)
+        self.sees("All open")
+        return self
+
+    def click(self, selector):
+        self.until("return document.querySelector(arguments[0])", selector)
+        self.run("document.querySelector(arguments[0]).click()", selector)
+
+    def type(self, selector, words):
+        field = self.driver.find_element("css selector", selector)
+        field.clear()
+        field.send_keys(words)
+
+    def queue(self, name, count):
+        self.driver.switch_to.window(self.tab)
+        self.go(self.run("return location.search"))
+        self.click(f".queues [value={name}]")
+        assert self.text(".queues [aria-pressed=true] strong") == f"{count:,}", self.text()
+        return self.text(".rows")
+
+    def review(self, action, *references):
+        for selector in [f".rows [aria-label='{each}']" for each in references] or ["[name=all]"]:
+            self.click(selector)
+        self.click(f".toolbar [name={action}]")
+        self.until("return document.querySelector('dialog, .failure')")
+        return self.text("dialog, .failure")
+
+    def sign(self):
+        self.click("dialog [name=sign]")
+        self.until("return document.querySelector('dialog [role=alert]')")
+        result = self.text("dialog .content")
+        self.click("dialog [name=close]")
+        self.until("return !document.querySelector('dialog, [aria-busy]')")
+        return result
+
+
+@pytest.fixture
+def office(driver, tmp_path):
+    @contextmanager
+    def open_office(cluster, steps):
+        ledger, first_tab = cluster.ledger(), driver.current_window_handle
+        assert all(each.check() for each in ledger.each_of(steps))
+        done = ledger.do("set_policy", account=US, policy=f"2 of {', '.join(map(bytes.hex, KEYS.values()))}").check()
+        with served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web:
+            web.reach(done.height)
+            for name in KEYS:
+                KeyFile(name, key(name)).save(tmp_path / f"{name}.json")
+            try:
+                clerks = {name: Clerk(driver, web.address).sign_in(tmp_path / f"{name}.json") for name in KEYS}
+                yield SimpleNamespace(web=web, **clerks)
+            finally:
+                for tab in set(driver.window_handles) - {first_tab}:
+                    driver.switch_to.window(tab)
+                    driver.close()
+                driver.switch_to.window(first_tab)
+                assert [x for x in driver.get_log("browser") if x["level"] == "SEVERE"] == []
+
+    return open_office
+
+
+@pytest.fixture
+def closed(p2pledger):
+    with sync.Cluster(1, seed=7, processes=False, index=True) as running:
+        assert p2pledger("network", "readers", "close", "-d", running.directory).code == 0
+        yield running
+
+
+def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
+    def listed(*options):
+        return p2pledger("instruction", "list", "--party", THEM, "--as", THEM, "-d", closed.directory, *options)
+
+    ledger = closed.ledger(THEM)
+    before = ledger.holdings(THEM)
+    ledger.each_of([side(by, own, 2_000_000, "9", days=1) for by, own in ((US, "A-4"), (THEM, "B-704"))])
+    closed.advance("2d")
+    sides = [side(US, "A-1", 50, "4952"), side(THEM, "B-701", 50, "4925"), side(THEM, MARKUP, 3, "36", security=SHARE)]
+    sides += [side(US, "A-2", 70, "7700"), side(THEM, "B-702", 7, "770")]
+    with office(closed, sides) as desk:
+        ann, ben = desk.ann, desk.ben
+        assert len(desk.web.get(f"parties/{US}/breaks", **bearer(desk.web, key("ann"), "ann"))["lines"]) == 2
+        stranger = bearer(desk.web, keypair(closed, "broker-3"), "broker-3")
+        desk.web.get(f"parties/{US}/breaks", 403, **stranger)
+        [failing] = listed("--only", "fails", "--json").values["lines"]
+        assert (failing["own_reference"], failing["code"]) == ("B-704", "CLAC")
+        hidden = desk.web.get(f"lookup?accounts={US}&instructions={failing['id']}", **stranger)
+        assert (hidden["instructions"], hidden["accounts"][0]["policy"]) == ([], None)
+        rows = csv.DictReader(listed("--only", "breaks", "--limit", "1", "--csv").data.splitlines())
+        assert sorted(row["own_reference"] for row in rows) == ["B-701", "B-702"]
+
+        assert "Amount 4,952.00 4,925.00" in ann.queue("breaks", 2)
+        ann.picture("desk-breaks")
+        assert f"4,952.00 {CASH} 4,925.00 {CASH}" in ann.review("accept", "A-1")
+        ann.picture("desk-review")
+        assert ann.sign().startswith("Sent for approval: 1.")
+        assert "A-1 … Awaits approval" in ann.text()
+        ann.review("correct", "A-2")
+        ann.type("dialog label:nth-child(2) input", "770")
+        ann.type("dialog [name=amount]", "7.5")
+        ann.click("[name=review]")
+        ann.sees("no more decimals")
+        ann.picture("desk-edit")
+        ann.type("dialog [name=amount]", "7")
+        ann.click("[name=review]")
+        ann.sign()
+        assert MARKUP in ann.queue("affirm", 1)
+        assert f"{US} → {THEM} 3 {SHARE}" in ann.review("affirm")
+        ann.sign()
+        assert f"LACK {US} lacks 1,000,000" in ann.queue("fails", 1)
+        ann.review("cancel")
+        ann.type("[name=note]", "No lender found")
+        ann.sign()
+        assert "(you)" in ann.queue("approvals", 4)
+        assert "Approve" not in ann.text(".toolbar")
+        assert len(ledger.trade_breaks(THEM)) == 2
+
+        assert f"1 of 2 signed Prepared by {KEYS['ann'].hex()[:12]}" in ben.queue("approvals", 4)
+        ben.picture("desk-approvals")
+        assert "No lender found" in ben.review("approve")
+        assert ben.sign().count("Executed: 1") == 4
+
+        other = Clerk(ann.driver, ann.address).sign_in(key_file(closed, THEM))
+        for queue, count, action in ("cancellations", 1, "cancel"), ("open", 3, "hold"), ("held", 3, "release"):
+            other.queue(queue, count)
+            other.picture(f"desk-{queue}")
+            other.review(action)
+            assert other.sign() == f"Executed: {count}"
+    closed.advance("10d")
+    after = ledger.holdings(THEM)
+    assert [after[each] - before[each] for each in (BOND, SHARE, CASH)] == [57, 3, -5_731]
+
+
+def test_one_decision_covers_a_days_trades(closed, office):
+    count, ledger = sized(30, full=1_000), closed.ledger(THEM)
+    before = ledger.holdings(THEM)[BOND]
+    with office(closed, [side(THEM, f"B-{n}", n, f"{n}.50") for n in range(1, count + 1)]) as desk:
+        ann, ben, total = desk.ann, desk.ben, count * (count + 1) // 2
+        ann.queue("affirm", count)
+        assert f"{count:,} × Affirm {US} → {THEM} {total:,} {BOND}" in ann.review("affirm")
+        ann.sign()
+        legs = side(THEM, "", 2, "0.01")[1]["legs"]
+        desk.web.reach(ledger.do("correct_instruction", instruction="B-2", by=THEM, legs=legs).check().height)
+        ben.queue("approvals", 1)
+        assert "2 Affirm ✕ The terms do not match" in ben.review("approve")
+        assert ben.run("return document.querySelector('[name=sign]').disabled")
+        ben.queue("approvals", 1)
+        ben.review("reject")
+        ben.click("[name=untick]")
+        ben.click("[aria-label='Reject 2']")
+        ben.picture("desk-reject")
+        assert ben.sign() == "Rejected: 1"
+        assert f"{total - 2:,} {BOND}" in ben.review("approve")
+        ledger.do("cancel", instruction="B-3", by=THEM).check()
+        assert ben.sign().startswith(f"Executed: {count - 2:,} Refused by the ledger: 1")
+        assert "Approved, 1 not executed" in ann.queue("approvals", 1)
+        ann.review("approve")
+        assert ann.sign().startswith("Refused by the ledger: 1")
+        ann.review("reject")
+        ann.sign()
+        assert "0 Approvals" in ann.text(".queues")
+    closed.advance("10d")
+    assert ledger.holdings(THEM)[BOND] - before == total - 2 - 3
+
+
+def test_clerks_pay_fees_and_approve_only_what_fits_the_hash(office, monkeypatch):
+    def omit_step(look, name, *arguments, view=ReadContext.view):
+        found = view(look, name, *arguments)
+        return replace(found, lines=found.lines[:1]) if name == "approval" else found
+
+    with sync.Cluster(1, seed=7, processes=False, index=True, profile="public", engine="simplex") as cluster:
+        ledger = cluster.ledger(US)
+        for each in KEYS.values():
+            target = opened_account_id(genesis_account_id(US), bytes(16), Policy.of(each).values()).hex()
+            opening = {"opener": US, "salt": "0" * 32, "policy": f"1 of {each.hex()}"}
+            ledger.all_of([("open", opening), ("pay", {"source": US, "target": target, "amount": 100})]).check()
+        trades = [
+            ledger.draft("trade", seller=US, buyer=THEM, security=BOND, quantity=n, price=f"{n}00 {CASH}")
+            for n in (5, 6)
+        ]
+        answer = "sign_draft", {"draft": ledger.post(trades[1], by="broker-3").id.hex(), "by": US}
+        request = ledger.request_approval([trades[0], answer, side(US, "A-1", 7, "700")])
+        with office(cluster, []) as desk:
+            with monkeypatch.context() as patch:
+                patch.setattr(ReadContext, "view", omit_step)
+                assert "do not match the signed hash" in desk.ann.queue("approvals", 1)
+                assert "Approve" not in desk.ann.text(".toolbar")
+            for clerk, result in (desk.ann, "Signed: 3"), (desk.ben, "Executed: 3"):
+                assert f"{THEM} → {US} 1,100.00 {CASH}" in clerk.queue("approvals", 1)
+                assert "Each operation costs at most" in clerk.review("approve")
+                clerk.picture("desk-approve")
+                assert clerk.sign().startswith(result)
+        assert set(ledger.approval(request.id).line.signed) == set(KEYS.values())
