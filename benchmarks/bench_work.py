@@ -62,6 +62,7 @@ from p2pledger.primitives.market.instructions import (
     MAX_LEGS,
     AddLegs,
     AuthoriseVenue,
+    CorrectInstruction,
     Instruct,
     Leg,
     LockInstruction,
@@ -182,6 +183,11 @@ def at_the_limits() -> list[Case]:
         made = instruction(stage, count)
         more = [AddLegs(made.id, ALICE, first, made.legs) for first in range(512, count, 512)]
         stories += [[made, *more, last(made.id, ALICE)] for last in (Settle, LockInstruction)]
+    sale = replace(instruction(stage, LEGS_IN_BASE_COST), counterparty=BOB, own_reference="A")
+    sale = replace(sale, legs=tuple(Leg(each.taker, BOB, CASH, 1) for each in sale.legs))
+    corrected = CorrectInstruction(sale.id, ALICE, "", sale.trade_day, sale.settle_day, "", sale.legs)
+    purchase = replace(sale, by=BOB, counterparty=ALICE)
+    stories.append([purchase, replace(sale, settle_day=sale.settle_day + 1), corrected])
     stories.append([calendar("LONG", holidays=tuple(range(30_000, 34_096)))])
     freeze = Order(account("regulator"), account("court"), bytes(16), Power.FREEZE, account("giant"))
     stories.append([*(Transfer(ALICE, opened(name), CASH, 1) for name in crowd()), freeze])

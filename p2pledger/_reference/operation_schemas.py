@@ -410,6 +410,12 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("bytes", 32, 32),
         )),
+        (7, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("switch",),
+        )),
     ),
     53: (  # set_hold
         (1, 0, (

@@ -35,6 +35,7 @@ DEALINGS = ALONE | TOGETHER
 INSTRUCT = 50
 PLACE_OFFER = 57
 TAKE_OFFER = 58
+AFFIRM = 52
 CROSS = 74
 ONCE_HEAD_BYTES = 49
 ONCE_RULES = 7
@@ -348,8 +349,10 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         signatures.append(reader.binary(64))
     if reader.position - start > limits.max_transaction_bytes:
         raise MalformedBytes("too_large", start)
-    # The bulk path reads an operation's first schema only, but both schemas of instruct and take_offer.
-    codes = [code if has_first_schema or code in (INSTRUCT, TAKE_OFFER) else 0 for code, _, has_first_schema in found]
+    # The bulk path reads an operation's first schema only, but both schemas of instruct, affirm and take_offer.
+    codes = [
+        code if has_first_schema or code in (INSTRUCT, AFFIRM, TAKE_OFFER) else 0 for code, _, has_first_schema in found
+    ]
     return Row(
         start=start,
         end=reader.position,

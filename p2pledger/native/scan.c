@@ -213,7 +213,7 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     schema = read_by_schemas(reader, SCHEMAS[number], count - 1, start);
     if (schema == NULL)
         return 0;
-    if (schema != SCHEMAS[number] && number != TAKE_OFFER && number != INSTRUCT) /* the core reads no other later schema */
+    if (schema != SCHEMAS[number] && number != TAKE_OFFER && number != INSTRUCT && number != AFFIRM) /* the core reads no other later schema */
         row->plain = row->bulk = row->groups = *only_dealings = 0;
     row->plain &= number <= RELEASE;
     if (number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||

@@ -46,6 +46,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
 from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
+from p2pledger.market.features.settlement.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     MAX_UNMATCHED_DAYS,
@@ -194,6 +195,8 @@ def header() -> str:
     effort = {
         "MAX_EFFORT_MATCHES": MAX_EFFORT // MATCH_WORK,
         "USUAL_SETTLED_LEGS": USUAL_SETTLED_LEGS,
+        "AFFIRMED_SIDES": AffirmedSides.kind,
+        "MAX_AFFIRMED_LISTED": MAX_AFFIRMED_LISTED,
         "FREE_SEARCH_STEPS": FREE_SEARCH_STEPS,
         "USUAL_TOLERANCE_BITS": USUAL_TOLERANCE_BITS,
     }

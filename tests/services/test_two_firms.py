@@ -2,8 +2,9 @@
 
 import os
 import random
+import re
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from functools import partial
 from itertools import product
 
@@ -21,6 +22,7 @@ INTERFACES = ("file", "command", "library", "fix", "iso")
 SELLER, BUYER = "broker-1", "broker-2"
 SEEDS = range(int(os.environ.get("P2PLEDGER_SEEDS", "1")))
 TODAY = datetime.now(UTC).date()
+HOURS = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "23:59", "late": "move"}
 
 
 @dataclass(frozen=True)
@@ -28,6 +30,7 @@ class Side:
     reference: str
     quantity: int
     price: int
+    settles: date = TODAY
 
     @property
     def cash(self):
@@ -42,27 +45,28 @@ class Firm:
     def __init__(self, name, directory, ledger, trader, command):
         self.name, self.directory, self.ledger, self.trader, self._command = name, directory, ledger, trader, command
         self.sells, self.other = name == SELLER, BUYER if name == SELLER else SELLER
-        self.truth, self.stated, self.seen = {}, set(), []
+        self.truth, self.stated, self.seen = {}, {}, []
 
     async def run(self, *words):
         return await trio.to_thread.run_sync(self._command, *words, "--directory", self.directory)
 
-    async def state(self, interface, side):
+    async def state(self, interface, repeat_interface, side):
         is_new = side.reference not in self.stated
-        self.stated.add(side.reference)
-        await getattr(self, interface)(side, is_new)
+        self.stated.setdefault(side.reference, interface)
+        await getattr(self, interface if is_new else repeat_interface)(side, is_new)
 
     async def file(self, side, is_new):
         (path := self.directory / "day.csv").write_text(
             "Trade ID,Trade Date,Settle Date,B/S,Counterparty,ISIN,Qty,Net Amount,Ccy\n"
-            f"{side.reference},{TODAY},{TODAY},{'BS'[self.sells]},{self.other},{BOND},{side.quantity},{side.cash},{CASH}"
+            f"{side.reference},{TODAY},{side.settles},{'BS'[self.sells]},{self.other},"
+            f"{BOND},{side.quantity},{side.cash},{CASH}"
         )
         done = await self.run("import", path, "--party", self.name, "--own-side", "--json")
         assert (done.values["problems"], done.values["tables"]["trades"]["new"]) == ([], is_new)
 
     def fields(self, side):
         parties = {"by": self.name, "counterparty": self.other, "own_reference": side.reference}
-        return {**parties, "trade_day": str(TODAY), "settle_day": str(TODAY), "legs": side.legs}
+        return {**parties, "trade_day": str(TODAY), "settle_day": str(side.settles), "legs": side.legs}
 
     async def command(self, side, is_new):
         options = [f"--{name.replace('_', '-')}={value}" for name, value in self.fields(side).items()]
@@ -76,16 +80,25 @@ class Firm:
     async def fix(self, side, is_new):
         own = {"Side": 1 + self.sells, "NoPartyIDs": [{"PartyID": self.other, "PartyRole": 17}]}
         self.trader.trade(
-            side.reference, own, Symbol=BOND, LastQty=side.quantity, LastPx=side.price, SettlDate=TODAY, SettlType=None
+            side.reference,
+            own,
+            Symbol=BOND,
+            LastQty=side.quantity,
+            LastPx=side.price,
+            SettlDate=side.settles,
+            SettlType=None,
         )
         await self.trader.expect("AR", TrdRptStatus=int(not is_new))
 
     async def iso(self, side, is_new):
         text = example(str(TODAY), delivers=self.sells).decode().replace("<CmonId>TRADE-1</CmonId>", "")
         text = text.replace("SELL-1" if self.sells else "BUY-1", side.reference).replace("5012.50", side.cash)
+        text = re.sub(f"(?s)(<SttlmDt>.*?){TODAY}", rf"\g<1>{side.settles}", text)
         (path := self.directory / "day.xml").write_text(text.replace(">50<", f">{side.quantity}<"))
         [line] = (await self.run("message", "in", path, "--json")).values["lines"]
-        assert line["outcome"] == ("entered" if is_new else "duplicate"), line
+        is_from_fix = self.stated[side.reference] == "fix"
+        assert line["outcome"] == ("entered" if is_new else "queued" if is_from_fix else "duplicate"), line
+        assert not is_from_fix or "REFE" in line.values()
 
     async def tasks(self):
         client, found = self.ledger.client, []
@@ -101,9 +114,9 @@ class Firm:
         elif what == "cancel":
             await self.ledger.do("cancel", instruction=terms.id, by=self.name)
         else:
-            await self.ledger.do(
-                what, instruction=terms.own_reference, by=self.name, legs=self.truth[terms.own_reference].legs
-            )
+            for name in sorted(self.truth.keys() & self.stated.keys()) if what == "compare" else [terms.own_reference]:
+                truth = {"legs": self.truth[name].legs, "settle_day": str(TODAY)}
+                await self.ledger.do("correct_instruction", instruction=name, by=self.name, **truth)
 
     async def work(self, generator):
         """Her list may be out of date."""
@@ -113,14 +126,15 @@ class Firm:
 
 
 async def trade_once(firms, interfaces, number, generator):
-    """Play one trade, or two equal ones, of which one side may have a wrong price. Return the quantity."""
+    """Play one trade, or two equal ones, of which one side may have a wrong price and date. Return the quantity."""
     count, steps = generator.choice((1, 1, 2)), []
     for copy in range(count):
         side, errs = Side(f"T{number}-{copy}", 1 + number, 10 + 2 * number), generator.choice((*firms, None, None))
         for firm, interface in zip(firms, interfaces, strict=True):
             own = firm.truth[name] = replace(side, reference=(name := side.reference + firm.name[-1]))
             stated = replace(own, price=own.price + (firm is errs))
-            steps += [partial(firm.state, interface, stated)] * generator.choice((1, 2))
+            stated = replace(stated, settles=TODAY + timedelta(firm is errs and generator.randrange(2)))
+            steps += [partial(firm.state, interface, generator.choice(INTERFACES), stated)] * generator.choice((1, 2))
     steps += [partial(firm.work, generator) for firm in firms * generator.randrange(3)]
     generator.shuffle(steps)
     for step in steps:
@@ -130,10 +144,16 @@ async def trade_once(firms, interfaces, number, generator):
             break
         firm, task = generator.choice(tasks)
         await firm.follow(*task)
+        if task[0] == "compare":  # Both check their records. A side that is still left over repeats an affirmed one.
+            await firms[firm.sells].follow(*task)
+            if ("compare", task[1].id) in [(what, terms.id) for what, terms, _ in await firm.tasks()]:
+                await firm.follow("affirm", *task[1:])  # The ledger must refuse this mistake.
+                await firm.follow("cancel", *task[1:])
     assert not tasks
     for firm in firms:
         while firm.seen:
             await firm.follow(*firm.seen.pop())
+        firm.truth.clear()
     return count * side.quantity
 
 
@@ -148,6 +168,8 @@ def cluster(tmp_path):
 async def test_no_trade_settles_twice(cluster, tmp_path, p2pledger, seed):
     generator, site = random.Random(seed), Site(cluster.directory, tmp_path, None)
     sells, buys = (directory_of(cluster, tmp_path / name, name) for name in (SELLER, BUYER))
+    async with connect(cluster.directory) as ledger:  # Every interface must default to the register's calendar.
+        (await ledger.do("set_calendar", by="CSDC", name="X", zone="UTC", weekend="", holidays="", **HOURS)).check()
     tenants = [site.tenant(x, session(x, [x], ["trade_capture"]), assets=[BOND, CASH]) for x in (SELLER, BUYER)]
     async with (
         connect(sells) as seller,

@@ -20,6 +20,7 @@ from p2pledger.client.api.amendments import AMENDING_OPERATIONS
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.deliveries import FEE_QUERY
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
+from p2pledger.client.api.own_sides import lacks_calendar, with_default_calendar
 from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.references import lookup_plan
 from p2pledger.client.api.resolver import Resolver
@@ -40,6 +41,7 @@ from p2pledger.primitives.schema.forms import Account, Operation
 from p2pledger.primitives.text.amounts import parse_amount
 
 if TYPE_CHECKING:
+    from p2pledger.primitives.responses.matching import DefaultCalendar
     from p2pledger.primitives.responses.trading import BookLine
 
 PlainCall: TypeAlias = Sequence[tuple[str, Mapping[str, Any]]]
@@ -68,6 +70,7 @@ class Lookups:
     def __init__(self) -> None:
         self.accounts: dict[str, bytes | None] = {}
         self.books: dict[str, BookLine | None] = {}
+        self.calendars: dict[bytes, DefaultCalendar] = {}
         self.keys: dict[bytes, list[Keypair] | None] = {}
 
 
@@ -132,7 +135,7 @@ class FastPath:
             pass
         finally:
             if not is_sound:
-                lookups.accounts, lookups.books, lookups.keys = {}, {}, {}
+                lookups.accounts, lookups.books, lookups.keys, lookups.calendars = {}, {}, {}, {}
         return [each if each and each.keypairs else None for each in prepared] if is_sound else [None] * len(calls)
 
     async def _build_all(
@@ -159,6 +162,11 @@ class FastPath:
             names.missed.clear()
             built = _build(calls[at], names, lookups)
             prepared[at] = None if names.missed else built
+        for call, built in zip(calls, prepared, strict=True):
+            for at, (name, fields) in enumerate(call):
+                if name == "instruct" and built and lacks_calendar(fields):
+                    operation = built.operations[at]
+                    built.operations[at] = await with_default_calendar(self._client, operation, lookups.calendars)
         return prepared
 
     async def _read_books(self, books: set[str], lookups: Lookups) -> dict[str, BookLine | None]:

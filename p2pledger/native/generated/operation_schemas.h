@@ -492,7 +492,13 @@ static const struct field FIELDS_52_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_BYTES, 0, 32, 32},
 };
-static const struct schema SCHEMAS_52[] = {{FIELDS_52_0, 1, 3, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_52_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_52[] = {{FIELDS_52_0, 1, 3, 0}, {FIELDS_52_1, 7, 4, 1}, {NULL, 0, 0, 0}};
 
 /* set_hold */
 static const struct field FIELDS_53_0[] = {

@@ -123,7 +123,7 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
         return 1;
     }
     if (operation->number == AFFIRM) {
-        if (!p2l_affirm_read(reader, &terms->affirm))
+        if (!p2l_affirm_read(reader, count - 1, &terms->affirm))
             return 0;
         operation->account = operation->other = terms->affirm.account;
         return 1;

@@ -337,6 +337,30 @@ static int wait_for_counterpart(struct p2l_dealings *dealings, struct p2l_instru
     return p2l_matching_wait(journal, row->id, mine) && keep_waiting(dealings, row, reason);
 }
 
+/* Whether the index of references may list an earlier instruction of this side, which Python then compares. */
+static int may_be_repeat(const struct p2l_state *state, const struct p2l_instruction *row)
+{
+    enum { ENTRY = INDEX_SUBJECT_BYTES + 6 };
+    uint8_t after[81] = {INDEX_PAGE, INDEX_REFERENCES}, subject[32];
+    struct p2l_cursor cursor;
+    struct p2l_span key, page;
+    if (p2l_state_width(state, SHARED) != sizeof after)
+        return 1;
+    p2l_side_subject(row->by, row->trade_day, (struct p2l_span){row->own_reference, row->own_reference_size}, subject);
+    memcpy(after + 2, subject, INDEX_SUBJECT_BYTES);
+    p2l_cursor_open(&cursor, state, SHARED, after, 2, after);
+    while (p2l_cursor_next(&cursor, &key, &page)) {
+        struct p2l_reader reader = p2l_reader_over(page);
+        const uint8_t *entry;
+        if (!p2l_read_versioned(&reader, 2) || !p2l_read_binary(&reader, 0, SIZE_MAX, &entry))
+            return 1;
+        for (; reader.data + reader.position - entry >= ENTRY; entry += ENTRY)
+            if (memcmp(entry, subject, INDEX_SUBJECT_BYTES) >= 0)
+                return memcmp(entry, subject, INDEX_SUBJECT_BYTES) == 0;
+    }
+    return 0;
+}
+
 /* A party instructs a trade, mostly with another one that it names; or a venue what was traded there. */
 static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruction *row)
 {
@@ -346,7 +370,7 @@ static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruct
         return 0;
     if (exists(state, INSTRUCTIONS, row->id))
         return p2l_decline(&dealings->rule, P2L_REASON_IDENTIFIER_USED, "");
-    if (!p2l_is_no_duplicate(state, row->id, row->trade_day))
+    if (!p2l_is_no_duplicate(state, row->id, row->trade_day) || (row->own_reference_size > 0 && may_be_repeat(state, row)))
         return 0;
     if (row->origin == ORIGIN_VENUE)
         return row->counterparty == NULL && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;
@@ -431,15 +455,14 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
 
 /* Removes an affirmed instruction from MATCHING. Python decides if the counterparty may have instructed the same trade
  * (settlement/near_matches.py). */
-static int strike(struct p2l_journal *journal, const struct p2l_instruction *row, uint64_t rules_version)
+static int strike(struct p2l_journal *journal, const struct p2l_instruction *row, uint64_t rules_version, int is_separate)
 {
     struct p2l_own_statement mine;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
     int count = read_legs(journal->state, row->id, legs, kinds);
     return count >= 0 && p2l_statement_make(&mine, row, legs, kinds, count, rules_version) &&
-           (rules_version < GATE_TRADES_SETTLE_ONCE ||
-            (row->own_reference_size == 0 && !p2l_matching_has_similar(journal->state, &mine))) &&
+           (rules_version < GATE_TRADES_SETTLE_ONCE || p2l_matching_affirm(journal, row, &mine, is_separate)) &&
            p2l_matching_strike(journal, row->id, &mine);
 }
 
@@ -512,7 +535,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
             p2l_instruction_reason(&row, "NMAT");
     } else {
         matches = memcmp(row.counterparty, operation->account, 32) == 0;
-        if (matches && !strike(journal, &row, dealings->rules_version))
+        if (matches && !strike(journal, &row, dealings->rules_version, operation->separate == 0xc3))
             return 0;
     }
     if (matches) {

@@ -75,7 +75,8 @@ static int compare_counted(const void *one, const void *other)
 struct fields {
     const uint8_t *by, *legs_digest;
     struct p2l_span reference, own_reference; /* the second is empty if it repeats the first */
-    uint64_t participants, outcome, settled_height;
+    struct p2l_span side;                     /* the own reference in any case */
+    uint64_t trade_day, participants, outcome, settled_height;
     int is_open_principal;
 };
 
@@ -105,16 +106,18 @@ static int read_fields(struct p2l_span value, struct fields *row)
         !skip(&reader, 2) || !p2l_read_text(&reader, 0, SIZE_MAX, &row->reference.data))
         return 0;
     row->reference.size = (size_t)(reader.data + reader.position - row->reference.data);
-    if (!skip(&reader, 5) || !p2l_read_bytes(&reader, 32, &row->legs_digest) || !skip(&reader, 1) ||
+    if (!p2l_read_uint(&reader, &row->trade_day) || !skip(&reader, 4) ||
+        !p2l_read_bytes(&reader, 32, &row->legs_digest) || !skip(&reader, 1) ||
         !p2l_read_uint(&reader, &processing) || !skip(&reader, 1) || !p2l_read_uint(&reader, &settlement) ||
         !skip(&reader, 2) || !p2l_read_uint(&reader, &row->participants) || !skip(&reader, 4) ||
         !p2l_read_head(&reader, &is_principal) || !skip(&reader, 8) || !p2l_read_fields(&reader, 2) ||
         !p2l_read_uint(&reader, &height))
         return 0;
     if (count >= 37) {
-        if (!skip(&reader, 5) || !p2l_read_text(&reader, 0, SIZE_MAX, &row->own_reference.data))
+        if (!skip(&reader, 5) || !p2l_read_text(&reader, 0, P2L_OWN_REFERENCE_MAX, &row->own_reference.data))
             return 0;
         row->own_reference.size = (size_t)(reader.data + reader.position - row->own_reference.data);
+        row->side = row->own_reference;
         if (is_same(row->own_reference, row->reference))
             row->own_reference.size = 0;
     }
@@ -243,6 +246,11 @@ static int note_instruction(struct update *update, const struct p2l_state *state
         if (text.size == 0 || is_same(text, i ? other->own_reference : other->reference))
             continue;
         p2l_sha256_tagged("p2pl.mt1", text.data, text.size, subject);
+        if (!note(update, INDEX_REFERENCES, subject, id, adds))
+            return 0;
+    }
+    if (row->side.size > 0 && !(is_same(row->side, other->side) && row->trade_day == other->trade_day)) {
+        p2l_side_subject(row->by, row->trade_day, row->side, subject);
         if (!note(update, INDEX_REFERENCES, subject, id, adds))
             return 0;
     }

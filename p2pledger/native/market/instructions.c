@@ -37,10 +37,23 @@ int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2
     return 1;
 }
 
-int p2l_affirm_read(struct p2l_reader *reader, struct p2l_affirm *operation)
+void p2l_side_subject(const uint8_t by[32], uint64_t trade_day, struct p2l_span own_reference, uint8_t subject[32])
 {
+    uint8_t text[40 + P2L_OWN_REFERENCE_MAX];
+    memcpy(text, by, 32);
+    p2l_store64(text + 32, trade_day);
+    for (size_t i = 0; i < own_reference.size; i++) {
+        const uint8_t letter = own_reference.data[i];
+        text[40 + i] = (uint8_t)(letter >= 'a' && letter <= 'z' ? letter - 'a' + 'A' : letter);
+    }
+    p2l_sha256_tagged("p2pl.mt1", text, 40 + own_reference.size, subject);
+}
+
+int p2l_affirm_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_affirm *operation)
+{
+    operation->separate = 0;
     return p2l_read_bytes(reader, 32, &operation->instruction) && p2l_read_bytes(reader, 32, &operation->account) &&
-           p2l_read_bytes(reader, 32, &operation->legs_digest);
+           p2l_read_bytes(reader, 32, &operation->legs_digest) && (field_count < 4 || p2l_read_head(reader, &operation->separate));
 }
 
 int p2l_settle_read(struct p2l_reader *reader, struct p2l_settle *operation)

@@ -22,8 +22,9 @@ int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2
 
 struct p2l_affirm {
     const uint8_t *instruction, *account, *legs_digest;
+    uint8_t separate; /* as it is encoded */
 };
-int p2l_affirm_read(struct p2l_reader *reader, struct p2l_affirm *operation);
+int p2l_affirm_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_affirm *operation);
 
 struct p2l_settle {
     const uint8_t *instruction, *by;
@@ -65,6 +66,8 @@ struct p2l_instruction {
 };
 /* The row that such an operation begins; 0 if its terms are too long for one. */
 int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct *operation);
+/* The `side_subject` of settlement/indexes.py. */
+void p2l_side_subject(const uint8_t by[32], uint64_t trade_day, struct p2l_span own_reference, uint8_t subject[32]);
 /* 0 if there is no such row, or not one of this form. */
 int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row);
 int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruction *row);

@@ -502,7 +502,8 @@ static int nearest_ordered(const struct p2l_state *state, const struct p2l_own_s
            compare_first(state, key, AT_REFERENCE, MOST_NEIGHBOURS, &mine->says, best);
 }
 
-int p2l_matching_has_similar(const struct p2l_state *state, const struct p2l_own_statement *mine)
+/* Whether `similar_counterparts` in match_index.py yields anything, or with `wants_all`, `waiting_counterparts`. */
+static int has_candidates(const struct p2l_state *state, const struct p2l_own_statement *mine, int wants_all)
 {
     const uint8_t *const references[4] = {NO_REFERENCE, ANY_REFERENCE, mine->reference, ANY_REFERENCE};
     struct p2l_cursor cursor;
@@ -513,6 +514,8 @@ int p2l_matching_has_similar(const struct p2l_state *state, const struct p2l_own
     p2l_cursor_open(&cursor, state, MATCHING, key, AT_REFERENCE, NULL);
     if (!p2l_cursor_next(&cursor, &found, &row))
         return 0;
+    if (wants_all)
+        return 1;
     for (int i = 0; i < 4; i++) {
         memcpy(key + AT_REFERENCE, references[i], 4);
         p2l_cursor_open(&cursor, state, MATCHING, key, i < 2 ? AT_CLASS : AT_TERMS, NULL);
@@ -521,6 +524,44 @@ int p2l_matching_has_similar(const struct p2l_state *state, const struct p2l_own
                 return 1;
     }
     return 0;
+}
+
+int p2l_matching_affirm(struct p2l_journal *journal, const struct p2l_instruction *row,
+                        const struct p2l_own_statement *mine, int is_separate)
+{
+    static const uint8_t TASK[2] = {0x91, 1};
+    const struct p2l_state *state = journal->state;
+    uint8_t key[81] = {AFFIRMED_SIDES}, due[41], record[2 + 9 + 3 + 32 * MAX_AFFIRMED_LISTED] = {0x93, 1}, *out = record + 2;
+    struct p2l_span found, kept = {key, 0};
+    uint64_t until_ms = 0;
+    digests_of(&mine->says, 0, NULL, key + 1);
+    memcpy(key + 17, mine->says.quantity_count > 0 ? mine->says.securities : mine->says.cash, 16);
+    if (p2l_state_width(state, SHARED) != sizeof key ||
+        (!is_separate && (p2l_state_get(state, SHARED, key, &found) || has_candidates(state, mine, row->own_reference_size > 0))))
+        return 0;
+    memcpy(key + 1, mine->parties, 16);
+    if (p2l_state_get(state, SHARED, key, &found)) {
+        struct p2l_reader reader = p2l_reader_over(found);
+        if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &until_ms) ||
+            !p2l_read_binary(&reader, 0, 32 * MAX_AFFIRMED_LISTED, &kept.data))
+            return 0;
+        kept = since(&reader, (size_t)(kept.data - reader.data));
+        if (kept.size > 32 * (MAX_AFFIRMED_LISTED - 1))
+            kept = since(&reader, reader.position - 32 * (MAX_AFFIRMED_LISTED - 1));
+    } else {
+        p2l_store64(due, row->expires_ms + 1);
+        due[8] = DUE_FORGET_AFFIRMED;
+        memcpy(due + 9, key + 1, 32);
+        if (!p2l_journal_put(journal, DUE, due, TASK, sizeof TASK))
+            return 0;
+    }
+    out += p2l_write_uint(out, until_ms > row->expires_ms ? until_ms : row->expires_ms);
+    *out++ = kept.size + 32 > UINT8_MAX ? 0xc5 : 0xc4;
+    if (kept.size + 32 > UINT8_MAX)
+        *out++ = (uint8_t)((kept.size + 32) >> 8);
+    *out++ = (uint8_t)(kept.size + 32);
+    out = append(append(out, kept), (struct p2l_span){row->id, 32});
+    return p2l_journal_put(journal, SHARED, key, record, (size_t)(out - record));
 }
 
 /* Both layouts -------------------------------------------------------------------------------------------------- */

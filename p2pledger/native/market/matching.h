@@ -40,8 +40,9 @@ int p2l_matching_take(struct p2l_journal *journal, const struct p2l_own_statemen
 /* The waiting instruction that agrees in most fields, and the ISO name of the first one that differs. As above. */
 int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32],
                          const char **reason);
-/* Whether `similar_counterparts` in match_index.py yields anything. */
-int p2l_matching_has_similar(const struct p2l_state *state, const struct p2l_own_statement *mine);
+/* As `record_affirmed` in near_matches.py. 0 if `find_own_side` has anything to compare. */
+int p2l_matching_affirm(struct p2l_journal *journal, const struct p2l_instruction *row,
+                        const struct p2l_own_statement *mine, int is_separate);
 /* Puts an instruction where its counterpart will look, or takes it away from there. */
 int p2l_matching_wait(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine);
 int p2l_matching_strike(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine);

@@ -256,6 +256,15 @@ def _instructions(source: Source, *, with_followers: bool = True) -> Iterator[Ro
     return _instructed(source, ((at, key, row) for at, key, row in found if _shows_instruction(source, at, key)))
 
 
+def _own_references(source: Source) -> Iterator[Row]:
+    """A table of their own keeps the released schema of ``instructions``, whose exports must still verify."""
+    changes = source.index.rows_between(Table.INSTRUCTIONS, source.selection.first, source.selection.last)
+    for height, key, data in changes:
+        if data and (row := InstructionRow.decode(data)).own_reference and _shows_instruction(source, height, key):
+            if Books(source.index.at(height - 1)).row(InstructionRow, key) is None:
+                yield height, key.hex(), row.by.hex(), row.own_reference
+
+
 def _with_followers(source: Source, changes: Iterable[_Instructed]) -> Iterator[_Instructed]:
     """Yield the changed instructions, adding the other side of a matched pair if its reported reason changed too.
 
@@ -486,6 +495,12 @@ _ALL: Final = (
         _INSTRUCTION,
         _instructions,
         read_earlier=partial(_instructions, with_followers=False),
+    ),
+    DataTable(
+        "own_references",
+        "the own reference of an instruction, in the block of its entry",
+        "instruction_id account own_reference",
+        _own_references,
     ),
     DataTable(
         "legs",

@@ -92,6 +92,12 @@ def own_reference_salt(reference: str) -> bytes:
     return sha256(b"sese.023" + ((key.lstrip("0") or "0") if key.isdecimal() else key).encode()).digest()[:16]
 
 
+def fit_own_reference(text: str) -> str:
+    """Shorten an identifier to 35 bytes. A digest replaces its beginning, so that different ones stay different."""
+    data = text.encode()
+    return text if len(data) <= 35 else f"{sha256(data).hexdigest()[:10]}~{data[-24:].decode(errors='ignore')}"
+
+
 _SETTLEMENT_ARTICLE: Final = ArticleTerms(12, "parties instruct, affirm and settle trades of their own")
 
 
@@ -119,7 +125,9 @@ class Instruct(Operation):
     settle_day: Day
     """The intended settlement date."""
     calendar: Annotated[str, within(0, 16)]
-    """The market's calendar. Without one, every UTC day is a business day and has no cut-off."""
+    """The market's calendar. Without one, every UTC day is a business day and has no cut-off. With an own reference,
+    commands and the library default to the calendar of the security's register.
+    """
     tolerance: Annotated[Amount, in_smallest_units(of="legs")]
     """How far a cash amount of the counterparty may differ and still match. The smaller of both tolerances applies."""
     leg_count: Annotated[int, within(1, MAX_LEGS)]
@@ -127,7 +135,7 @@ class Instruct(Operation):
     legs: Annotated[tuple[Leg, ...], within(0, _MAX_LEGS_PER_OPERATION)]
     """The movements; the giver delivers to the taker."""
     own_reference: Annotated[str, within(0, 35), since(7)] = ""
-    """The sender's own reference, which matching ignores. Unless a salt is given, a repeat of it is refused."""
+    """The sender's own reference, which matching ignores. A repeat of it is refused."""
 
     @property
     def id(self) -> bytes:
@@ -177,6 +185,8 @@ class Affirm(Operation):
     """The participant that affirms: the counterparty, or a deliverer."""
     legs: Digest
     """The digest of the dates and all legs, as ``p2pledger instruction show`` prints it."""
+    separate: Annotated[bool, since(7)] = False
+    """Declares that the account has not instructed this trade itself, though it may have instructed similar ones."""
 
 
 @dataclass(frozen=True, slots=True)

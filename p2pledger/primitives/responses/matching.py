@@ -55,3 +55,11 @@ class TradeBreaks:
 
     lines: tuple[TradeBreak, ...]
     next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class DefaultCalendar:
+    """The calendar of an asset's register, or "" if it has none. An unknown asset is no security."""
+
+    name: str
+    is_security: bool

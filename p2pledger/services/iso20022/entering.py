@@ -37,7 +37,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.fails import AllowPartial, part_id
-from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Origin, SetHold
+from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Origin, SetHold, fit_own_reference
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
@@ -66,6 +66,7 @@ _CALENDAR_TABLES: Final = (Table.REGISTERS, Table.CALENDARS)
 _CODES: Final[Mapping[int, str]] = {
     Reason.BAD_VALUE_DATE: "DDAT",
     Reason.BEFORE_WINDOW: "DTRD",
+    Reason.IDENTIFIER_USED: "REFE",
     Reason.LATE: "LATE",
     Reason.UNKNOWN_ACCOUNT: "SAFE",
     Reason.UNAUTHORISED: "SAFE",
@@ -325,9 +326,7 @@ class Gateway:
             what = f"the ledger cannot honour SttlmParams/{request.gross_only}"
             raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
         terms = request.common_id, request.trade_day, request.settle_day, calendar
-        own_reference = request.tx_id.encode()[:35].decode(errors="ignore") * Gate.TRADES_SETTLE_ONCE.applies(
-            self.rules_version
-        )
+        own_reference = fit_own_reference(request.tx_id) * Gate.TRADES_SETTLE_ONCE.applies(self.rules_version)
         return Instruct(own, _salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs, own_reference)
 
     async def _is_netted(self, calendar: str) -> bool:

@@ -759,10 +759,11 @@ class Room:
         trade_day = self.today
         if self.stage.rules_version >= 5 and (settle_day < trade_day or zlib.crc32(salt) % 16 == 0):
             trade_day = settle_day = self.today - (1, 1, 2, 5, 40)[zlib.crc32(salt) % 5]  # Instructed late.
+        own = salt.hex()[-6:] * (self.stage.rules_version >= 7 and zlib.crc32(salt) % 3 == 0)
         return instructions.Instruct(
-            by, salt, origin, counterparty, "", trade_day, settle_day,
+            by, salt, origin, counterparty, own * (zlib.crc32(salt) % 2), trade_day, settle_day,
             self.pick(("", "", "", "", "", "", "A", "B", "C")), 0, max(1, announced), tuple(legs),
-            salt.hex()[-6:] * (self.stage.rules_version >= 7 and zlib.crc32(salt) % 3 == 0),
+            own,
         )  # fmt: skip
 
     def answer(self) -> Operation:
@@ -771,6 +772,8 @@ class Room:
         if theirs.counterparty not in self.signs:
             return replace(theirs, salt=self.salt())
         reference = "" if not self.one_in(4) else "other"
+        if theirs.own_reference and theirs.id[0] % 4:  # A break, which an affirmation replaces by the common reference.
+            theirs, reference = replace(theirs, settle_day=theirs.settle_day + 1), theirs.reference
         return replace(theirs, by=theirs.counterparty, counterparty=theirs.by, salt=self.salt(), reference=reference)
 
     def one(self, wanted: Callable[[InstructionRow], bool]) -> bytes | None:
@@ -812,7 +815,8 @@ class Room:
             return self.instruct()
         row = self.books.row(InstructionRow, identifier)
         digest = bytes(32) if row is None or self.one_in(12) else row.legs_digest
-        return instructions.Affirm(identifier, self.part_of(identifier, silent=True), digest)
+        is_separate = self.stage.rules_version >= 7 and identifier[0] % 8 == 0
+        return instructions.Affirm(identifier, self.part_of(identifier, silent=True), digest, is_separate)
 
     def correct_instruction(self) -> Operation:
         identifier = self.one(lambda row: row.processing is Processing.ACCEPTED and not row.matched)

@@ -23,7 +23,10 @@ def test_instructions_are_rejected_or_time_out():
         rejected, ignored, agreed = (instruct("alice", dvp(), "bob", salted=room.salt(), **dates) for _ in range(3))
         send([rejected, ignored, agreed, affirm(agreed, "bob")])
         send([Cancel(each.id, account("bob")) for each in (rejected, agreed)])
+        pairs = ("alice", dvp(), "bob"), ("bob", dvp(price=9), "alice")
+        sale, purchase = (instruct(*each, salted=room.salt(), reference="T", **dates) for each in pairs)
+        send([sale, purchase, affirm(sale, "bob")])
     for _ in range(25):
         send(walker.draw(), days=4)
     walker.finish()
-    assert all(walker.tally.others[f"instructions: {outcome}"] for outcome in ("rejected", "timed out"))
+    assert all(walker.tally.others[f"instructions: {outcome}"] for outcome in ("rejected", "replaced", "timed out"))

@@ -60,6 +60,7 @@ def test_all_formats_have_the_same_rows_and_the_types_that_dry_prints(run: Comma
         is_empty = table["name"].startswith(
             (
                 "obligations",
+                "own_references",
                 "executions",
                 "program",
                 "cross_ledger",

@@ -166,3 +166,11 @@ def test_an_instruction_that_lacks_an_affirmation_does_not_only_wait_for_its_tim
         part.path.write_bytes(b"".join(lines[:1] + lines[2:]))
         with pytest.raises(PeerFault, match="in row 1"):
             check_part(past, last, table, part)
+
+
+def test_each_own_reference_is_exported_once(days):
+    sale, purchase = (replace(x, own_reference=own) for x, own in zip(pair("OWN", 1_000, ALICE), "AB", strict=True))
+    days.block(at(TODAY, 9), ([sale], "alice"), ([purchase], "bob"))
+    finish(days)
+    found = sorted((row["own_reference"], row["instruction_id"]) for row in read(days, "own_references"))
+    assert found == [("A", sale.id.hex()), ("B", purchase.id.hex())]

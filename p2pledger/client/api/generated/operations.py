@@ -100,6 +100,7 @@ class Operations(Generic[_T]):
         instruction: str | bytes | int,
         account: str | bytes,
         legs: str | bytes,
+        separate: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Affirms all legs of an instruction for one account."""

@@ -45,7 +45,7 @@ from p2pledger.market.features.settlement.fails.outages import extended, note_de
 from p2pledger.market.features.settlement.fails.waiting import forget_blocked
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.match_index import Search
-from p2pledger.market.features.settlement.near_matches import differing_fields, find_own_side
+from p2pledger.market.features.settlement.near_matches import differing_fields, find_own_side, record_affirmed
 from p2pledger.market.features.settlement.rows import (
     MAX_UNMATCHED_DAYS,
     SUPERSEDED,
@@ -347,18 +347,22 @@ def match_instruction(books: Books, place: BlockContext, identifier: bytes, row:
     put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule=""))
 
 
-def match_affirmed(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def match_affirmed(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
+) -> None:
     """Match an instruction that its counterparty has affirmed, with the counterparty's own side if that waits."""
     stop_waiting(books, identifier, row)
     if place.has(Gate.TRADES_SETTLE_ONCE):
         statement = statement_of(books, identifier, row)
-        own = find_own_side(books, place, identifier, row, statement)
+        own = None if is_separate else find_own_side(books, place, row, statement)
         if own and set(differing_fields(statement, own[1])) - {"reference"}:
             close(books, own[0], require_instruction(books, own[0]), Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
         elif own:
             match_index.remove(books, *own)
             _join(books, place, identifier, row, own[0])
             return
+        else:
+            record_affirmed(books, identifier, row, statement)
     match_instruction(books, place, identifier, row)
 
 

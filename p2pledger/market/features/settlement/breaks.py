@@ -17,15 +17,23 @@ from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.market.features.settlement.match_index import waiting_counterparts
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
-from p2pledger.market.features.settlement.near_matches import Side, affirmed_sides, distance, is_booked
+from p2pledger.market.features.settlement.near_matches import Side, affirmed_rivals, distance, rival_group
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing, require_instruction
 from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import page_of
+from p2pledger.market.reading.days import calendar_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind, asset_text
-from p2pledger.primitives.responses.matching import Difference, InstructionTerms, TradeBreak, TradeBreaks
+from p2pledger.primitives.responses.matching import (
+    DefaultCalendar,
+    Difference,
+    InstructionTerms,
+    TradeBreak,
+    TradeBreaks,
+)
 from p2pledger.primitives.responses.views import LegLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
@@ -71,6 +79,15 @@ class Breaks:
     def __init__(self, read: Reading) -> None:
         self._read = read
         self._pairs: dict[object, dict[bytes, Side]] = {}
+        self._rivals: dict[bytes, bytes] = {}
+
+    def rival(self, identifier: bytes, row: InstructionRow) -> bytes:
+        """Return an instruction of the counterparty that may be the same trade; empty if it can safely affirm."""
+        if not self._read.place.has(Gate.TRADES_SETTLE_ONCE):
+            return b""
+        if (line := self.line(identifier, row)) is None:
+            return self._rivals.get(identifier, b"")
+        return line.theirs.id if line.is_duplicate or any(x.field != "reference" for x in line.differences) else b""
 
     def line(self, identifier: bytes, row: InstructionRow) -> TradeBreak | None:
         """Return the break of an instruction that the reader may see, as its sender sees it; None if it has none."""
@@ -100,11 +117,17 @@ class Breaks:
             for by, other in (accounts, accounts[::-1])
         )
         pairs = _pair(left, right) if left and right else {}
-        for sides in (left, right):
-            rest = [side for side in sides if side[0] not in pairs]
-            groups = {(side.securities, side.trade_day): side for _, side in rest}.values()
-            if affirmed := [x for side in groups for x in affirmed_sides(books, side) if is_booked(books, x[0])]:
-                pairs |= _pair(rest, affirmed)
+        groups: dict[bytes, list[Side]] = {}
+        for side in (*left, *right):
+            groups.setdefault(rival_group(side[1]), []).append(side)
+        for sides in groups.values():
+            affirmed = affirmed_rivals(books, sides[0][1])
+            if rivals := [*dict(groups.get(rival_group(sides[0][1], reverse=True), ())), *affirmed]:
+                self._rivals |= dict.fromkeys(dict(sides), rivals[0])
+            for day in {row.trade_day for row in affirmed.values() if row}:
+                if rest := [side for side in sides if side[0] not in pairs and side[1].trade_day == day]:
+                    rows = [(key, row) for key, row in affirmed.items() if row and row.trade_day == day]
+                    pairs |= _pair(rest, [(key, statement_of(books, key, row)) for key, row in rows])
         return pairs
 
     def _text(self, terms: InstructionTerms, field: str) -> str:
@@ -153,3 +176,9 @@ def trade_breaks(read: Reading, fields: Fields) -> TradeBreaks:
                 yield line
 
     return TradeBreaks(*page_of(lines(), lambda line: line.ours.id, after))
+
+
+def default_calendar(read: Reading, fields: Fields) -> DefaultCalendar:
+    """The calendar that every interface gives a side in this security, unless it names one."""
+    row = read.books.asset(asset := fields.binary("asset", 16))
+    return DefaultCalendar(calendar_of(read.version, asset[12:]).name, bool(row and row.kind is AssetKind.SECURITY))

@@ -43,7 +43,7 @@ from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.near_matches import AffirmedSide, forget_affirmed
+from p2pledger.market.features.settlement.near_matches import AffirmedSides, forget_affirmed
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
 from p2pledger.market.features.settlement.unmatched import (
@@ -58,6 +58,7 @@ from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import (
     Account,
+    AssetName,
     Blob,
     Number,
     Reference,
@@ -73,7 +74,7 @@ SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
-        AffirmedSide,
+        AffirmedSides,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
         *(Blocked, Review),
@@ -100,6 +101,7 @@ SETTLEMENT: Final = Feature(
         View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Tells.OWN),
         View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Tells.OWN),
         View("trade_breaks", breaks.trade_breaks, (Account("party"), Reference("after", optional=True)), Tells.OWN),
+        View("default_calendar", breaks.default_calendar, (AssetName("asset"),), Tells.PUBLIC),
         View("forecast", views.forecast, _INSTRUCTION, Tells.OWN),
         View("instructions", views.instructions, (_PARTY, *_PAGE), Tells.OWN),
         View(

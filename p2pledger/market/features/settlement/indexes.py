@@ -26,6 +26,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.asset_indexes import by_asset, without_money
 from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
+from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.netting import NettingMode
 
 OUTCOMES: Final = ("pending", "failing", "settled", "cancelled")
@@ -56,6 +57,16 @@ def reference_subject(reference: str) -> bytes:
     return tagged_hash(MATCHING_TAG, reference.encode())
 
 
+def side_subject(side: Instruct | InstructionRow) -> bytes:
+    return tagged_hash(MATCHING_TAG, side.by + side.trade_day.to_bytes(8) + side.own_reference.encode().upper())
+
+
+def _references(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
+    yield from map(reference_subject, sorted({row.reference, row.own_reference} - {""}))
+    if row.own_reference:
+        yield side_subject(row)
+
+
 def outcome_of(row: InstructionRow) -> int:
     """Return the position of an instruction's outcome in ``OUTCOMES``."""
     return len(OUTCOMES) - 1 if row.processing > Processing.ACCEPTED else int(row.settlement)
@@ -64,9 +75,7 @@ def outcome_of(row: InstructionRow) -> int:
 PARTICIPATIONS: Final = Index(0, AffirmationRow, lambda books, key, row: (key[32:],))
 """All instructions by participant. The key of an affirmation begins with its instruction."""
 OPEN_INSTRUCTIONS: Final = Index(1, InstructionRow, _accounts_if_open)
-REFERENCES: Final = Index(
-    2, InstructionRow, lambda books, key, row: map(reference_subject, sorted({row.reference, row.own_reference} - {""}))
-)
+REFERENCES: Final = Index(2, InstructionRow, _references)
 SETTLED_INSTRUCTIONS: Final = Index(3, InstructionRow, _height_if_settled)
 OUTCOME_COUNTS: Final = Index(4, InstructionRow, lambda books, key, row: (row.by + bytes((outcome_of(row),)),), 0)
 INSTRUCTIONS_BY_ASSET: Final = by_asset(32, InstructionRow, _securities_if_open, followed=LegRow)

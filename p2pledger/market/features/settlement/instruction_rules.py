@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -30,6 +31,8 @@ from p2pledger.market.features.settlement.agreement import (
 from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.market.features.settlement.fees import digest_for
+from p2pledger.market.features.settlement.indexes import REFERENCES, side_subject
+from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_earlier_attempt
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
@@ -58,6 +61,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.unmatched import with_expiry
 from p2pledger.market.features.settlement.unusual import has_unusual_legs
+from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
@@ -105,8 +109,25 @@ class InstructRule:
         if books.row(InstructionRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, identifier)
+        if operation.own_reference:
+            _require_no_repeat(books, place, operation)
         row = _begin(books, place, identifier, operation)
         take_legs(books, place, identifier, row, operation.legs)
+
+
+def _require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -> None:
+    """Refuse a side that an earlier block has under another salt, as when it comes through two interfaces.
+
+    The terms must be equal too, because a firm's systems may number their trades independently.
+    """
+    subject, digest = side_subject(operation), operation.digest
+    for part in islice(key_parts(books.state, REFERENCES, subject, b""), MAX_SIMILAR):
+        place.effort.is_unusual = True
+        for key, row in islice(books.rows(InstructionRow, part), 2):
+            is_same = (side_subject(row), row.counterparty) == (subject, operation.counterparty)
+            is_same &= len({row.reference, operation.reference} - {""}) < 2
+            if is_same and digest in (row.legs_digest, row.first_digest):
+                raise Refused(Reason.IDENTIFIER_USED, f"it repeats instruction {key.hex()[:16]}")
 
 
 def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
@@ -202,7 +223,8 @@ class AffirmRule:
     needs       an accepted instruction that is not locked; the digest of its dates and all of its legs, which from
                 rules version 5 on may omit other parties' fees
     changes     the participant's affirmation; the instruction is matched if it was waiting for this one. From rules
-                version 7 on, it is paired with the counterparty's own unmatched instruction of equal terms
+                version 7 on, it is paired with the counterparty's own unmatched instruction of equal terms, unless
+                it is declared a separate trade
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
                 bad_legs, bad_netting, expelled, over_limit, ambiguous_affirmation
     """
@@ -240,7 +262,7 @@ class AffirmRule:
         elif not row.counterparty:
             match_if_all_agree(books, place, identifier, row)
         elif operation.account == row.counterparty:
-            match_affirmed(books, place, identifier, row)
+            match_affirmed(books, place, identifier, row, is_separate=operation.separate)
         else:
             put_instruction(books, identifier, row)
 

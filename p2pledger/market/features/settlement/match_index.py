@@ -281,8 +281,12 @@ def _most_similar(mine: Statement, rows: Iterator[_Row]) -> tuple[bytes, str] | 
 
 def waiting_counterparts(books: Books, mine: Statement) -> Iterator[tuple[bytes, Statement]]:
     """Yield the identifier and terms of each unmatched instruction that the counterparty has with the sender."""
+    return waiting_between(books, mine.parties_digest(reverse=True))
+
+
+def waiting_between(books: Books, parties_digest: bytes) -> Iterator[tuple[bytes, Statement]]:
     for reference in (_NO_REFERENCE, _ANY_REFERENCE):
-        for key, other in books.rows(Statement, _parties(mine, reverse=True) + reference):
+        for key, other in books.rows(Statement, MARKER + parties_digest[:10] + reference):
             yield key[32:], other
 
 

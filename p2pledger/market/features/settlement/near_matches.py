@@ -1,16 +1,17 @@
-"""Near matches: two instructions that probably describe one trade, and so must not both be affirmed.
+"""Keeps two instructions that may describe one trade from both being affirmed.
 
-Apart from their references, they differ in at most one term (``distance``). Before a counterparty affirms an
-instruction, ``find_own_side`` looks for such an instruction of its own:
+A trade settles twice only if each side affirms the other's instruction. So an instruction's *rivals* are those that its
+counterparty has sent in the same securities and direction, and that are unmatched or were affirmed by its sender.
+No task asks to affirm an instruction with a rival. Unless an affirmation declares a separate trade:
 
-    the affirming account has instructed                     the affirmation
-    exactly one with its common reference                    replaces that one
-    exactly one with equal terms                             matches the two
-    several with equal terms, or a near match                is refused
-    a near or equal one, which the sender has affirmed       is refused, if both have own references
+    the affirming account has                         the affirmation
+    one unmatched rival with its common reference     replaces that one
+    one unmatched rival with equal terms              matches the two
+    any other rival, or too many rows to search       is refused
 
-A refusal blocks no trade, since the account can still instruct its side. For an instruction with an own reference the
-search is complete. For others it reads a few rows, which the core reads too (``p2l_matching_has_similar``).
+Released programs give no own references, and cannot declare a separate trade. Such an instruction is refused only for
+an equal affirmed rival, or a near match (``distance``) among a few rows. The core (``p2l_matching_affirm``) decides the
+affirmations that have nothing to compare.
 """
 
 from __future__ import annotations
@@ -27,34 +28,37 @@ from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, State
 from p2pledger.market.features.settlement.rows import InstructionRow, Processing
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
-from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_COMPARED: Final = 1_024
-"""The limit on the unmatched instructions, and on the affirmed ones, with which an affirmation is compared."""
+"""The limit on the unmatched instructions with which an affirmation is compared."""
+MAX_AFFIRMED_LISTED: Final = 16
 Side = tuple[bytes, Statement]
 
 
 @dataclass(frozen=True, slots=True)
-class AffirmedSide(PartRow):
-    """The terms of an instruction with an own reference that its counterparty affirmed, instead of instructing.
+class AffirmedSides(PartRow):
+    """Records that an account has affirmed another's instructions, keyed by ``rival_group``.
 
-    Its key is ``_group`` and half of the identifier. It stays while the other side can still be instructed.
+    It stays while the account can still instruct the same trades. ``instructions`` joins the latest identifiers.
     """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 222
 
-    instruction: bytes
-    statement: bytes
+    until_ms: int
+    instructions: bytes
 
 
-def _group(statement: Statement, *, reverse: bool) -> bytes:
-    values = statement.parties_digest(reverse=reverse), statement.securities, statement.trade_day
-    return tagged_hash(MATCHING_TAG, encode(values))[:16]
+def rival_group(statement: Statement, *, reverse: bool = False) -> bytes:
+    """Return the key of a side's parties, securities and direction. With ``reverse``, return that of its rivals."""
+    return statement.parties_digest(reverse=not reverse)[:16] + _subject(statement)
+
+
+def _subject(statement: Statement) -> bytes:
+    return (statement.securities if statement.quantities else statement.cash)[:16]
 
 
 def differing_fields(one: Statement, other: Statement) -> list[str]:
@@ -83,30 +87,31 @@ def _have_same_price(one: Statement, other: Statement) -> bool:
     return abs(sum(one.amounts) * other_quantity - sum(other.amounts) * quantity) < quantity + other_quantity
 
 
-def affirmed_sides(books: Books, statement: Statement) -> Iterator[Side]:
-    """Yield the counterparty's instructions, of the same securities and trade date, that the sender has affirmed."""
-    for _, row in books.rows(AffirmedSide, AffirmedSide.prefix(_group(statement, reverse=True))):
-        yield row.instruction, Statement.decode(row.statement)
+def affirmed_rivals(books: Books, statement: Statement) -> dict[bytes, InstructionRow | None]:
+    """Return the latest of the counterparty's instructions that the sender has affirmed, unless they are cancelled.
+
+    The row is None for a retired one, and for a cancelled one that stands for those which no longer fit the list.
+    """
+    record = books.row(AffirmedSides, AffirmedSides.key(rival_group(statement, reverse=True)))
+    listed, rivals = record.instructions if record else b"", dict[bytes, InstructionRow | None]()
+    for at in reversed(range(0, len(listed), 32)):
+        row = books.row(InstructionRow, identifier := listed[at : at + 32])
+        if row is None or row.processing is Processing.ACCEPTED or row.rule.startswith("replaced by"):
+            rivals[identifier] = row
+    return rivals or ({listed[:32]: None} if len(listed) == 32 * MAX_AFFIRMED_LISTED else {})
 
 
-def is_booked(books: Books, identifier: bytes, *, if_retired: bool = False) -> bool:
-    """Return whether an instruction has settled or may settle, itself or as its allocations or novated sides."""
-    row = books.row(InstructionRow, identifier)
-    return if_retired if row is None else (row.processing is Processing.ACCEPTED or row.rule.startswith("replaced by"))
+def find_own_side(books: Books, place: BlockContext, row: InstructionRow, statement: Statement) -> Side | None:
+    """Return the counterparty's own instruction of a trade that it affirms, if it has one.
 
-
-def find_own_side(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
-) -> Side | None:
-    """Return the counterparty's own instruction of a trade that it affirms, or note that it has none.
-
-    Refuse with ``ambiguous_affirmation`` if it may have one.
+    Refuse with ``ambiguous_affirmation`` if that is in doubt.
     """
     if row.own_reference:
         sides = dict(_bounded(place, match_index.waiting_counterparts(books, statement)))
     else:
         sides = dict(match_index.similar_counterparts(books, statement))
-    place.effort.is_unusual |= bool(row.own_reference or sides)
+    record = books.row(AffirmedSides, AffirmedSides.key(rival_group(statement, reverse=True)))
+    place.effort.is_unusual |= bool(sides or record)
     near = [side for side in sides.items() if distance(statement, side[1]) is not None]
     equal = [side for side in near if set(differing_fields(statement, side[1])) <= {"reference"}]
     same = [side for side in near if statement.reference and side[1].reference == statement.reference]
@@ -118,20 +123,23 @@ def find_own_side(
         return same[0]
     if len(equal) == 1:
         return equal[0]
-    if row.own_reference and not near:
-        affirmed = _bounded(place, affirmed_sides(books, statement))
-        near = [
-            side
-            for side in affirmed
-            if distance(statement, side[1]) is not None and is_booked(books, side[0], if_retired=True)
-        ]
-    if near:
-        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it resembles your instruction {near[0][0].hex()[:16]}")
+    rivals, affirmed = [side[0] for side in near], affirmed_rivals(books, statement)
+    rivals += [key for key, other in affirmed.items() if other and other.legs_digest == row.legs_digest]
     if row.own_reference:
-        key = _group(statement, reverse=False) + identifier[:16]
-        books.put(AffirmedSide, AffirmedSide.key(key), AffirmedSide(identifier, statement.encode()))
-        schedule(books, max(row.expires_ms, place.time_ms) + 1, DueKind.FORGET_AFFIRMED, key)
+        rivals += [*(key for key, other in sides.items() if _subject(other) == _subject(statement)), *affirmed]
+    if rivals:
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it may be your instruction {rivals[0].hex()[:16]}")
     return None
+
+
+def record_affirmed(books: Books, identifier: bytes, row: InstructionRow, statement: Statement) -> None:
+    """Make an instruction that its counterparty has affirmed a rival of the counterparty's instructions."""
+    key = AffirmedSides.key(group := rival_group(statement))
+    if (record := books.row(AffirmedSides, key)) is None:
+        schedule(books, row.expires_ms + 1, DueKind.FORGET_AFFIRMED, group)
+        record = AffirmedSides(0, b"")
+    listed = (record.instructions + identifier)[-32 * MAX_AFFIRMED_LISTED :]
+    books.put(AffirmedSides, key, AffirmedSides(max(record.until_ms, row.expires_ms), listed))
 
 
 def _bounded(place: BlockContext, sides: Iterable[Side]) -> Iterator[Side]:
@@ -145,12 +153,16 @@ def _bounded(place: BlockContext, sides: Iterable[Side]) -> Iterator[Side]:
 
 
 def forget_affirmed(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: forgets the terms of an affirmed instruction, once no repeat of it waits."""
-    if (row := books.row(AffirmedSide, AffirmedSide.key(reference))) is None:
+    """Scheduled task: forgets a group's affirmed instructions, once they have expired and no rival can be waiting."""
+    if (record := books.row(AffirmedSides, AffirmedSides.key(reference))) is None:
         return 1
-    statement = Statement.decode(row.statement)
-    if any(distance(statement, other) is not None for _, other in match_index.similar_counterparts(books, statement)):
-        schedule(books, place.time_ms + DAY_MS, DueKind.FORGET_AFFIRMED, reference)
+    is_needed, legs = place.time_ms <= record.until_ms, 0
+    for _, other in () if is_needed else match_index.waiting_between(books, reference):
+        legs += len(other.quantities) + len(other.amounts)
+        if is_needed := _subject(other) == reference[16:] or legs > MAX_COMPARED:
+            break
+    if is_needed:
+        schedule(books, max(record.until_ms + 1, place.time_ms + DAY_MS), DueKind.FORGET_AFFIRMED, reference)
     else:
-        books.put(AffirmedSide, AffirmedSide.key(reference), None)
-    return len(statement.quantities) + len(statement.amounts)
+        books.put(AffirmedSides, AffirmedSides.key(reference), None)
+    return 1 + legs // LEGS_IN_BASE_COST

@@ -105,13 +105,18 @@ def _instruction_tasks(
             yield TaskLine(
                 "correct_instruction", identifier, row.by, deadline_ms, f"{about} differs from {theirs}: {values}"
             )
-    is_broken = found and (found.is_duplicate or any(each.field != "reference" for each in found.differences))
     takes_part = False
     for account, said in participants_of(books, identifier):
         if account not in accounts:
             continue
         takes_part = True
-        if not said.affirmed and not (is_broken and account == row.counterparty):
+        if account == row.counterparty and (rival := breaks.rival(identifier, row)):
+            if not found or found.is_duplicate:  # Otherwise its own side has the task.
+                own = books.row(InstructionRow, rival)
+                name = (own and (own.own_reference or own.reference)) or rival.hex()[:8]
+                what = f"{about} may be the same trade as your {name}; if so, affirming it settles the trade twice"
+                yield TaskLine("compare", identifier, account, deadline_ms, what)
+        elif not said.affirmed:
             what = f"{about} waits to be affirmed{_difference(read, identifier, row, account)}"
             yield TaskLine("affirm", identifier, account, deadline_ms, what)
         if said.held:

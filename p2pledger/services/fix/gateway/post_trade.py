@@ -16,7 +16,7 @@ from p2pledger.client.api.client import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
-from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, fit_own_reference
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.responses.views import InstructionStatement
@@ -286,7 +286,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     legs = Leg(seller, buyer, security, quantity), Leg(buyer, seller, money, cash)
     own_reference = ""
     if not market.is_venue and await market.has_rule(Gate.TRADES_SETTLE_ONCE):
-        own_reference = report[Tag.TradeReportID].encode()[-_MAX_REFERENCE_BYTES:].decode(errors="ignore")
+        own_reference = fit_own_reference(report[Tag.TradeReportID])
     terms = reference, trade_day, settle_day, calendar.name
     return Instruct(by, salt, origin, counterparty, *terms, 0, len(legs), legs, own_reference)
 

@@ -47,7 +47,7 @@ DELETED_WHEN_FINISHED = {
     "approvals": "ApprovalRow ApprovalStep AccountApproval ApprovalUsage",
     "drafts": "DraftRow AccountDraft OpenDrafts",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
-    "settlement": "Statement AffirmedSide Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
+    "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
     " Blocked Review",
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate",

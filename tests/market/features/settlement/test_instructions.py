@@ -391,7 +391,7 @@ def test_after_it_is_matched_both_are_needed() -> None:
     assert (row.processing, row.reason, row.cancels) == (Processing.ACCEPTED, IsoReason.CANI, 1)
     world.do(Cancel(identifier, account("bob")), "bob")
     assert state(world, identifier).processing is Processing.CANCELLED
-    assert queue(world) == []
+    assert [item.kind for item in queue(world)] == [DueKind.FORGET_AFFIRMED]
 
 
 def test_a_third_account_that_gives_has_no_say_in_it() -> None:

@@ -1,14 +1,22 @@
 """Own references, affirmations of a trade that one has also instructed, and corrections."""
 
+import random
 from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.settlement.near_matches import AffirmedSide
+from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, AffirmedSides
 from p2pledger.market.features.settlement.rows import Matched
-from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, SetHold, own_reference_salt
+from p2pledger.primitives.market.instructions import (
+    Cancel,
+    CorrectInstruction,
+    SetHold,
+    fit_own_reference,
+    own_reference_salt,
+)
 from p2pledger.primitives.responses.matching import TradeBreaks
-from tests.market.market_world import BOND, CASH, account, founded, in_bulk
+from p2pledger.primitives.responses.views import Tasks
+from tests.market.market_world import BOND, CASH, SHARE, account, founded, in_bulk
 from tests.market.reading.queries import seen
 from tests.market.trading import TODAY, affirm, dvp, instruct, leg, state
 
@@ -90,7 +98,7 @@ def test_a_side_that_follows_its_own_affirmation_cannot_be_affirmed():
     world.do(late, "bob")
     assert world.judged(affirm(late, "alice"), "alice")[0] == "ambiguous_affirmation"
     world.pass_days(26)
-    assert not list(world.books.rows(AffirmedSide))
+    assert not list(world.books.rows(AffirmedSides))
     assert delivered(world) == 7
 
 
@@ -134,3 +142,97 @@ def test_affirming_replaces_the_own_instruction_with_the_common_reference():
     assert world.judged(affirm(purchase, "alice"), "alice")[0] == "instruction_closed"
     world.do(Cancel(purchase.id, purchase.by), "bob")
     assert delivered(world) == 7
+
+
+def tasks(world, by):
+    return [(line.what, line.reference) for line in seen(world, Tasks, "tasks", account(by)).lines]
+
+
+@pytest.mark.parametrize("own", ["", "R"])
+@pytest.mark.parametrize("affirms_first", [False, True])
+def test_a_side_with_a_rival_is_compared_however_it_differs(own, affirms_first):
+    world = founded()
+    sale = enter(world, "alice", own)
+    assert not affirms_first or in_bulk(world, affirm(sale, "bob"), "bob")
+    purchase = enter(world, "bob", own, 9, 123, trade_day=TODAY - 1, settle_day=TODAY + 1)
+    assert tasks(world, "alice") == [("compare", purchase.id)]
+    if own:
+        assert world.judged(affirm(purchase, "alice"), "alice")[0] == "ambiguous_affirmation"
+        assert in_bulk(world, replace(affirm(purchase, "alice"), separate=True), "alice")
+    else:
+        world.do(affirm(purchase, "alice"), "alice")  # A released program with two trades.
+    assert delivered(world) == 9 + 7 * affirms_first
+
+
+def test_an_equal_side_without_references_cannot_be_affirmed_after_the_first():
+    world = founded()
+    world.do(affirm(sale := enter(world, "alice", ""), "bob"), "bob")
+    late = enter(world, "bob", "")
+    assert world.judged(affirm(late, "alice"), "alice")[0] == "ambiguous_affirmation"
+    world.do([Cancel(sale.id, sale.by), Cancel(sale.id, late.by)], "alice", "bob")
+    assert tasks(world, "alice") == [("affirm", late.id)]
+    world.do(affirm(late, "alice"), "alice")
+    assert delivered(world) == 7
+
+
+def test_other_securities_and_directions_are_no_rivals():
+    world = founded()
+    for one in leg("bob", "alice", BOND, 1), leg("alice", "bob", SHARE, 2):
+        world.do(instruct("bob", [one], "alice"), "bob")
+    sale = enter(world, "alice", "A")
+    assert tasks(world, "bob") == [("affirm", sale.id)]
+    world.do(affirm(sale, "bob"), "bob")
+
+
+def test_a_search_that_reaches_its_limit_refuses():
+    world = founded()
+    world.checked = world.witnessed = False
+    others = [instruct("bob", [leg("bob", "alice", SHARE, 1)], "alice") for _ in range(MAX_COMPARED + 1)]
+    world.block(*(world.signed(others[at : at + 16], "bob") for at in range(0, len(others), 16)))
+    step = affirm(enter(world, "alice", "A"), "bob")
+    assert world.judged(step, "bob") == ("ambiguous_affirmation", 0, "too many of your instructions to compare")
+    world.do(replace(step, separate=True), "bob")
+
+
+def test_an_affirmed_side_stays_a_rival_beyond_the_list_and_its_expiry():
+    world = founded()
+    sales = [side("alice", f"A{n}") for n in range(18)]
+    assert not world.outcome([world.signed([each, affirm(each, "bob")], "alice", "bob") for each in sales]).told
+    world.do([Cancel(x.id, by) for x in sales[1:] for by in (x.by, x.counterparty)], "alice", "bob")
+    late = enter(world, "bob", "B", settle_day=TODAY + 60)
+    world.pass_days(30)
+    assert world.judged(affirm(late, "alice"), "alice")[0] == "ambiguous_affirmation"
+    world.do(Cancel(late.id, late.by), "bob")
+    world.pass_days(2)
+    assert not list(world.books.rows(AffirmedSides))
+
+
+def test_a_repeat_under_another_salt_is_refused_only_with_equal_terms():
+    world = founded()
+    first, corrected = enter(world, "alice", "a-1"), side("alice", "A-1", price=701)
+    world.do(correction(first, corrected), "alice")
+    for repeat in first, corrected:
+        assert world.judged(replace(repeat, salt=bytes(16)), "alice")[0] == "identifier_used"
+    world.do(replace(side("alice", "A-1", 8), salt=bytes(16)), "alice")
+    assert in_bulk(world, replace(first, salt=b"1" * 16, trade_day=TODAY - 1), "alice")
+    assert len({fit_own_reference(letter + "x" * 35) for letter in "ab"}) == 2
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_outdated_task_lists_affirm_no_trade_twice(seed):
+    """Each of twelve trades has two unlike sides, with own references at neither firm, one or both."""
+    world, generator, asked = founded(), random.Random(seed), []
+    world.checked = False
+    sides = [
+        (by, side(by, f"R{n}" * (seed >> at & 1), 1 + n + 20 * at, 100 + n + 50 * at, settle_day=TODAY + at))
+        for at, by in enumerate(("alice", "bob"))
+        for n in range(12)
+    ]
+    made = {each.id: each for _, each in sides}
+    for by, each in generator.sample(sides, len(sides)):
+        world.do(each, by)
+        asked += [(key, who) for who in ("alice", "bob") for what, key in tasks(world, who) if what == "affirm"]
+        if generator.random() < 0.5:
+            key, who = generator.choice(asked)
+            world.judged(affirm(made[key], who), who)
+    assert len({who for _, who in asked}) == 1

@@ -1,4 +1,4 @@
-"""Independent books of unwanted instructions: who may reject one, and how long one stays unmatched."""
+"""Independent books of unwanted instructions: who may reject or replace one, and how long one stays unmatched."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing
+from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow, Matched, Processing
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Origin
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.records import Block, name
@@ -52,6 +52,12 @@ class Instructions:
                 yield f"an instruction of {name(row.by)} is still unmatched after 90 days"
             elif row.rule == "rejected by a participant" and all(cancelled.get(identifier, ())):
                 yield f"an instruction of {name(row.by)} was rejected by an account that had agreed, or by nobody"
+            elif row.rule == SUPERSEDED:
+                self._counts["instructions: replaced"] += 1
+                steps = [x for x in block.operations if isinstance(x, Affirm) and x.account == row.by]
+                others = [block.after.row(InstructionRow, x.instruction) for x in steps if not x.separate]
+                if not row.reference or (row.counterparty, row.reference) not in [(x.by, x.reference) for x in others]:
+                    yield f"an instruction of {name(row.by)} was replaced by another trade"
             elif row.processing is Processing.CANCELLED and row.rule == "not matched in time":
                 self._counts["instructions: timed out"] += is_overdue
                 if not is_overdue and block.time_ms < row.settle_day * DAY_MS:

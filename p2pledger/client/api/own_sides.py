@@ -1,0 +1,33 @@
+"""Gives a side that is entered by command or call the calendar that imports, FIX and ISO 20022 would give it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from p2pledger.primitives.frozen_records import replace
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.queries import Queries
+    from p2pledger.primitives.responses.matching import DefaultCalendar
+    from p2pledger.primitives.schema.forms import Operation
+
+
+def lacks_calendar(fields: Mapping[str, Any]) -> bool:
+    """Return whether an operation gets the default calendar. Released calls have no own reference, and get none."""
+    return bool(fields.get("own_reference")) and fields.get("calendar") is None
+
+
+async def with_default_calendar(
+    client: Queries, operation: Operation, cache: dict[bytes, DefaultCalendar]
+) -> Operation:
+    """Return an instruction with the calendar of its first security's register."""
+    from p2pledger.primitives.market.instructions import Instruct
+    from p2pledger.primitives.responses.matching import DefaultCalendar
+
+    for leg in operation.legs if isinstance(operation, Instruct) else ():
+        if leg.asset not in cache:
+            cache[leg.asset] = (await client.view(DefaultCalendar, "default_calendar", leg.asset)).statement
+        if cache[leg.asset].is_security:
+            return replace(operation, calendar=cache[leg.asset].name)
+    return operation
