@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from p2pledger.cli.output import say
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafts import Draft
