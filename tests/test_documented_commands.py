@@ -23,6 +23,7 @@ from tests.documented_commands import MARKED_BLOCK, commands, run_all
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 DOCUMENTS = sorted([*REPOSITORY.glob("*.md"), *REPOSITORY.glob("docs/**/*.md")])
+RUN_ELSEWHERE = ("settlement-day.md",)  # tests/cli/test_settlement_day.py also checks its results.
 
 
 def page_case(path: Path):
@@ -34,7 +35,12 @@ def page_case(path: Path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "path", [page_case(path) for path in DOCUMENTS if MARKED_BLOCK.search(path.read_text("utf-8"))]
+    "path",
+    [
+        page_case(path)
+        for path in DOCUMENTS
+        if path.name not in RUN_ELSEWHERE and MARKED_BLOCK.search(path.read_text("utf-8"))
+    ],
 )
 def test_marked_commands_run(path: Path, tmp_path: Path) -> None:
     found = commands(path.read_text(encoding="utf-8"))

@@ -1,0 +1,186 @@
+"""A depository, two brokers and two clerks settle a day. Each directory has only its owner's keys."""
+
+import csv
+import json
+import random
+import re
+from collections import Counter
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.institutions.market import eventually, market_in
+from tests.documented_commands import commands, run_all
+from tests.sizes import sized
+
+pytestmark = pytest.mark.slow
+
+TUTORIAL = Path(__file__).parents[2] / "docs/start/settlement-day.md"
+BOND, SHARE, SCARCE = "DE0001102580", "DE0007164600", "DE0007236101"
+TRADES = sized(50, full=1_000)
+OPENING = {BOND: 10**6, SHARE: 10**6, "EUR": 10**8}
+
+
+def assert_keys_are_private(folder, owners):
+    contents = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    for owner in owners:
+        [path] = (folder / owner / "keys").iterdir()
+        secret = json.loads(contents[path])["secret_seed"]
+        assert [each for each, data in contents.items() if secret.encode() in data] == [path]
+
+
+def test_the_tutorial(tmp_path):
+    page = TUTORIAL.read_text("utf-8")
+    status, output = run_all(commands(page), tmp_path)
+    assert status == 0, output
+    for block in re.findall(r"```console\n(.*?)```", page, re.DOTALL):
+        for line in re.findall(r"^\w.*", block, re.MULTILINE):
+            assert line in output
+    assert re.findall(r"closing +free +(\S+)", output) == ["50", "144,525.00"]
+    keys = [re.search(r'member_key = "(.{8})', (tmp_path / x / "card.toml").read_text())[1] for x in ("ann", "ben")]
+    assert output.count(f"keys {', '.join(sorted(keys))} on approval request") == 5 + 2 + 1
+    assert_keys_are_private(tmp_path, ("csd", "alder", "birch", "ann", "ben"))
+
+
+def open_market(market):
+    market.init("CSD", "--role", "depository", "--role", "bank", "--register", "CSD", "--index")
+    for name in ("Alder", "Birch"):
+        market.init(name, "--kind", "client", "--role", "broker")
+    market.found(["CSD", "Alder", "Birch"], "--set", "retention_days=2")
+    market.start("CSD")
+    for name in ("ann", "ben"):
+        market.init(name, "--kind", "client")
+        market.at(name, "node", "join", market.network)
+    market.healthy("CSD")
+    hours = "--zone UTC --opening-minute 00:00 --settlement-minute 16:00 --cut-off-minute 24:00 --late move"
+    market.at("CSD", *f"market calendar set --by CSD --name CSD --real-time on {hours}".split())
+    holdings = [f"{firm},{asset},{units}" for firm in ("Alder", "Birch") for asset, units in OPENING.items()]
+    write("instruments.csv", "instrument,register,name", *(f"{each},CSD,{each}" for each in (*OPENING, SCARCE)))
+    write("holdings.csv", "party,instrument,quantity", *holdings, f"CSD,{SCARCE},500")
+    market.at("CSD", "import", "instruments.csv", "holdings.csv")
+    market.at("Alder", "account", "set-policy", "--account", "Alder", "--policy", "2 of ann/card.toml, ben/card.toml")
+
+
+def write(name, *lines):
+    Path(name).write_text("\n".join(lines), "utf-8")
+
+
+def write_blotters(today, *, wrong, cancelled=()):
+    """Trade N is Alder's A-N and Birch's N. ``wrong`` maps a trade to the firm that errs and its term.
+
+    Trades 1 to 3 are equal, 4 is a short sale, 5 is due later, and only one firm knows each of 6 and 7.
+    """
+    generator, alder, birch = random.Random(1), [], []
+    for number in range(1, TRADES + 1):
+        is_sale, isin = generator.random() < 0.5, generator.choice((BOND, SHARE))
+        terms = {
+            "quantity": generator.randrange(10, 200, 10),
+            "price": Decimal(generator.randrange(9_800, 9_830)) / 100,
+        }
+        if number <= 4:
+            is_sale, isin, terms = True, SCARCE if number == 4 else BOND, {"quantity": 500, "price": Decimal(99)}
+        due = today + timedelta(2 * (number == 5))
+        for firm in ("Alder", "Birch"):
+            quantity, price = (value + (wrong.get(number) == (firm, term)) for term, value in terms.items())
+            is_cancelled = number == 5 and firm in cancelled
+            if firm == "Alder" and number != 6:
+                side, action = "Sell" if is_sale else "Buy", "cancel" * is_cancelled
+                alder.append(
+                    f'A-{number},{today},{due},{side},Birch,{isin},{quantity},"{quantity * price:,.2f}",EUR,{action}'
+                )
+            elif firm == "Birch" and number != 7:
+                side, rate = "Kauf" if is_sale else "Verkauf", f"{price:.2f}".replace(".", ",")
+                dates = f"{due:%d.%m.%Y};{today:%d.%m.%Y}"
+                birch.append(f"{isin};{side};{quantity};{rate};4711;{dates};{number};{'Storno' * is_cancelled}")
+    generator.shuffle(birch)
+    write("Alder.csv", "Trade ID,Trade Date,Settle Date,B/S,Counterparty,ISIN,Qty,Net Amount,Ccy,Action", *alder)
+    write("Birch.csv", "ISIN;Kauf/Verkauf;Stück;Kurs;Kontrahent;Valuta;Handelstag;Referenz;Status", *birch)
+
+
+def read_blotter(firm):
+    """Return the security, units and cash that the firm receives by each reference of its file that is due."""
+    trades = {}
+    for row in csv.DictReader(Path(f"{firm}.csv").read_text("utf-8").splitlines(), delimiter=",;"[firm == "Birch"]):
+        if firm == "Alder" and row["Settle Date"] == row["Trade Date"]:
+            sign = 1 if row["B/S"] == "Buy" else -1
+            cash = Decimal(row["Net Amount"].replace(",", ""))
+            trades[row["Trade ID"]] = row["ISIN"], sign * int(row["Qty"]), -sign * cash
+        elif firm == "Birch" and row["Valuta"] == row["Handelstag"]:
+            units = int(row["Stück"]) * (1 if row["Kauf/Verkauf"] == "Kauf" else -1)
+            trades[row["Referenz"]] = row["ISIN"], units, -units * Decimal(row["Kurs"].replace(",", "."))
+    return trades
+
+
+def assert_statements_follow_files(market, today, *, is_covered):
+    """Each statement has exactly the trades on which the files agree. Return their number."""
+    for firm, other, home in (("Alder", "Birch", "ann"), ("Birch", "Alder", "Birch")):
+        own, theirs = read_blotter(firm), read_blotter(other).values()
+        mirrored = Counter((isin, -units, -cash) for isin, units, cash in theirs if is_covered or isin != SCARCE)
+        agreed, rows = Counter(own.values()) & mirrored, []
+
+        def has_all(firm=firm, home=home, rows=rows, agreed=agreed):
+            rows[:] = csv.DictReader(market.tried(home, "statement", firm, "--from", today, "--csv").data.splitlines())
+            rows[:] = [row for row in rows if row["bucket"] == "free" or row["line"] == "closing"]
+            return sum(bool(row["own_reference"]) for row in rows) >= 2 * agreed.total()
+
+        eventually(has_all)
+        moved = [
+            (row["own_reference"].lstrip("'"), row["asset"][:-4], Decimal(row["amount"]))
+            for row in rows
+            if row["own_reference"]
+        ]
+        settled = {reference: own[reference] for reference, _, _ in moved}
+        assert Counter(settled.values()) == agreed
+        legs = [leg for x, (isin, units, cash) in settled.items() for leg in ((x, isin, units), (x, "EUR", cash))]
+        assert sorted(moved) == sorted(legs)
+        closing = Counter({**OPENING, SCARCE: 500 * (is_covered and firm == "Alder")})
+        for isin, units, cash in agreed.elements():
+            closing.update({isin: units, "EUR": cash})
+        balances = [(x["asset"][:-4], Decimal(x["balance"])) for x in rows if x["line"] == "closing"]
+        assert sorted(each for each in balances if each[1]) == sorted((+closing).items())
+    return agreed.total()
+
+
+def test_each_agreed_trade_of_two_blotters_settles_once(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    today = datetime.now(UTC).date()
+    kinds = [(firm, term) for firm in ("Alder", "Birch") for term in ("price", "quantity")]
+    wrong = {number: kinds[at % 4] for at, number in enumerate(range(10, TRADES, sized(10, full=25)))}
+    write("Birch.toml", 'own_side = true\nprice_type = "unit"\ndefaults.currency = "EUR"\nvalues.party.4711 = "Alder"')
+
+    def load(*options):
+        """Load both files, and return the number of steps that Ben approved and of rows that Birch entered."""
+        alder = market.at("ann", "import", "Alder.csv", "--party", "Alder", "--own-side", *options)
+        birch = market.at("Birch", "import", "Birch.csv", "--party", "Birch", "--mapping", "Birch.toml", *options)
+        assert len(alder["approvals"]) <= 1
+        requests = [market.at("ben", "account", "approval", "approve", each) for each in alder["approvals"]]
+        return sum(each["executed_count"] for each in requests), birch["tables"]["trades"]["new"]
+
+    def breaks(firm, home):
+        return {line.split()[0] for line in market.tried(home, "instruction", "breaks", firm).data.splitlines()[1:]}
+
+    with market_in(tmp_path) as market:
+        open_market(market)
+        write_blotters(today, wrong=wrong)
+        assert [load(), load()] == [(TRADES - 1, TRADES - 1), (0, 0)]
+        assert assert_statements_follow_files(market, today, is_covered=False) == TRADES - 4 - len(wrong)
+        for firm, home, prefix in (("Alder", "ann", "A-"), ("Birch", "Birch", "")):
+            shown = breaks(firm, home)
+            assert shown >= {f"{prefix}{number}" for number in wrong if wrong[number][0] == firm}
+            assert len(shown) >= len(wrong)
+
+        disputed = {10: wrong[10], 10 + 3 * sized(10, full=25): kinds[3]}
+        write_blotters(today, wrong=disputed, cancelled=("Alder", "Birch"))
+        assert load("--correct") == (len(wrong) // 2, len(wrong) // 2)
+        market.at("CSD", "tx", "transfer", "CSD", "Alder", f"{SCARCE}@CSD", 500)
+        assert load("--correct") == (0, 0)
+        write_blotters(today, wrong=wrong)  # The morning's files.
+        assert load() == (0, 0)
+        write_blotters(today, wrong=disputed)
+        assert assert_statements_follow_files(market, today, is_covered=True) == TRADES - 5
+        report = market.at("ann", "import", "Alder.csv", "--party", "Alder", "--own-side")
+        assert report["trades"] == {"settled": TRADES - 5, "pending": 3, "cancelled": 1}
+        market.stop("CSD")
+    assert_keys_are_private(tmp_path, ("CSD", "Alder", "Birch", "ann", "ben"))
