@@ -35,6 +35,7 @@ from p2pledger.engine.network.access_review import AccessReview
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.batch_exchange import BatchExchange
 from p2pledger.engine.network.block_exchange import BlockExchange
+from p2pledger.engine.network.detours import DETOUR_QUERY, Detours
 from p2pledger.engine.network.discovery import Discovery
 from p2pledger.engine.network.discovery_protocol import DiscoveryProtocol
 from p2pledger.engine.network.dispersal import Dispersal
@@ -244,6 +245,7 @@ class Peer:
         self.freshness = Freshness(self)
         self.reports = PeerReports(self)
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
+        self._detours = None if self._routes is None or degree else Detours(self)
         self._reads = FreshReads(self, self.freshness, self._respond, self._send_answer)
         self._read_index = ReadIndex(self, self._send_if_connected)
         self._stream_waits = StreamWaits(self, self.freshness, self._reads)
@@ -261,6 +263,7 @@ class Peer:
             self._batch_exchange,
             self._block_exchange,
             self._gaps,
+            self._detours,
             self._relay,  # It sends the messages that earlier protocols have published.
             None if discovery is None else DiscoveryProtocol(self, discovery, self._disconnect),
         )
@@ -557,6 +560,8 @@ class Peer:
                 self.node.set_following(session.number, wanted=wanted)
             case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
                 self._send_answer(session, self._last_votes.answer(session, message))
+            case Query() if message.kind == DETOUR_QUERY and self._detours is not None and not session.is_client:
+                self._send_answer(session, self._detours.answer(session, message))
             case Query() if message.kind == RELEASE_QUERY:
                 self._send_answer(session, self.reports.answer(message))
             case Query() if message.kind == RECENT_QUERY:
@@ -659,6 +664,7 @@ class Peer:
             case Answer():
                 if not (
                     self.reports.try_handle_answer(session, message)
+                    or (self._detours is not None and self._detours.try_handle_answer(session, message))
                     or self._read_index.try_handle_answer(session, message)
                     or self.freshness.try_handle_answer(session, message)
                 ):

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 from p2pledger import core
 from p2pledger.engine.application import Application
+from p2pledger.engine.consensus.simplex.leaders import LeaderReport
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.network.events import Setting
 from p2pledger.engine.network.queries import NodeStatus
@@ -65,6 +66,8 @@ class ReadOnlyNode(Protocol):
     def validates_proposals(self) -> bool: ...
     @property
     def proposal_counts(self) -> _ProposalCounts: ...
+    @property
+    def leader_reports(self) -> Mapping[bytes, LeaderReport]: ...
     @property
     def faults_contained(self) -> int: ...
     @property

@@ -9,6 +9,10 @@ before the proposal that names it. A batch that misses the proposal goes to the 
 or half a view timeout in an idle network, the maker streams it to everybody. Large batches are always streamed, so that
 they use the maker's uplink and not the leader's. Earlier small ones are then streamed first, to keep their order.
 
+A peer's *distance* is its shortest round trip, which a slow disk or signer does not change. It excuses a leader's delay
+(``simplex/leaders.py``), up to two fifths of the view timeout. A slow leader is pinged about once a second. If the
+answers take equally long, its line has become longer; a busy node's answers vary.
+
 Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
 results like any other certificate or batch.
 """
@@ -40,6 +44,9 @@ _MAX_PINGS: Final = 8
 """The most pings in one distance measurement. A busy peer answers late, so one quick answer proves it near."""
 _PROBE_INTERVAL_VIEWS: Final = 64
 """The number of views after which the distance to a peer that seemed far is measured again."""
+_RECHECKS: Final = 6
+"""The number of round trips that must agree within an eighth to raise a distance."""
+_RECHECK_MS: Final = 700
 _MAX_LEADERS: Final = 8
 _MAX_FORWARDED_BYTES: Final = 4 * 1_048_576
 """The bytes of batches that a leader forwards for one block, if every validator sends it the maximum allowed."""
@@ -88,6 +95,7 @@ class Routes:
         self._engine: Simplex | None = None
         """The engine that was given the current collectors; None after the sessions have changed."""
         self._probe_view = 0
+        self._recheck_ms = 0
         self._allowance_bytes = 0
         """The most bytes of this node's batches that may be in transit through leaders at one time."""
         self._own_batches: dict[bytes, _OwnBatch] = {}
@@ -100,8 +108,13 @@ class Routes:
             self._choose_collectors()
         if self._node.view >= self._probe_view:
             self._probe_view = self._node.view + _PROBE_INTERVAL_VIEWS
-            for session in self._host.nodes.values():
+            sessions = list(self._host.nodes.values())
+            if sessions and len(self._node.validators) >= MANY_VALIDATORS:
+                sessions = [sessions[self._probe_view // _PROBE_INTERVAL_VIEWS % len(sessions)]]
+            for session in sessions:
                 self._probe_latency(session)
+        if self._node.simplex.leaders.skipped and self._host.now_ms >= self._recheck_ms:
+            self._recheck_distances()
         self.due_ms = None
         if self._own_batches:
             self._send_own_batches()
@@ -121,6 +134,7 @@ class Routes:
     def _choose_collectors(self) -> None:
         validators = self._node.validators
         self._engine = self._node.simplex
+        self._engine.leaders.distance_ms = self._excused_distance_ms
         able = [session for session in self._host.nodes.values() if self._can_collect_votes(session)]
         seated = [session for session in able if validators.signer_index(session.key) is not None]
         routing = self._routing
@@ -138,29 +152,61 @@ class Routes:
 
     def _probe_latency(self, session: PeerSession) -> None:
         validators = self._node.validators
-        matters = self._routing is None and len(validators) < MANY_VALIDATORS and self._can_collect_votes(session)
         if (
-            matters
+            self._can_collect_votes(session)
             and not session.is_near
             and not session.pings_left
             and validators.signer_index(session.key) is not None
         ):
-            session.pings_left = _MAX_PINGS
+            session.pings_left = _MAX_PINGS if len(validators) < MANY_VALIDATORS else 1
             self._host.send(session, Ping(self._host.now_ms))
+
+    def _recheck_distances(self) -> None:
+        host, engine = self._host, self._node.simplex
+        if not engine.has_work:
+            return
+        self._recheck_ms = host.now_ms + _RECHECK_MS + host.now_ms % _RECHECK_MS  # Not in step with a slow disk.
+        for signer in sorted(engine.leaders.skipped):
+            session = host.nodes.get(engine.validators.members[signer].key)
+            if session is not None and self._can_collect_votes(session):
+                session.recheck_sent_ms = host.now_ms
+                host.send(session, Ping(host.now_ms))
+
+    @property
+    def _max_distance_ms(self) -> int:
+        return 2 * self._node.parameters.view_timeout_ms // 5
+
+    def _excused_distance_ms(self, key: bytes) -> int:
+        """Return a validator's distance: the maximum if it cannot be measured, and 0 if its line is down or faulty."""
+        session = self._host.nodes.get(key)
+        if session is None:
+            return self._max_distance_ms if self._host.is_relaying else 0
+        if session.distance_ms is None:
+            return self._max_distance_ms
+        return session.distance_ms if session.distance_ms <= self._max_distance_ms else 0
 
     def on_ping(self, session: PeerSession, ping: Ping) -> None:
         if self._host.allow_request(session, 1):
             self._host.send(session, Pong(ping.sent_ms))
 
     def on_pong(self, session: PeerSession, pong: Pong) -> None:
-        """Measure a peer's distance from its pong. A lie only changes the route of votes, which is safe either way."""
-        if not session.pings_left:
-            return
-        session.pings_left -= 1
-        if self._host.now_ms - pong.sent_ms <= NEAR_ROUND_TRIP_MS:
-            session.is_near, session.pings_left, self._engine = True, 0, None
+        """Measure a peer's distance from its pong. A lie only changes routes and timers, which is safe either way."""
+        took_ms = max(0, self._host.now_ms - pong.sent_ms)
+        if pong.sent_ms == session.recheck_sent_ms:
+            recent_ms = (*session.rechecks_ms, took_ms)[-_RECHECKS:]
+            session.recheck_sent_ms, session.rechecks_ms = None, recent_ms
+            is_steady = len(recent_ms) == _RECHECKS and 8 * max(recent_ms) <= 9 * min(recent_ms)
+            if is_steady and took_ms <= self._max_distance_ms:
+                session.distance_ms = min(recent_ms)
         elif session.pings_left:
-            self._host.send(session, Ping(self._host.now_ms))
+            session.pings_left = 0 if took_ms <= NEAR_ROUND_TRIP_MS else session.pings_left - 1
+            if session.pings_left:
+                self._host.send(session, Ping(self._host.now_ms))
+        else:
+            return
+        session.distance_ms = took_ms if session.distance_ms is None else min(took_ms, session.distance_ms)
+        if session.is_near != (session.distance_ms <= NEAR_ROUND_TRIP_MS):
+            session.is_near, self._engine = not session.is_near, None
 
     # --- small batches ----------------------------------------------------------------------------------------------
 

@@ -32,6 +32,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.consensus.simplex.leaders import LeaderReport
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
@@ -226,6 +227,11 @@ class Node:
         """The engine of the present epoch, for routing votes. (Simplex only.)"""
         assert isinstance(self._family, SimplexFamily)
         return self._family.engine
+
+    @property
+    def leader_reports(self) -> dict[bytes, LeaderReport]:
+        """This node's rating of each validator as a leader, by node key. It is empty unless the engine is Simplex."""
+        return self._family.engine.leaders.reports() if isinstance(self._family, SimplexFamily) else {}
 
     @property
     def may_produce(self) -> bool:

@@ -190,6 +190,8 @@ class SimplexFamily(ConsensusFamily):
         self._interval_ms = parameters.block_interval_ms
         self._empty_pause_ms = min(_STEADY_LOAD_GAP_MS, parameters.view_timeout_ms // 8)
         self.engine.set_timeouts(parameters.view_timeout_ms, parameters.view_timeout_cap_ms)
+        self.engine.leaders.pace_ms = max(self._interval_ms, _STEADY_LOAD_GAP_MS)
+        self.engine.leaders.timeout_ms = parameters.view_timeout_ms
 
     @property
     def _may_have_unpublished_roots(self) -> bool:

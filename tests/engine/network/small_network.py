@@ -278,6 +278,8 @@ class SmallNetwork:
         if session >= CLIENT_SESSION:
             self.heard.append((self.now_ms, number, decode_message(payload)))
         elif frozenset((number, session)) not in self.cut and not self.is_dropped(number, session, payload):
+            if session in self.down:
+                return  # It must not arrive in the session of a restarted node.
             self._at(self.now_ms + self.delay_ms, session, Received(number, payload))
 
     def _at(self, at_ms: int, number: int, event: object) -> None:

@@ -73,6 +73,7 @@ starts from one block that all its honest validators hold as final, like a netwo
     rounds.py       what is known of the views above the final one
     tree.py         which blocks are known, handed over, and missing
     timeouts.py     the view timeout and resend intervals
+    leaders.py      which leaders are slow, and how long to wait for them
     next_epoch.py   early messages of the next epoch
     recovered.py    what a start needs
 """

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from bisect import insort
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Container, Mapping, Sequence
 from operator import itemgetter
 from typing import Final
 
@@ -42,6 +42,7 @@ from p2pledger.engine.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
+from p2pledger.engine.consensus.simplex.leaders import LeaderRatings
 from p2pledger.engine.consensus.simplex.next_epoch import EarlyMessages
 from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.engine.consensus.simplex.rounds import Round, Rounds, ViewRange
@@ -63,6 +64,8 @@ __all__ = ["Simplex"]
 _RESENT_FINALISE_VOTES: Final = 4
 _MAX_CERTIFICATES_PER_ANSWER: Final = 64
 _MAX_REQUESTED_VIEWS: Final = 64
+_STALL_TIMEOUTS: Final = 2
+"""[D] After so many base timeouts of work without a finalisation, no leader is skipped until the next one."""
 _FALLBACK_VIEWS: Final = 256
 """[D] The number of views without collectors after a resend.
 
@@ -163,6 +166,16 @@ class Simplex(Engine):
         self._collectors: frozenset[bytes] = frozenset()
         self._announces = self._overlaps = False
         self._collects_from_view = 0
+        self.detours: Mapping[bytes, Container[bytes]] = {}
+        """[D] By peer: the validators that it cannot reach. Their proposals and certificates are passed on to it."""
+
+        self.leaders = LeaderRatings(validators, signer)
+        self._finalised_ms = 0
+        self._sent_to_collector_ms: int | None = None
+        """When this view's notarise vote went to a collector."""
+        self._collection_ms = 0
+        """How long this view's leader took to collect the previous view's notarisation."""
+        self._entry_block_time_ms = recovered.final.time_ms
 
         self._recover(recovered)
 
@@ -246,10 +259,14 @@ class Simplex(Engine):
         self._to_finalise = [view for view in recent if self._rounds.certificate(view, VoteKind.NOTARISE)]
 
     def collector(self, view: int) -> bytes | None:
-        """Return the key of a view's leader, unless it cannot collect votes or is presumed dead."""
-        if view < self._collects_from_view:
-            return None
+        """Return the key of a view's leader, unless it cannot collect votes, is skipped or is presumed dead.
+
+        A skipped node uses no collectors: its batches would reach leaders after their turns, and all must see its
+        votes to notice its recovery.
+        """
         leader = self._validators.leader(view)
+        if view < self._collects_from_view or leader in self.leaders.skipped or self.leaders.is_own_turn_skipped:
+            return None
         key = self._validators.members[leader].key
         return key if key in self._collectors and leader not in self._timeouts.silent_leaders else None
 
@@ -313,6 +330,8 @@ class Simplex(Engine):
         )
         successor._timeouts.silent_leaders = {seat for seat in seats if seat is not None}
         successor.set_collectors(self._collectors, announces=self._announces, overlaps=self._overlaps)
+        successor.leaders.inherit(self.leaders)
+        successor.detours = self.detours
         successor._buffered_inputs = self._early_messages.drain()
         return successor
 
@@ -475,6 +494,8 @@ class Simplex(Engine):
         if not 0 <= vote.signer < len(self._validators):
             self._out.append(Offence(sender, "unknown_signer"))
             return
+        if vote.signer in self.leaders.penalised and self._validators.signer_index(sender) in (vote.signer, None):
+            self.leaders.on_vote(vote.signer, vote.kind, vote.view, self._now_ms)
         if vote.view <= self._rounds.final_view or vote.view < self._view - self._view_window:
             self.counters["past_view"] += 1
             self._send_catch_up(sender)
@@ -530,9 +551,18 @@ class Simplex(Engine):
             if held.proposal is not None:
                 held.check_asked, held.verdict = False, None
                 held.own.pop(VoteKind.NOTARISE, None)
-            held.proposal = proposal
+            self._hold_proposal(held, proposal)
+            self._send_detours(sender, proposal)
             self._tree.add(proposal.block)
         self._try_build_certificate(vote.view, vote.kind, vote.block)
+
+    def _hold_proposal(self, held: Round, proposal: Proposal) -> None:
+        held.proposal, held.proposed_ms = proposal, self._now_ms
+        self.leaders.on_proposal(proposal.vote.view, self._now_ms)
+
+    def _send_detours(self, sender: bytes, message: Proposal | Certificate) -> None:
+        if self.detours:
+            self._out.extend(Send(peer, message) for peer, sources in self.detours.items() if sender in sources)
 
     def _on_certificate(self, sender: bytes, certificate: Certificate) -> None:
         self._mark_alive(sender)
@@ -560,6 +590,7 @@ class Simplex(Engine):
         elif rival is not None:
             self._out.append(Contradiction(rival, certificate))
         else:
+            self._send_detours(sender, certificate)
             self._accept_certificate(certificate, sender)
 
     def _conflicting_certificate(self, certificate: Certificate) -> Certificate | None:
@@ -644,9 +675,10 @@ class Simplex(Engine):
         if vote is None:
             held.build_asked = asked  # No other block is asked for in this view: the signer may have signed this one.
             return
-        held.proposal = Proposal(built.block, vote)
+        proposal = Proposal(built.block, vote)
+        self._hold_proposal(held, proposal)
         held.verdict = True
-        self._out.append(Broadcast(held.proposal))
+        self._out.append(Broadcast(proposal))
         self._try_build_certificate(self._view, VoteKind.NOTARISE, built.block.id)
 
     def _on_final_reached(self, ref: BlockRef) -> None:
@@ -725,6 +757,7 @@ class Simplex(Engine):
             self._final_certificate = certificate
             self._rounds.drop_up_to(view)
             self._timeouts.on_finalised()
+            self._finalised_ms = self._now_ms
             self._drop_unlinked(view)
         else:
             held = self._rounds.get_or_create(view)
@@ -741,16 +774,32 @@ class Simplex(Engine):
                 if view == self._view and VoteKind.NULLIFY in held.own:
                     # [D] Otherwise a slow network notarises every view just too late, and finalises none.
                     self._timeouts.double_timeout()
-            elif view == self._view:
+            elif view == self._view and self._skip_deadline_ms(held) is None:
                 leader = self._validators.leader(view)
                 peers = set(range(len(self._validators))) - {self._seat, self._validators.signer_index(sender)}
                 self._timeouts.on_nullified(leader, own=leader == self._seat, peers=peers, now_ms=self._now_ms)
         if view >= self._view:
-            self._enter_view(view + 1)
+            sent_ms = self._sent_to_collector_ms if view == self._view and kind is VoteKind.NOTARISE else None
+            if view == self._view:
+                self._rate_turn(known, is_nullified=kind is VoteKind.NULLIFY)
+            self._enter_view(view + 1, collection_ms=0 if sent_ms is None else self._now_ms - sent_ms)
         # No timer for what this one has made needless: what is not among the newest never is again, for the view and
         # the final view only grow. While blocks are made, the timer moves on with each of them and never fires.
         newest = self.newest_certificates()
         self._certificates_to_forward = [entry for entry in self._certificates_to_forward if entry[1] in newest]
+
+    def _rate_turn(self, held: Round | None, *, is_nullified: bool) -> None:
+        """[D] Rate the leader of the view that is ending."""
+        began_ms = self._view_began_ms()
+        proposed_ms = self._now_ms if held is None or held.proposal is None else held.proposed_ms
+        self.leaders.on_turn_ended(
+            self.leader,
+            max(self._collection_ms, proposed_ms - began_ms),
+            self._now_ms,
+            self._entry_block_time_ms,
+            is_nullified=is_nullified,
+            was_idle=began_ms > self._entered_ms,
+        )
 
     def _drop_unlinked(self, view: int) -> None:
         for old in [old for old in self._unlinked_certificates if old <= view]:
@@ -781,8 +830,10 @@ class Simplex(Engine):
         if self._signer == self._seat:
             self._out.append(Broadcast(certificate))
 
-    def _enter_view(self, view: int) -> None:
+    def _enter_view(self, view: int, *, collection_ms: int = 0) -> None:
         self._view = view
+        self._collection_ms, self._sent_to_collector_ms = collection_ms, None
+        self._entry_block_time_ms = self.final.time_ms
         self._entered_ms = self._now_ms
         self._resends = 0
         self._resend_at_ms = None
@@ -922,6 +973,8 @@ class Simplex(Engine):
         """[D] Send a vote to its collector, or to everybody. If no certificate follows, ``_resend`` broadcasts it."""
         collector = self.collector(vote.view + (2 if self._overlaps and vote.kind is VoteKind.FINALISE else 1))
         self._out.append(Broadcast(vote) if collector is None else Send(collector, vote))
+        if collector is not None and vote.kind is VoteKind.NOTARISE:
+            self._sent_to_collector_ms = self._now_ms
 
     # --- parents ----------------------------------------------------------------------------------------------------
 
@@ -1081,10 +1134,25 @@ class Simplex(Engine):
         if held is not None and (VoteKind.NULLIFY in held.own or VoteKind.FINALISE in held.own):
             return None
         pace = self._timeouts
+        timeout_ms = pace.timeout_ms
         if (pace.silent_leaders and self.leader in pace.silent_leaders) or (held is not None and held.verdict is False):
             # Nothing to wait for: the leader is dead, or what it proposed can never be voted for.
-            return self._view_began_ms() + pace.quick_timeout_ms
-        return self._view_began_ms() + pace.timeout_ms
+            timeout_ms = pace.quick_timeout_ms
+        deadline_ms, skip_ms = self._view_began_ms() + timeout_ms, self._skip_deadline_ms(held)
+        return deadline_ms if skip_ms is None else min(deadline_ms, skip_ms)
+
+    def _skip_deadline_ms(self, held: Round | None) -> int | None:
+        """[D] Return when to give up on a skipped leader; None if it has proposed by then, or finality has stalled."""
+        if not self.leaders.skipped:
+            return None
+        began_ms = self._view_began_ms()
+        waiting_since_ms = began_ms if self._work_since_ms is None else max(self._finalised_ms, self._work_since_ms)
+        if began_ms - waiting_since_ms >= _STALL_TIMEOUTS * self._configured_timeouts_ms[0]:
+            return None
+        wait_ms = self.leaders.proposal_timeout_ms(self.leader, self._entry_block_time_ms)
+        if wait_ms is None or (held and held.proposal and held.proposed_ms <= began_ms + wait_ms):
+            return None
+        return began_ms + wait_ms
 
     def _build_at_ms(self) -> int:
         """Return the time at which the leader proposes a block even if that block is empty."""
@@ -1095,6 +1163,9 @@ class Simplex(Engine):
         if below is not None and VoteKind.NOTARISE not in below.certificates and self._rounds.has_unfinalised_block:
             # A nullified view lies between: the finalise votes of the parent have had their time.
             return self._view_began_ms()
+        if self.leaders.penalised and below and below.tally.weight(VoteKind.NULLIFY, ZERO_HASH):
+            # [D] Some validators tried to skip the parent's leader, so its finalise votes may never reach a quorum.
+            return self._view_began_ms() + min(grace_ms, self.leaders.pace_ms or 0)
         return self._view_began_ms() + grace_ms
 
     def _set_timer(self) -> None:
@@ -1154,6 +1225,7 @@ class Simplex(Engine):
             self._signer = None
             return None
         held.own[kind] = vote
+        self.leaders.on_vote(vote.signer, kind, view, self._now_ms)
         self._records.append(VoteRecord(vote.epoch, view, int(kind), block, vote.encode()))
         self._out.extend(held.tally.add(self._own_key, vote, checked=True))
         return vote

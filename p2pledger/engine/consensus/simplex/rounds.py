@@ -36,6 +36,8 @@ class Round:
     """The notarisation and the nullification, if held."""
     proposal: Proposal | None = None
     """The leader's first proposal with a valid signature and valid header constants."""
+    proposed_ms: int = 0
+    """When ``proposal`` arrived."""
     check_asked: bool = False
     verdict: bool | None = None
     """Whether the proposal may be voted for; None while unknown."""
