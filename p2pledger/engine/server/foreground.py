@@ -11,6 +11,7 @@ from typing import Final
 import trio
 
 from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.engine.network.transport.log_limit import LogLimit
 from p2pledger.engine.server.process import prepare_process
 from p2pledger.engine.server.runner import Runner
 from p2pledger.engine.server.serve import serve
@@ -28,12 +29,19 @@ _PRINTED_EVENT_PREFIXES: Final = (
     "repair",
     "rules",
 )
-"""The prefixes of the events that are printed, besides health and errors. The log has all events."""
+"""The prefixes of the events that are printed, besides health, warnings and errors. The log has all events."""
 
 
 def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
     """Run a node until SIGTERM or SIGINT. Raises the errors of ``serve``, in a group."""
     compared: set[object] = set()
+
+    def print_line(line: str) -> None:
+        with suppress(OSError):  # A node goes on when nobody reads its output.
+            if runner.can_write():
+                say(line if line.isprintable() else repr(line))
+
+    warnings = LogLimit(lambda event, count: print_line(f"warning: {count} more of {event} are in node.log"), limit=10)
 
     def echo(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
         told = dict(fields)
@@ -42,15 +50,21 @@ def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
         elif event == "root_agrees" and told["name"] not in compared:
             compared.add(told["name"])
             line = f"{told['name']} has the same state root at height {told['height']}"
-        elif level == "error" or event.startswith(_PRINTED_EVENT_PREFIXES):
-            parts = [str(value) if name == "sentence" else f"{name} {value}" for name, value in fields]
-            line = f"{event}: {', '.join(parts)}" if parts else event
         else:
-            return
-        with suppress(OSError):  # A node goes on when nobody reads its output.
-            say(line if line.isprintable() else repr(line))
+            is_main = level in ("error", "critical") or event.startswith(_PRINTED_EVENT_PREFIXES)
+            if not (is_main or (level == "warning" and warnings.take(event))):
+                return
+            parts = [str(value) if name == "sentence" else f"{name} {value}" for name, value in fields]
+            line = ("" if is_main else "warning: ") + (f"{event}: {', '.join(parts)}" if parts else event)
+        print_line(line)
 
     async def run() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(warnings.run)
+            await run_node()
+            nursery.cancel_scope.cancel()
+
+    async def run_node() -> None:
         async with trio.open_nursery() as nursery:
             server = await nursery.start(partial(serve, config, echo=echo, probe=runner.probe))
             runner.on_stop = server.stop

@@ -112,6 +112,7 @@ class Probe:
 
     def __init__(self, name: str) -> None:
         self.name = name
+        self.reload_fault = ""
         self.log_counts = Counter[str]()
         """Lines of the log by level."""
         self._started_s = time.time()

@@ -349,6 +349,20 @@ async def test_non_tls_connection_is_closed(mock_clock: MockClock, noise: bytes)
         assert large.sessions.open_count == 0
 
 
+async def test_health_checks_are_no_warnings_and_a_flood_is_counted(mock_clock: MockClock) -> None:
+    large = Node(LARGE)
+    async with running(large):
+        for noise in [b""] * 5 + [bytes(64)] * 103:
+            async with await connect(large.address) as raw:
+                await raw.send_all(noise)
+                await raw.send_eof()
+                await rest_of(raw)
+        mock_clock.jump(10)
+        await _wait_until(lambda: bool(large.logged("omitted")))
+    assert [level for level, event, _ in large.log if event == "handshake_failed"] == ["debug"] * 5 + ["warning"] * 100
+    assert large.logged("omitted") == [{"kind": "handshake_failed", "count": 3}]
+
+
 # --- sessions that go wrong -----------------------------------------------------------------------------------------
 
 

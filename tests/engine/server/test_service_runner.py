@@ -185,3 +185,17 @@ async def test_a_node_names_the_cause_of_a_taken_metrics_port(port: int, tmp_pat
         record_stop(config.directory, "finality_violated", "two final blocks")
         await start()
     assert codes == ["directory_in_use", "cannot_listen", "safety_stop"]
+
+
+def test_an_unread_output_does_not_stop_a_service(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def work() -> None:
+        for _ in range(2_000):
+            logging.getLogger("p2pledger").warning("x" * 1_000)
+        written = reader.read(2**22).count(b"\n")
+        logging.getLogger("p2pledger").warning("again")
+        assert f" {2_000 - written} lines were dropped" in reader.read(2**22).decode()
+
+    ends = os.pipe()
+    with os.fdopen(ends[0], "rb", 0) as reader, os.fdopen(ends[1], "w") as writer, monkeypatch.context() as patch:
+        patch.setattr("sys.stderr", writer)
+        Runner("test").run(work)

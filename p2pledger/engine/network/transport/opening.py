@@ -79,7 +79,10 @@ async def open_session(
         if log is not None:
             sentence = error.what + (f": {error.why}" if error.why else "")
             fields = (("address", address), ("code", error.code), ("sentence", sentence), *_log_fields(handshake))
-            log("warning", event, fields)
+            is_health_check = is_server and stream.is_silent
+            # Two nodes that dial each other at once refuse one of the connections.
+            level = "debug" if is_health_check else "info" if error.code == "duplicate_session" else "warning"
+            log(level, event, fields)
 
     try:
         enable_keep_alive(stream.socket)

@@ -41,6 +41,7 @@ from p2pledger.engine.network.handshake import Admission, LocalIdentity, Refused
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Caller, Callers
 from p2pledger.engine.network.transport.listening import open_listeners
+from p2pledger.engine.network.transport.log_limit import LogLimit
 from p2pledger.engine.network.transport.opening import Address, CannotConnect, LogLine, connect, open_session
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.network.transport.session import (
@@ -111,6 +112,7 @@ class Sessions:
         self._admit = admit
         self._deliver = deliver
         self._log = log
+        self._log_limit = LogLimit(lambda kind, count: log("warning", "omitted", (("kind", kind), ("count", count))))
         self._queue_limit_bytes = queue_limit_bytes
         self._clock_us = clock_us
         self._max_sessions = max_sessions
@@ -252,6 +254,7 @@ class Sessions:
                 for key, called in self._dial_targets.items():
                     nursery.start_soon(self._dial, key, called)
                 nursery.start_soon(self._flush_loop)
+                nursery.start_soon(self._log_limit.run)
                 task_status.started()
         finally:
             self._nursery = None
@@ -317,6 +320,10 @@ class Sessions:
                 await self._callers.begin_handshake(caller, pending)
             if not waiting.cancelled_caught:
                 await self._run_connection(raw, is_server=True, expected_key=None, caller=caller, opened=pending.close)
+
+    def _log_inbound_failure(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
+        if level == "debug" or self._log_limit.take(event):
+            self._log(level, event, fields)
 
     def _release_pending_slot(self) -> None:
         self._pending_handshakes -= 1
@@ -414,7 +421,7 @@ class Sessions:
                 is_server=is_server,
                 admit=admit,
                 expected_key=expected_key,
-                log=self._log,
+                log=self._log_inbound_failure if is_server else self._log,
                 queue_limit_bytes=self._queue_limit_bytes,
             )
             if opened is not None:

@@ -69,6 +69,7 @@ class TlsStream:
         "_unsent_ciphertext",
         "_unsent_plaintext",
         "enciphered_bytes",
+        "is_silent",
     )
 
     def __init__(self, raw: trio.SocketStream, context: ssl.SSLContext, *, server_side: bool) -> None:
@@ -91,6 +92,8 @@ class TlsStream:
         self._has_ended = False
         self._reply_bytes = 0
         """The bytes of TLS replies that reads have queued since the socket was last drained."""
+        self.is_silent = True
+        """Whether the other end has sent no byte of its handshake."""
         self.enciphered_bytes = 0
         """The bytes encrypted with this direction's key, counted as for ``KEY_LIMIT_BYTES``."""
 
@@ -125,6 +128,7 @@ class TlsStream:
             if is_done:
                 return
             if data := await self._receive():
+                self.is_silent = False
                 self._incoming.write(data)
             else:
                 self._incoming.write_eof()
