@@ -374,6 +374,7 @@ _FIX: Final = _group(
     Entry("init", "Write a first configuration of the gateway.", "trading.fix:init"),
     Entry("password", "Hash a session's password for the configuration.", "trading.fix:password"),
     Entry("serve", "Run the gateway: orders, trade capture, allocation and drop copy.", "trading.fix:serve"),
+    Entry("reload", "Apply changed clients, passwords and certificates.", "trading.fix:reload"),
     Entry("echo", "Test a FIX engine against the gateway's session layer.", "trading.fix:echo"),
 )
 

@@ -32,10 +32,14 @@ def init(
     ] = "",
     port: PortOption = 9_880,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
+    names: Annotated[
+        list[str] | None,
+        typer.Option("--name", metavar="HOST", help="A host name or address for the certificate; may be repeated."),
+    ] = None,
 ) -> None:
     """Write a first configuration of the gateway.
 
-    It has one session, a random password, and a self-signed TLS certificate for this machine
+    It has one session, a random password, and a self-signed TLS certificate for this machine and each --name
     (see 'p2pledger docs integrating/fix').
 
     \b
@@ -43,9 +47,11 @@ def init(
     """
     from p2pledger.services.fix.gateway.starter import CERTIFICATE_FILE, PASSWORD_FILE, write_starter
 
-    path = write_starter(folder, directory, party, client, version, accounts or (), venue, port)
+    path = write_starter(folder, directory, party, client, version, accounts or (), venue, port, names or ())
     say(f"Wrote {path}. Start it with: p2pledger fix serve {path}")
     say(f"The client {client} trusts {folder / CERTIFICATE_FILE}, and logs on to {party} with {folder / PASSWORD_FILE}")
+    if names:
+        say('It listens on loopback only. For other machines, set host = "::" in the file')
 
 
 @command
@@ -88,21 +94,48 @@ def serve(
 
     from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.text.display import escape_invisible
-    from p2pledger.services.fix.gateway import server
+    from p2pledger.services.fix.gateway import control, server
+    from p2pledger.services.fix.gateway.config import Config
     from p2pledger.services.venues.gateway import served_config
 
-    settings, absent = served_config(config)
-    if absent:
-        say(escape_invisible(f"not served, because their keys are not here: {', '.join(absent)}"))
+    def read() -> Config:
+        settings, absent = served_config(config)
+        if absent:
+            say(escape_invisible(f"not served, because their keys are not here: {', '.join(absent)}"))
+        return settings
+
+    async def read_again() -> None:
+        await gateway.reload(await trio.to_thread.run_sync(read, abandon_on_cancel=True))
 
     async def run() -> None:
         async with trio.open_nursery() as nursery:
-            address = f"{settings.host}:{await nursery.start(server.serve, settings, runner.probe)}"
+            address = f"{settings.host}:{await nursery.start(gateway.serve)}"
+            await nursery.start(control.serve_reloads, settings.store, config, runner.reload)
             print(f"The FIX gateway is listening on {address}{' with TLS' if settings.tls else ''}", flush=True)
             runner.notify_started()
 
-    runner = Runner("fix", metrics)
+    runner, settings = Runner("fix", metrics), read()
+    gateway, runner.on_reload = server.Gateway(settings, runner.probe), read_again
     runner.run(run, logging.INFO)
+
+
+@command
+def reload(config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The file that the gateway serves.")]) -> None:
+    """Make a running gateway read its configuration, keys and certificates again.
+
+    Clients whose credentials were replaced are logged out, and the others stay connected. A faulty file changes
+    nothing (see 'p2pledger docs integrating/fix').
+
+    \b
+    Example: p2pledger fix reload gateway/gateway.toml
+    """
+    import trio
+
+    from p2pledger.services.fix.gateway.control import request_reload
+    from p2pledger.services.venues.gateway import served_config
+
+    trio.run(request_reload, served_config(config)[0].store, config)
+    say(f"The gateway has reloaded {config}")
 
 
 @command

@@ -2,7 +2,7 @@
 
 Until its Logon is authenticated, a connection touches no session: it cannot move a sequence number, occupy a session or
 make the store grow. A refused connection is closed without an answer, as the specification advises, because a Logout
-would use up a sequence number. The log gives the reason.
+would use up a sequence number. The log gives the reason, except for a health check, which sends nothing.
 """
 
 from __future__ import annotations
@@ -13,13 +13,12 @@ import ssl
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import field
-from pathlib import Path
 from typing import Final
-from weakref import WeakKeyDictionary
 
 import trio
 
 from p2pledger.engine.network.transport.listening import open_listeners, unmap_ipv4
+from p2pledger.engine.network.transport.log_limit import LogLimit
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
@@ -27,6 +26,8 @@ from p2pledger.services.fix.codec import Framer, split
 from p2pledger.services.fix.connection import STREAM_ERRORS, WRITE_TIMEOUT_S, close_stream, run_connection
 from p2pledger.services.fix.session import LOGON_TIMEOUT_S, LOGOUT_TIMEOUT_S, Session, State
 from p2pledger.services.fix.tags import Tag
+from p2pledger.services.tls import ServerTls, tls_failure
+from p2pledger.services.tls import server_tls as server_tls
 
 _MAX_LOGON_BYTES: Final = 8_192
 _HANDOVER_S: Final = 0.5
@@ -43,22 +44,6 @@ class Credentials:
     username: str
     password: str = field(repr=False)
     certificate: bytes | None
-
-
-def server_tls(certificate: Path, key: Path, client_authority: Path | None = None) -> ssl.SSLContext:
-    """Return a context for TLS 1.2 or newer from PEM files. With ``client_authority``, clients need a certificate."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    where = f"{certificate}, {key}"
-    try:
-        context.load_cert_chain(certificate, key, password=b"")
-        if client_authority is not None:
-            where = str(client_authority)
-            context.load_verify_locations(client_authority)
-            context.verify_mode = ssl.CERT_REQUIRED
-    except OSError as error:
-        raise BadConfiguration("a TLS certificate or key cannot be used", where=where, why=str(error)) from error
-    return context
 
 
 async def listen(host: str, port: int) -> list[trio.SocketListener]:
@@ -88,17 +73,20 @@ class Acceptor:
         write_timeout_s: float = WRITE_TIMEOUT_S,
     ) -> None:
         self._sessions: dict[tuple[str, str, str], Session] = {}
-        self._authenticate, self._tls, self._max_connections = authenticate, tls, max_connections
+        self._authenticate, self._tls, self.max_connections = authenticate, tls, max_connections
         self._logon_timeout_s, self._write_timeout_s = logon_timeout_s, write_timeout_s
         self._threads = trio.CapacityLimiter(_AUTHENTICATION_THREADS)
-        self._turns: WeakKeyDictionary[Session, trio.Semaphore] = WeakKeyDictionary()
+        self._turns: dict[Session, trio.Semaphore] = {}
         """A semaphore per session, which limits that session to half of the authentication threads.
 
-        A flood of wrong passwords for one session therefore cannot lock out the others.
+        A flood of wrong passwords for one session therefore cannot lock out the others. A session that is removed and
+        added again gets a new semaphore, by which a Logon in progress notices that its check is outdated.
         """
         self._strangers: dict[trio.CancelScope, None] = {}
         """The cancel scopes of the connections that have not logged on yet, the oldest first."""
         self._connected: dict[Session, trio.CancelScope] = {}
+        self._streams: dict[Session, trio.abc.Stream] = {}
+        self._log_limit = LogLimit(lambda kind, count: _log.warning("refused %d more connections: %s", count, kind))
         for session in sessions:
             self.add(session)
 
@@ -110,14 +98,37 @@ class Acceptor:
             raise BadConfiguration(f"the FIX session {session.name} is defined twice")
         self._turns.setdefault(session, trio.Semaphore(_AUTHENTICATION_THREADS // 2))
 
-    def remove(self, session: Session) -> None:
-        """Log a session out, and refuse its further logons."""
+    def remove(self, session: Session, text: str = "The session was removed") -> None:
+        """Log a session out, take no further message from it, and refuse its logons, also those in progress."""
         self._sessions = {key: each for key, each in self._sessions.items() if each is not session}
-        session.logout("The session was removed")
+        self._turns.pop(session, None)
+        self._disconnect(session, text)
+
+    def replace_tls(self, tls: ServerTls) -> None:
+        """Use this context for new connections, and end the open ones whose certificates it does not trust."""
+        self._tls = tls
+        for session, stream in self._streams.items():
+            if not self._trusts(stream):
+                self._disconnect(session, "The certificate is no longer trusted")
+
+    def _trusts(self, stream: trio.abc.Stream) -> bool:
+        tls = self._tls
+        return not (isinstance(tls, ServerTls) and isinstance(stream, trio.SSLStream)) or tls.still_trusts(stream)
+
+    def _disconnect(self, session: Session, text: str) -> None:
+        if (scope := self._connected.get(session)) is not None:
+            scope.deadline = min(scope.deadline, trio.current_time() + LOGOUT_TIMEOUT_S)
+            session.logout(text)
+            session.close(text)
+
+    def _log_refusal(self, kind: str, address: str, reason: object) -> None:
+        if self._log_limit.take(kind):
+            _log.warning("refused a connection from %s: %s", address, reason)
 
     async def serve(self, listeners: Sequence[trio.SocketListener]) -> None:
         """Serve until cancelled, then log every session out. Raises StorageFailed, in an exception group."""
         async with trio.open_nursery() as connections:
+            connections.start_soon(self._log_limit.run)
             try:
                 await trio.serve_listeners(self._handle, list(listeners), handler_nursery=connections)
             finally:
@@ -128,9 +139,9 @@ class Acceptor:
                         session.logout("The gateway is shutting down")
 
     async def _handle(self, plain: trio.SocketStream) -> None:
-        if len(self._strangers) + len(self._connected) >= self._max_connections:
+        if len(self._strangers) + len(self._connected) >= self.max_connections:
             if not self._strangers:
-                _log.warning("refused a connection: the limit of %d is reached", self._max_connections)
+                self._log_refusal("limit", "a new client", f"the limit of {self.max_connections} is reached")
                 return
             # Idle strangers must not lock clients out, so the oldest makes room.
             oldest = next(iter(self._strangers))
@@ -146,30 +157,37 @@ class Acceptor:
 
     async def _serve_connection(self, plain: trio.SocketStream, stream: trio.abc.Stream) -> None:
         framer, session, address = Framer(_MAX_LOGON_BYTES), None, "an unknown address"
+        first = b""
         with trio.move_on_after(self._logon_timeout_s) as stranger:
             self._strangers[stranger] = None
             try:
                 address = unmap_ipv4(plain.socket.getpeername()[0])
                 plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, True)  # HeartBtInt may be 0.
-                session, logon = await self._admit(stream, framer)
-            except (PeerFault, *STREAM_ERRORS) as error:
-                _log.warning("refused a connection from %s: %s", address, error.__cause__ or error)
+                if first := bytes(await stream.receive_some(_MAX_LOGON_BYTES)):
+                    framer.feed(first)
+                    session, logon = await self._admit(stream, framer)
+            except PeerFault as fault:
+                self._log_refusal(fault.code, address, fault)
+            except STREAM_ERRORS as error:
+                if first or tls_failure(error):
+                    self._log_refusal("broken", address, error.__cause__ or error)
             finally:
                 self._strangers.pop(stranger, None)
         if session is None:
-            if stranger.cancelled_caught:
-                _log.warning("refused a connection from %s: no Logon in time", address)
+            if stranger.cancelled_caught and first:
+                self._log_refusal("timeout", address, "no Logon in time")
             return
         framer.max_bytes = session.settings.max_message_bytes
         # Shielded, so that a shutdown can still log out. ``serve`` then sets a deadline.
         with trio.CancelScope(shield=True) as self._connected[session]:
             try:
+                self._streams[session] = stream
                 session.accept(logon)
                 if session.state is State.CLOSING:
                     _log.warning("%s: refused a Logon from %s: %r", session.name, address, session.close_reason)
                 await run_connection(session, stream, framer, self._write_timeout_s)
             finally:
-                del self._connected[session]
+                del self._connected[session], self._streams[session]
                 if session.state is not State.DISCONNECTED:
                     session.disconnected("the Logon could not be handled")
         await close_stream(stream)
@@ -188,19 +206,20 @@ class Acceptor:
             raise PeerFault("its first message is not a Logon")
         if (session := self._sessions.get(key)) is None:
             raise PeerFault(f"there is no session {key[0]!r} from {key[2][:64]!r} to {key[1][:64]!r}")
+        turn = self._turns[session]
         if self._authenticate is not None:
             certificate = stream.getpeercert(binary_form=True) if isinstance(stream, trio.SSLStream) else None
             credentials = Credentials(fields.get(Tag.Username, ""), fields.get(Tag.Password, ""), certificate)
-            async with self._turns[session]:
+            async with turn:
                 is_admitted = await trio.to_thread.run_sync(
                     self._authenticate, session, credentials, limiter=self._threads, abandon_on_cancel=True
                 )
             if not is_admitted:
-                raise PeerFault(f"its credentials for {session.name} are wrong")
+                raise PeerFault(f"its credentials for {session.name} are wrong", code="wrong_credentials")
         for _ in range(10):
             if session in self._connected:
                 await trio.sleep(_HANDOVER_S / 10)
         await trio.lowlevel.checkpoint_if_cancelled()
-        if session in self._connected or self._sessions.get(key) is not session:
-            raise PeerFault(f"{session.name} is already connected, or was removed")
+        if session in self._connected or self._turns.get(session) is not turn or not self._trusts(stream):
+            raise PeerFault(f"{session.name} is already connected, or was removed or changed")
         return session, logon

@@ -6,8 +6,6 @@ import re
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from ipaddress import ip_address
-from math import inf
-from pathlib import Path
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -41,23 +39,16 @@ def admits(session: SessionConfig, given: Credentials) -> bool:
     return is_right and session.username in ("", given.username)
 
 
-def expiry_of(path: Path) -> float:
-    """Return the earliest expiry of the certificates in a PEM file as Unix time; infinity if it cannot be parsed."""
-    try:
-        return min(each.not_valid_after_utc for each in x509.load_pem_x509_certificates(path.read_bytes())).timestamp()
-    except (OSError, ValueError):  # OpenSSL reads more kinds of PEM blocks.
-        return inf
-
-
 def self_signed(*hosts: str, days: int = 825) -> tuple[bytes, bytes]:
     """Return a certificate for these host names or addresses, and its key, both in PEM. It is its own authority."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    names = x509.SubjectAlternativeName([_alternative_name(host) for host in hosts])
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, hosts[0][:64])])
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))
         .not_valid_after(now + timedelta(days=days))
-        .add_extension(x509.SubjectAlternativeName([_alternative_name(host) for host in hosts]), critical=False)
+        .add_extension(names, critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .sign(key, SHA256())
     )
@@ -68,4 +59,7 @@ def _alternative_name(host: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ip_address(host))
     except ValueError:
+        if len(host) > 253 or not re.fullmatch(r"(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*", host, re.ASCII):
+            hint = "Write it in ASCII and without a port, as fix.venue.example"
+            raise InvalidInput(f"{host!r} is not a host name or an IP address", hint=hint, code="usage") from None
         return x509.DNSName(host)

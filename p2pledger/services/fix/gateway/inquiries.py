@@ -53,6 +53,10 @@ class Inquiries:
         """The waiting inquiries, each with the number of the first request that followed it."""
         self._bytes, self._arrived, self._answering = 0, trio.Event(), trio.CancelScope()
 
+    @property
+    def is_idle(self) -> bool:
+        return not self._waiting
+
     def add(self, session: Session, message: Message) -> None:
         try:
             if message.type == "AF":
@@ -81,11 +85,12 @@ class Inquiries:
             while not self._waiting:
                 self._arrived = trio.Event()
                 await self._arrived.wait()
-            data, before = self._waiting.popleft()
-            self._bytes -= len(data)
+            data, before = self._waiting[0]  # It stays until it is answered, since a reload restarts this task.
             with trio.CancelScope() as self._answering:
                 await _until_read(session)
                 await self._answer(market, session, unpacked(data), before)
+            if not self._answering.cancel_called:
+                self._bytes -= len(self._waiting.popleft()[0])
 
     async def _answer(self, market: Market, session: Session, request: Message, before: int) -> None:
         try:

@@ -87,7 +87,16 @@ class Intake(Application):
         self._tenant, self._records = tenant, tenant.records
         self._warned: set[str] = set()
         self.market_data = MarketData()
-        self.inquiries = {name: Inquiries(tenant, self.market_data, name) for name in tenant.configs}
+        self.inquiries: dict[str, Inquiries] = {}
+        self.open_sessions()
+
+    def open_sessions(self) -> None:
+        """Create the sessions that are new or have new settings. None of these may be connected."""
+        tenant = self._tenant
+        for name, config in tenant.configs.items():
+            if name not in tenant.sessions or tenant.sessions[name].settings != config.settings:
+                tenant.sessions[name] = Session(config.settings, tenant.store, self)
+                self.inquiries[name] = Inquiries(tenant, self.market_data, name)
 
     def on_logout(self, session: Session) -> None:
         self.inquiries[session.name].drop(session)

@@ -80,8 +80,11 @@ class Records:
     def claim(self, network: bytes, account: bytes) -> None:
         """Bind the tenant's rows to a network and a party. Raises WrongStore if they belong to another."""
         self._db.execute("INSERT OR IGNORE INTO gateway_tenants VALUES (?, ?, ?)", (self._tenant, network, account))
+        self.check_claim(network, account)
+
+    def check_claim(self, network: bytes, account: bytes) -> None:
         found = self._db.execute("SELECT network, account FROM gateway_tenants WHERE tenant = ?", (self._tenant,))
-        if found.fetchone() != (network, account):
+        if found.fetchone() not in (None, (network, account)):
             what = f"the store has tenant {self._tenant} recorded for another network or another party"
             raise WrongStore(what, hint="Give it a new comp_id, or use a new store")
 

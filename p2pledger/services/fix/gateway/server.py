@@ -1,30 +1,22 @@
 """Runs the tenants of a configuration behind one port.
 
-Each tenant has its own sessions with the ledger, under its own key. One that cannot start, or loses the ledger, tries
-again without harm to the others. Meanwhile its requests wait in the store.
+A reload first checks everything: the files, and new names and keys against the ledger. It then ends the connections
+that lose access, and restarts the runners of changed tenants. Sessions outlive that, so other clients see only a pause.
 """
 
 from __future__ import annotations
 
 import logging
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from functools import partial
-from math import inf
-from pathlib import Path
+from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
+from hashlib import sha256
+from operator import attrgetter
 from typing import Final
 
 import trio
 
-from p2pledger.client.access.connecting import connect
-from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.access.control import running_state
-from p2pledger.client.access.directory import ClusterState, is_institution
 from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.client.access.remote import HOST
-from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, NodeRefused
-from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.client import CannotConnect
 from p2pledger.engine.server.monitoring import (
     Metrics,
     Probe,
@@ -34,26 +26,22 @@ from p2pledger.engine.server.monitoring import (
     label_set,
     serving_status,
 )
-from p2pledger.engine.storage.errors import StorageFailed
-from p2pledger.primitives.backoff import Backoff
+from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.services.face_values import load_face_values
-from p2pledger.services.fix.acceptor import Acceptor, listen, server_tls
-from p2pledger.services.fix.gateway.config import Config, LedgerConfig
-from p2pledger.services.fix.gateway.credentials import admits, expiry_of
-from p2pledger.services.fix.gateway.executions import begin_window
-from p2pledger.services.fix.gateway.fills import Fills
-from p2pledger.services.fix.gateway.following import Follower, followed_accounts
-from p2pledger.services.fix.gateway.intake import Intake
-from p2pledger.services.fix.gateway.market import Market
-from p2pledger.services.fix.gateway.rounds import MAX_ROUND, Rounds
+from p2pledger.services.fix.acceptor import Acceptor, Credentials, listen
+from p2pledger.services.fix.gateway.config import Config, Right, SessionConfig, TenantConfig
+from p2pledger.services.fix.gateway.credentials import admits
 from p2pledger.services.fix.gateway.rows import Rows
 from p2pledger.services.fix.gateway.tenant import Tenant
-from p2pledger.services.fix.session import Session
+from p2pledger.services.fix.gateway.tenant_runner import TenantRunner, check_tenant
+from p2pledger.services.fix.session import Session, State
 from p2pledger.services.fix.store import Store
+from p2pledger.services.tls import ServerTls, server_tls
 
-_BACKOFF_S: Final = Backoff(0.1, 5.0)
+_CHECK_S: Final = 30.0
+_CREDENTIALS: Final = attrgetter("username", "password_hash", "certificate_sha256")
 _SHUTDOWN_S: Final = 10.0
 """The time allowed at shutdown for cancel on disconnect. The next start finishes any remaining cancellations."""
 _STARTS_AT_ONCE: Final = 8
@@ -69,77 +57,190 @@ async def serve(
 
     Raises BadConfiguration, the first tenant's error if none can ever start, or StorageFailed; perhaps in a group.
     """
-    tls = server_tls(config.tls.certificate, config.tls.key, config.tls.client_authority) if config.tls else None
-    keypairs = [KeyFile.load(each.key).keypair for each in config.tenants]
-    for keypair in keypairs:
-        keypair.unlock()
-    async with AsyncExitStack() as resources:
-        store = resources.enter_context(Store(config.store))
-        listeners = [await resources.enter_async_context(each) for each in await listen(config.host, config.port)]
-        rows = Rows(store)
-        tenants = [Tenant(each, rows) for each in config.tenants]
-        intakes = [Intake(tenant) for tenant in tenants]
-        for tenant, intake in zip(tenants, intakes, strict=True):
-            tenant.sessions = {name: Session(each.settings, store, intake) for name, each in tenant.configs.items()}
-        configs = {tenant.sessions[name]: each for tenant in tenants for name, each in tenant.configs.items()}
-        acceptor = Acceptor(
-            configs,
-            authenticate=lambda session, given: admits(configs[session], given),
-            tls=tls,
-            max_connections=len(configs) + _SPARE_CONNECTIONS,
-        )
-        runners = [_Runner(config, *each) for each in zip(tenants, intakes, keypairs, strict=True)]
-        async with trio.open_nursery() as nursery:
-            try:
-                await _start(runners, nursery)
-                if probe is not None:
-                    _report(config, runners, probe)
-                task_status.started(listeners[0].socket.getsockname()[1])
+    await Gateway(config, probe).serve(task_status=task_status)
+
+
+def _load_tls(config: Config) -> ServerTls | None:
+    return server_tls(config.tls.certificate, config.tls.key, config.tls.client_authority) if config.tls else None
+
+
+def _sessions_of(config: Config) -> dict[str, SessionConfig]:
+    return {each.settings.name: each for tenant in config.tenants for each in tenant.sessions}
+
+
+def _logout_text(old: SessionConfig, new: SessionConfig | None) -> str:
+    """Return why a change ends the session's connection; empty if it does not."""
+    if new is None:
+        return "The session was removed"
+    if _CREDENTIALS(old) != _CREDENTIALS(new):
+        return "The session's credentials were replaced"
+    return "" if old.settings == new.settings and old.rights <= new.rights else "The session's settings were changed"
+
+
+def _without_credentials(config: TenantConfig) -> TenantConfig:
+    sessions = (replace(each, username="", password_hash="", certificate_sha256=b"") for each in config.sessions)
+    return replace(config, sessions=tuple(sessions))
+
+
+def _ledger_terms(config: TenantConfig) -> set[object]:
+    """Return the settings that only the ledger can check."""
+    uses = ((name, right) for each in config.sessions for name in each.accounts.values() for right in each.rights)
+    return {(config.party, config.venue, config.assets), *uses}
+
+
+def _with_removed_sessions(config: TenantConfig, tenant: Tenant) -> TenantConfig:
+    """Keep removed sessions, without accounts, so that their signed requests and cancel on disconnect can finish."""
+    names = {each.settings.name for each in config.sessions}
+    removed = (each for name, each in tenant.configs.items() if name not in names)
+    kept = (replace(each, accounts={}, rights=each.rights & {Right.ORDERS}) for each in removed)
+    return replace(config, sessions=(*config.sessions, *kept))
+
+
+class Gateway:
+    """A gateway that can ``reload`` while it serves."""
+
+    def __init__(self, config: Config, probe: Probe | None = None) -> None:
+        self._config, self._probe, self._tls = config, probe or Probe("fix"), _load_tls(config)
+        self._logins = _sessions_of(config)
+        self._runners: dict[str, TenantRunner] = {}
+        self._keys: dict[tuple[str, bytes], Keypair] = {}
+        """The unlocked keys, by their tenant and a digest of their file."""
+        self._starting = trio.Semaphore(_STARTS_AT_ONCE)
+        self._acceptor = Acceptor((), authenticate=self._authenticate, tls=self._tls)
+
+    async def serve(self, *, task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED) -> None:
+        """See the function ``serve``."""
+        config, runners = self._config, self._runners.values()
+        keys = self._load_keys(config)
+        async with AsyncExitStack() as resources:
+            self._rows = Rows(resources.enter_context(Store(config.store)))
+            listeners = [await resources.enter_async_context(each) for each in await listen(config.host, config.port)]
+            async with trio.open_nursery() as self._nursery:
                 try:
-                    await acceptor.serve(listeners)
+                    await self._apply(config, keys)
+                    await self._await_tenants()
+                    self._probe.set_callbacks(self._check, self._measure)
+                    task_status.started(listeners[0].socket.getsockname()[1])
+                    try:
+                        await self._acceptor.serve(listeners)
+                    finally:
+                        with trio.move_on_after(_SHUTDOWN_S, shield=True):
+                            for runner in list(runners):
+                                await runner.finish()
                 finally:
-                    with trio.move_on_after(_SHUTDOWN_S, shield=True):
-                        for runner in runners:
-                            await runner.finish()
-            finally:
-                for runner in runners:
-                    runner.scope.cancel()
+                    for runner in runners:
+                        runner.scope.cancel()
 
+    async def _await_tenants(self) -> None:
+        runners = self._runners.values()
+        for runner in runners:
+            await runner.has_tried.wait()
+        failures = [runner.failure for runner in runners if runner.failure is not None]
+        if all(runner.is_hopeless for runner in runners):
+            raise failures[0]
+        for failure in failures:
+            _log.error("%s", failure)
+        for runner in runners:
+            runner.is_serving = True
 
-async def _start(runners: list[_Runner], nursery: trio.Nursery) -> None:
-    starting = trio.Semaphore(_STARTS_AT_ONCE)
-    for runner in runners:
-        nursery.start_soon(runner.run, starting)
-    for runner in runners:
-        await runner.has_tried.wait()
-    failures = [runner.failure for runner in runners if runner.failure is not None]
-    if all(runner.is_hopeless for runner in runners):
-        raise failures[0]
-    for failure in failures:
-        _log.error("%s", failure)
+    async def reload(self, config: Config) -> None:
+        """Apply a new configuration, or raise P2PLedgerError and change nothing. Calls must not overlap."""
+        for name in ("host", "port", "store", "ledger"):
+            if getattr(config, name) != getattr(self._config, name):
+                raise BadConfiguration(f"a change of {name} needs a restart")
+        if bool(config.tls) != bool(self._tls):
+            raise BadConfiguration("adding or removing [tls] needs a restart")
+        tls = _load_tls(config)
+        load_face_values(config.ledger.directory)  # A new tenant's runner reads them.
+        keys = await trio.to_thread.run_sync(self._load_keys, config, abandon_on_cancel=True)
+        for own in config.tenants:
+            await self._check_tenant(own, keys[own.comp_id])
+        if tls is not None:
+            self._tls = tls
+            self._acceptor.replace_tls(tls)
+        await self._apply(config, keys)
+        for runner in self._runners.values():
+            runner.is_serving = True
+        await stop_signers([self._keys.pop(at) for at, key in list(self._keys.items()) if key is not keys.get(at[0])])
 
+    def _load_keys(self, config: Config) -> dict[str, Keypair]:
+        """Return each tenant's key. An unchanged file is not unlocked again, which could need a prompt."""
+        keys = {}
+        for own in config.tenants:
+            keypair, content = KeyFile.load(own.key).keypair, b""
+            with suppress(OSError):
+                content = own.key.read_bytes()
+            if (at := (own.comp_id, sha256(keypair.public_key + content).digest())) not in self._keys:
+                keypair.unlock()
+            keys[own.comp_id] = self._keys.setdefault(at, keypair)
+        return keys
 
-def _report(config: Config, runners: list[_Runner], probe: Probe) -> None:
-    """Set the probe's status and metrics. The gateway is ready while any tenant reaches the ledger.
+    async def _check_tenant(self, own: TenantConfig, keypair: Keypair) -> None:
+        """Check new settings against the ledger. Withdrawing access needs no check, so it works without a node."""
+        runner = self._runners.get(own.comp_id)
+        if runner and runner.keypair is keypair and _ledger_terms(own) <= _ledger_terms(runner.tenant.config):
+            return None
+        try:
+            with trio.move_on_after(_CHECK_S):
+                return await check_tenant(self._config.ledger, Tenant(own, self._rows), keypair)
+            raise CannotConnect(f"the ledger has not answered within {_CHECK_S:g} s")
+        except P2PLedgerError as error:
+            error.where = ", ".join(filter(None, (f"tenant {own.comp_id}", error.where)))
+            raise
 
-    Certificates are read once, like those in use.
-    """
-    files = (
-        {"certificate": config.tls.certificate, "client_authority": config.tls.client_authority} if config.tls else {}
-    )
-    expiries = {name: expiry_of(path) for name, path in files.items() if path}
+    async def _apply(self, config: Config, keys: dict[str, Keypair]) -> None:
+        await self._withdraw_access(_sessions_of(config))
+        is_age_new, self._config = config.max_order_age_s != self._config.max_order_age_s, config
+        for own in config.tenants:
+            key, runner = keys[own.comp_id], self._runners.get(own.comp_id)
+            if runner is None:
+                runner = self._runners[own.comp_id] = TenantRunner(config, Tenant(own, self._rows), key)
+                runner.start(self._nursery, self._starting)
+            else:
+                whole, old = _with_removed_sessions(own, runner.tenant), runner.tenant.config
+                if is_age_new or key is not runner.keypair or _without_credentials(whole) != _without_credentials(old):
+                    await runner.stop()
+                    runner.configure(config, whole, key)
+                    runner.start(self._nursery, self._starting)
+            for each in own.sessions:
+                self._acceptor.add(runner.tenant.sessions[each.settings.name])
+        self._acceptor.max_connections = len(self._logins) + _SPARE_CONNECTIONS
+        deadline_s = trio.current_time() + _SHUTDOWN_S
+        for name in self._runners.keys() - keys.keys():
+            with trio.move_on_at(deadline_s):
+                await self._runners[name].finish()
+            await self._runners[name].stop()
+            del self._runners[name]
 
-    async def check() -> Status:
-        faults = await find_ledger_faults({runner.where: runner.final_height for runner in runners})
-        if len(faults) == len(runners):
+    async def _withdraw_access(self, logins: dict[str, SessionConfig]) -> None:
+        """Take the sessions that must log on again from the acceptor, and wait until their connections have ended."""
+        ended = []
+        for runner in self._runners.values():
+            for name, session in runner.tenant.sessions.items():
+                if name in self._logins and (text := _logout_text(self._logins[name], logins.get(name))):
+                    _log.info("%s: %s", name, text)
+                    self._acceptor.remove(session, text)
+                    ended.append(session)
+        self._logins = logins
+        while any(session.state is not State.DISCONNECTED for session in ended):  # noqa: ASYNC110 - within 2 s
+            await trio.sleep(0.01)
+
+    def _authenticate(self, session: Session, given: Credentials) -> bool:
+        return (login := self._logins.get(session.name)) is not None and admits(login, given)
+
+    async def _check(self) -> Status:
+        """The gateway is ready while any tenant reaches the ledger."""
+        reads = {runner.where: runner.final_height for runner in self._runners.values()}
+        if len(faults := await find_ledger_faults(reads)) == len(reads):
             return blocked_status(*faults.values())
-        has_expired = expiries.get("certificate", inf) < time.time()
-        return serving_status(*faults.values(), "its TLS certificate has expired" if has_expired else "")
+        return serving_status(*faults.values(), self._tls.fault if self._tls else "", self._probe.reload_fault)
 
-    def measure(metrics: Metrics) -> None:
+    def _measure(self, metrics: Metrics) -> None:
         logged_on, waiting, received, sent = {}, {}, {}, {}
-        for tenant in (runner.tenant for runner in runners):
+        for tenant in (runner.tenant for runner in self._runners.values()):
             for name, session in tenant.sessions.items():
+                if name not in self._logins:
+                    continue
                 labels = label_set(session=name)
                 logged_on[labels], waiting[labels] = int(session.is_logged_on), tenant.records.backlog(name)[0]
                 received[labels], sent[labels] = session.next_in - 1, session.next_out - 1
@@ -147,163 +248,5 @@ def _report(config: Config, runners: list[_Runner], probe: Probe) -> None:
         metrics.add("fix_waiting_requests", "Requests that have no outcome from the ledger yet.", waiting)
         metrics.add("fix_received_total", "Messages received since the sequence numbers were reset.", received)
         metrics.add("fix_sent_total", "Messages sent since the sequence numbers were reset.", sent)
-        ends = {label_set(file=name): end_s for name, end_s in expiries.items()}
-        metrics.add("certificate_expiry_timestamp_seconds", "Earliest expiry in a file of TLS certificates.", ends)
-
-    probe.set_callbacks(check, measure)
-
-
-class _Runner:
-    """Connects one tenant to the ledger, and runs its rounds and streams."""
-
-    def __init__(self, config: Config, tenant: Tenant, intake: Intake, keypair: Keypair) -> None:
-        self._config, self.tenant, self._intake, self._keypair = config, tenant, intake, keypair
-        self.scope = trio.CancelScope(shield=bool(tenant.abandoned_before))
-        """The tenant's cancel scope. With cancel on disconnect it is shielded, to keep working after the logouts."""
-        self._face_values = load_face_values(config.ledger.directory)
-        self.where = f"tenant {tenant.config.comp_id}"
-        self.has_tried = trio.Event()
-        self.failure: P2PLedgerError | None = None
-        self._client: Client | None = None
-
-    async def final_height(self) -> int:
-        """Return the ledger's final height, asked through the tenant's own session."""
-        if self.failure is not None or self._client is None:
-            raise CannotConnect(self.failure.what if self.failure else "it has not started")
-        return await self._client.final_height()
-
-    @property
-    def is_hopeless(self) -> bool:
-        """Whether the tenant has failed for good: it is misconfigured, or has failed without ever having worked."""
-        is_new = not self.tenant.records.is_claimed()
-        return self.failure is not None and (is_new or isinstance(self.failure, BadConfiguration))
-
-    async def finish(self) -> None:
-        """Wait until cancel on disconnect has removed its orders from the books."""
-        for name in self.tenant.abandoned_before if self.failure is None else ():
-            while self.tenant.abandoned_orders(name):  # noqa: ASYNC110 - orders also end without a request
-                await trio.sleep(_BACKOFF_S.first)
-
-    async def run(self, starting: trio.Semaphore) -> None:
-        with self.scope:
-            await self._run(starting)
-
-    async def _run(self, starting: trio.Semaphore) -> None:
-        while True:
-            try:
-                async with AsyncExitStack() as resources:
-                    async with starting:
-                        session = _connected(self._config.ledger, self.tenant.config.party, self._keypair)
-                        market, accounts = await self._prepare(await resources.enter_async_context(session))
-                    if self.failure is not None:
-                        _log.info("%s has started", self.where)
-                    self.failure, self._client = None, market.client
-                    self.has_tried.set()
-                    await self._work(market, accounts)
-            except StorageFailed:
-                raise
-            except P2PLedgerError as error:
-                error.where = ", ".join(filter(None, (self.where, error.where)))
-                if self.failure is not None and str(self.failure) != str(error):
-                    _log.error("%s", error)
-                self.failure = error
-                self.has_tried.set()
-            await trio.sleep(_BACKOFF_S.limit)
-
-    async def _prepare(self, client: Client) -> tuple[Market, set[bytes]]:
-        """Check the configuration against the ledger, and return the tenant's market and the accounts to follow.
-
-        A newly followed account's stream starts at the current height, before any order is signed.
-        """
-        tenant, records = self.tenant, self.tenant.records
-        client.submit_batch_size = MAX_ROUND
-        market = await Market.open(client, tenant.config, self._keypair)
-        market.default_face_values = self._face_values
-        accounts = followed_accounts(tenant, market)
-        if new := [account for account in accounts if not records.cursor(account)]:
-            (await connect_index(client)).end_node_session()
-        for account in list(accounts)[:1]:
-            await begin_window(client, account)
-        height = await client.final_height()
-        with tenant.store.transaction():
-            records.claim(client.genesis.network_id, market.party)
-            for account in new:
-                records.set_cursor(account, str(height))
-        return market, accounts
-
-    async def _work(self, market: Market, accounts: set[bytes]) -> None:
-        tenant, fills = self.tenant, Fills(market)
-        async with trio.open_nursery() as nursery:
-            for name in tenant.sessions:
-                rounds = Rounds(tenant, market, self._keypair, name, self._config.max_order_age_s)
-                nursery.start_soon(_persist, rounds.run, market.client, name)
-                nursery.start_soon(_persist, rounds.watch, market.client, name)
-                nursery.start_soon(self._intake.inquiries[name].run, market)
-                if name in tenant.abandoned_before:
-                    nursery.start_soon(rounds.mass_cancel.insist)
-            works: list[Callable[[], Awaitable[None]]] = [Follower(tenant, market, fills, x).run for x in accounts]
-            works += fills.refresh, partial(self._intake.market_data.publish, market)
-            for work in works:
-                nursery.start_soon(_persist, work, market.client, self.where)
-
-
-async def _persist(work: Callable[[], Awaitable[None]], client: Client, where: str) -> None:
-    """Run ``work`` again whenever the ledger or the signer fails. All its progress is in the store."""
-    pause_s, reported = _BACKOFF_S.first, ""
-    while True:
-        began_s = trio.current_time()
-        try:
-            await work()
-        except StorageFailed:
-            raise
-        except P2PLedgerError as error:
-            if trio.current_time() - began_s > 4 * _BACKOFF_S.limit:
-                pause_s, reported = _BACKOFF_S.first, ""
-            if reported != str(error):
-                reported = str(error)
-                _log.warning("%s waits for the ledger: %s", where, error)
-            await trio.sleep(pause_s)
-            pause_s = _BACKOFF_S.after(pause_s)
-            if isinstance(error, ConnectionLost):
-                await client.reconnect()
-
-
-@asynccontextmanager
-async def _connected(ledger: LedgerConfig, party: str, keypair: Keypair) -> AsyncIterator[Client]:
-    if ledger.directory is None:
-        place = {"host": ledger.host, "port": ledger.port, "genesis": ledger.genesis, "node_key": ledger.node_key}
-        opening = connect(member=party, keys=[keypair], **place)  # type: ignore[arg-type]
-    elif is_institution(ledger.directory):
-        opening = connect(ledger.directory, member=party)
-    else:
-        async with AsyncExitStack() as resources:
-            yield await _at_cluster(ledger.directory, party, keypair, resources.enter_async_context)
-        return
-    async with opening as opened:
-        yield opened.client
-
-
-async def _at_cluster(
-    directory: Path,
-    party: str,
-    keypair: Keypair,
-    enter: Callable[[AbstractAsyncContextManager[Client]], Awaitable[Client]],
-) -> Client:
-    """Connect to a development cluster. Unlike ``connect``, this reads none of the directory's keys."""
-    genesis = load_genesis(directory)
-    running_state(directory)
-
-    def places() -> list[Endpoint]:
-        state = ClusterState.load(directory)
-        nodes = [node for node in (state.nodes if state else ()) if node.is_alive and node.port]
-        return [Endpoint(HOST, node.port, bytes.fromhex(node.key)) for node in nodes]
-
-    failure: P2PLedgerError = CannotConnect("no node is running", where=str(directory))
-    for at in places():
-        try:
-            return await enter(
-                Client.connect(at.host, at.port, genesis, keypair, name=party, node_key=at.node_key, places=places)
-            )
-        except (CannotConnect, NodeRefused) as error:
-            failure = error
-    raise failure
+        if self._tls:
+            self._tls.measure(metrics)

@@ -50,11 +50,20 @@ accounts = {accounts}
 
 
 def write_starter(
-    folder: Path, directory: Path, party: str, client: str, version: str, accounts: Sequence[str], venue: str, port: int
+    folder: Path,
+    directory: Path,
+    party: str,
+    client: str,
+    version: str,
+    accounts: Sequence[str],
+    venue: str,
+    port: int,
+    names: Sequence[str] = (),
 ) -> Path:
     """Write a configuration with one session for a party whose key is in ``directory``, and return its path.
 
     Without ``accounts`` a venue's session may use every account, and any other the party's own. Nothing is overwritten.
+    The certificate is for loopback, and for the host names and addresses in ``names``.
     """
     key = _key_file(directory, party, [*accounts, *filter(None, [venue])])
     if not accounts:
@@ -73,7 +82,7 @@ def write_starter(
         password_hash=hash_password(password),
         accounts=toml_value(list(accounts)),
     )
-    certificate, tls_key = self_signed("localhost", "127.0.0.1")
+    certificate, tls_key = self_signed(*dict.fromkeys([*names, "localhost", "127.0.0.1"]))
     files = {CONFIG_FILE: text.encode(), CERTIFICATE_FILE: certificate, _KEY_FILE: tls_key}
     files[PASSWORD_FILE] = f"{password}\n".encode()
     if there := next((name for name in files if (folder / name).exists()), None):

@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.services.fix.gateway.config import TenantConfig
+from p2pledger.services.fix.gateway.config import SessionConfig, TenantConfig
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, wire_text
 from p2pledger.services.fix.gateway.identifiers import Identifiers
 from p2pledger.services.fix.gateway.records import Records, packed, unpacked
@@ -38,19 +38,31 @@ class Tenant:
     def __init__(self, config: TenantConfig, rows: Rows) -> None:
         self.config, self.store, self.clock = config, rows.store, Clock()
         self.records = Records(rows, config.comp_id)
-        self.configs = {each.settings.name: each for each in config.sessions}
+        self.configs: dict[str, SessionConfig] = {}
         self.sessions: dict[str, Session] = {}
-        self.identifiers = {name: Identifiers(self.records, each) for name, each in self.configs.items()}
-        self.abandoned_before = {name: 0 for name, each in self.configs.items() if each.cancels_on_disconnect}
+        self.identifiers: dict[str, Identifiers] = {}
+        self.abandoned_before: dict[str, int] = {}
         """For each session that cancels on disconnect, the number of the first request of its present connection."""
-        self.to_cancel: dict[str, list[int]] = {name: [] for name in self.configs}
+        self.to_cancel: defaultdict[str, list[int]] = defaultdict(list)
         """For each session, the orders that cancel on disconnect has yet to cancel."""
         self._recovered: defaultdict[str, set[int]] = defaultdict(set)
         self._changed: defaultdict[str, trio.Event] = defaultdict(trio.Event)
         self._held: defaultdict[str, trio.Event] = defaultdict(trio.Event)
         self._abandoned: defaultdict[str, trio.Event] = defaultdict(trio.Event)
-        for name in self.abandoned_before:
-            self.abandon(name)
+        self.configure(config)
+
+    def configure(self, config: TenantConfig) -> None:
+        """Apply a configuration that has all the present sessions, and perhaps more."""
+        self.config, self.configs = config, {each.settings.name: each for each in config.sessions}
+        self.identifiers = {name: Identifiers(self.records, each) for name, each in self.configs.items()}
+        for name, each in self.configs.items():
+            if not each.cancels_on_disconnect:
+                self.abandoned_before.pop(name, None)
+                self.to_cancel[name].clear()
+            elif name not in self.abandoned_before:
+                self.abandoned_before[name] = 0
+                if name not in self.sessions or not self.sessions[name].is_logged_on:
+                    self.abandon(name)
 
     def notify(self, session: str) -> None:
         """Signal that a session's queue of requests has changed."""

@@ -1,6 +1,7 @@
 """The configuration file, the starter files and passwords."""
 
 import pytest
+from cryptography import x509
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
@@ -83,6 +84,18 @@ def test_only_a_venue_starts_with_every_account(exchange, tmp_path, party, accou
     [client] = load_config(tmp_path / "gateway.toml").tenants[0].sessions
     assert client.accounts == {account: account}
     assert client.requires_face_value
+
+
+def test_the_certificate_has_the_given_names(tmp_path):
+    KeyFile("SSE", development_keypair(7, "member", "SSE")).save(tmp_path / "keys" / "SSE.json")
+    words = ("fix", "init", tmp_path, "--as", "SSE", "--directory", tmp_path)
+    for bad in ("fix.example:9880", "börse.example", ""):
+        assert "not a host name" in run(*words, "--name", bad).stderr
+    assert run(*words, "--name", "fix.example", "--name", "192.0.2.7").exit_code == 0
+    extensions = x509.load_pem_x509_certificate((tmp_path / "gateway.pem").read_bytes()).extensions
+    names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert [str(each.value) for each in names] == ["fix.example", "192.0.2.7", "localhost", "127.0.0.1"]
+    assert "no gateway with this store answers" in run("fix", "reload", tmp_path / "gateway.toml").stderr
 
 
 def test_the_command_hashes_a_password(tmp_path):

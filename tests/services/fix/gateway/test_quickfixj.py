@@ -1,10 +1,11 @@
-"""QuickFIX/J trades with ``fix serve`` in both versions at once, while the gateway is killed again and again.
+"""QuickFIX/J trades with ``fix serve`` in both versions at once, while the gateway is reloaded and killed.
 
 P2PLEDGER_QUICKFIXJ names the folder that ``quickfixj/install`` has filled. See docs/internals/testing.md#fix.
 """
 
 import os
 import random
+import signal
 import subprocess
 import sys
 from collections import Counter
@@ -17,8 +18,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.services.fix.codec import encode
 from p2pledger.services.fix.gateway.config import VERSIONS
+from p2pledger.services.fix.gateway.control import request_reload
 from p2pledger.services.fix.gateway.credentials import self_signed
 from p2pledger.services.fix.standard import standard_dictionary
 from p2pledger.services.fix.tags import Tag
@@ -36,8 +39,8 @@ from tests.services.fix.gateway.market import (
 from tests.sizes import sized
 
 JARS = os.environ.get("P2PLEDGER_QUICKFIXJ")
-ORDERS, KILLS = sized((200, 2), full=(10_000, 20))
-"""The orders are those of each version."""
+ORDERS, KILLS, RELOADS = sized((200, 2, 4), full=(10_000, 20, 40))
+"""The orders are those of each version, during the reloads and again during the kills."""
 TRADERS = {"T44": ("4.4", "broker-1"), "T50": ("5.0SP2", "broker-2")}
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not JARS, reason="P2PLEDGER_QUICKFIXJ is not set")]
 
@@ -233,6 +236,25 @@ async def test_no_fill_is_lost_or_doubled(site):
                     seen[name] = len(lines[name].messages)
                 return sum(len(sent[name] - answered[name]) for name in TRADERS)
 
+            at_reloads, each_reload = [], ORDERS // RELOADS
+            for number in range(RELOADS):
+                for name in TRADERS:
+                    first = ORDERS + number * each_reload
+                    send_orders(traders[name], range(first, first + each_reload), generator, sent[name])
+                left = unanswered() - number % 2  # Every other reload waits for the first report.
+                await until(lambda left=left: unanswered() <= left)
+                at_reloads.append(unanswered())
+                newcomer = session(f"NEW{number}", ["broker-3" if number % 2 else "broker-1"])
+                changed = site.tenant(VENUE, *sessions, newcomer), tenants[1]
+                path = write_config(site.folder, site.directory, *changed, **write.keywords)
+                await request_reload(site.folder / "store", path)
+            gateway.process.send_signal(signal.SIGHUP)
+            with pytest.raises(BadConfiguration, match="port needs a restart"):
+                await request_reload(site.folder / "store", write(port=1))
+            await until(lambda: not unanswered())
+            assert {line.logons for line in lines.values()} == {1}
+            print(f"unanswered requests at each of {RELOADS} reloads: {at_reloads}")
+
             in_flight = []
             for kill in range(KILLS):
                 for name in TRADERS:
@@ -272,7 +294,7 @@ async def test_no_fill_is_lost_or_doubled(site):
         print(f"{name}: {len(messages):,} messages; {len(fills):,} fills, each once and in the ledger's order")
     for name, (_, account) in TRADERS.items():
         entered = Counter(x.reference for x in wanted[name] if x.kind == "accepted" and x.reference.startswith("N"))
-        assert entered == {f"N{number}": 1 for number in range(ORDERS)}
+        assert entered == {f"N{number}": 1 for number in range(2 * ORDERS)}
         change = {SHARE: Decimal(), CASH: Decimal()}
         for fill in (each for each in lines[name].messages if each.get(Tag.ExecType) == "F"):
             quantity = fill.decimal(Tag.LastQty) * (1 if fill[Tag.Side] == "1" else -1)
@@ -280,7 +302,7 @@ async def test_no_fill_is_lost_or_doubled(site):
             change[CASH] -= quantity * fill.decimal(Tag.LastPx)
         after = await site.ledger.holdings(account)
         assert change == {asset: after[asset] - before[account][asset] for asset in change}
-    print(f"{ORDERS:,} orders in each version; unanswered requests at each of {KILLS} kills: {in_flight}")
+    print(f"{2 * ORDERS:,} orders in each version; unanswered requests at each of {KILLS} kills: {in_flight}")
 
 
 async def each_inquiry_and_mass_cancel(site, trader):
