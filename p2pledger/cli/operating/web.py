@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -52,10 +53,21 @@ def web(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
     metrics: MetricsOption = "",
+    certificate: Annotated[
+        Path | None, typer.Option("--tls-certificate", metavar="FILE", help="Serve HTTPS with this PEM chain.")
+    ] = None,
+    key: Annotated[
+        Path | None, typer.Option("--tls-key", metavar="FILE", help="Its private key, if that has its own file.")
+    ] = None,
+    authority: Annotated[
+        Path | None,
+        typer.Option("--tls-client-authority", metavar="FILE", help="Clients need a certificate from these issuers."),
+    ] = None,
 ) -> None:
     """Serve the explorer and the HTTP API.
 
     It runs until Ctrl-C, beside a node that keeps an index (see 'p2pledger docs http-api').
+    SIGHUP reloads the TLS files.
 
     \b
     Example: p2pledger node web --port 8080
@@ -66,14 +78,26 @@ def web(
     from p2pledger.services.web.launcher import listening_on, require_installed
 
     require_installed()
+    import logging
     import os
     import threading
 
     import trio
 
     from p2pledger.engine.server.runner import Runner
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.services.tls import server_tls
+    from p2pledger.services.web.connections import Traffic
     from p2pledger.services.web.guard import Reach
     from p2pledger.services.web.serving import give_way, serve
+
+    if (key or authority) and not certificate:
+        raise InvalidInput("--tls-key and --tls-client-authority need --tls-certificate", code="usage")
+    traffic = Traffic()
+
+    async def load_tls() -> None:
+        if certificate:
+            traffic.replace_tls(server_tls(certificate, key or certificate, authority))
 
     if members_only is None:
         members_only = bool(names or prefix or proxies) or host not in ("127.0.0.1", "::1", "localhost")
@@ -93,8 +117,13 @@ def web(
         runner.on_stop = stop
         runner.notify_started()
 
+    async def run() -> None:
+        await load_tls()
+        await serve(folder, listening_on(host, port), listening, ended.wait, reach, runner.probe, traffic)
+
     give_way()
-    runner.run(lambda: serve(folder, listening_on(host, port), listening, ended.wait, reach, runner.probe))
+    runner.on_reload = load_tls
+    runner.run(run, logging.INFO)
 
 
 @app.command()

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import gc
+import logging
 import signal
 import socket
 import sys
@@ -17,6 +18,7 @@ if __name__ == "__main__":
 import trio
 
 from p2pledger.engine.server.children import end_with_parent
+from p2pledger.engine.server.runner import LOG_FORMAT
 from p2pledger.services.web.serving import give_way, serve
 
 __all__ = ["main"]
@@ -24,6 +26,7 @@ __all__ = ["main"]
 
 def main() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
     give_way()
     end_with_parent()
     trio.run(serve, Path(sys.argv[1]), socket.socket(fileno=int(sys.argv[2])), lambda address: None, trio.sleep_forever)

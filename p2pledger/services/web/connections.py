@@ -32,6 +32,7 @@ from starlette.types import ASGIApp, Message, Scope
 from p2pledger.engine.network.transport.listening import unmap_ipv4
 from p2pledger.engine.server.monitoring import Metrics, label_set
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.services.tls import ServerTls, tls_failure
 from p2pledger.services.web.problems import Problematic, response_to
 
 MAX_CONNECTIONS: Final = 512
@@ -58,16 +59,27 @@ _log: Final = logging.getLogger("p2pledger.web")
 
 
 class Traffic:
-    """The open connections of a server, and its responses by the first digit of their status."""
+    """The open connections of a server, its TLS context, and its responses by the first digit of their status."""
 
     def __init__(self) -> None:
         self.connections: set[_Connection] = set()
         self.responses = Counter[int]()
+        self.tls: ServerTls | None = None
+        self.on_tls_failure: Callable[[str, str], None] = lambda address, reason: None
+
+    def replace_tls(self, tls: ServerTls) -> None:
+        """Use this context for new connections, and drop the open ones whose certificates it does not trust."""
+        self.tls = tls
+        for connection in list(self.connections):
+            if connection.tls and not tls.still_trusts(connection.tls):
+                connection.drop()
 
     def measure(self, metrics: Metrics) -> None:
         metrics.add("web_connections", "Open HTTP connections.", len(self.connections))
         responses = {label_set(status=f"{digit}xx"): self.responses[digit] for digit in range(2, 6)}
         metrics.add("web_responses_total", "HTTP responses by the class of their status.", responses)
+        if self.tls:
+            self.tls.measure(metrics)
 
 
 async def serve_http(
@@ -94,7 +106,7 @@ async def serve_http(
 
 class _Server:
     def __init__(self, app: ASGIApp, is_proxy: Callable[[str], bool], traffic: Traffic) -> None:
-        self.app, self.is_proxy = app, is_proxy
+        self.app, self.is_proxy, self.traffic = app, is_proxy, traffic
         self.connections, self.responses = traffic.connections, traffic.responses
         self.is_stopping = False
 
@@ -109,7 +121,8 @@ class _Server:
             if len(self.connections) >= MAX_CONNECTIONS and not self._drop_slowest():
                 self.responses[5] += 1
                 with stream.socket, suppress(OSError):
-                    await stream.socket.send(_busy())  # The buffer of a new socket takes it at once.
+                    if not self.traffic.tls:
+                        await stream.socket.send(_busy())  # The buffer of a new socket takes it at once.
                 continue
             connection = _Connection(self, stream)
             self.connections.add(connection)
@@ -177,12 +190,16 @@ class _Connection:
     """
 
     def __init__(self, server: _Server, stream: trio.SocketStream) -> None:
-        self._server, self._stream = server, stream
+        self._server, self._stream, context = server, stream, server.traffic.tls
+        self.tls = trio.SSLStream(stream, context, server_side=True, https_compatible=True) if context else None
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=MAX_HEAD_BYTES)
         self._scope = trio.CancelScope()
         self._is_refused = False
         self.waits = 0
         self._addresses: tuple[tuple[str, int], object] | None = None
+        self._peer = "-"
+        with suppress(OSError):
+            self._peer = unmap_ipv4(stream.socket.getpeername()[0])
         self._begin_request()
 
     def _begin_request(self) -> None:
@@ -237,6 +254,9 @@ class _Connection:
             return
         self.held_bytes, self._body = 0, bytearray()
         with trio.move_on_after(_LINGER_S), suppress(trio.BrokenResourceError), self._waiting_for_client():
+            if self.tls:
+                with suppress(trio.BrokenResourceError):  # Unread input breaks it, and is discarded below.
+                    await self.tls.unwrap()  # Its close_notify shows that the response is complete.
             await self._stream.send_eof()
             while await self._stream.receive_some():
                 pass
@@ -260,8 +280,10 @@ class _Connection:
 
     async def _read(self, max_bytes: int = _READ_BYTES) -> bytes:
         try:
-            return bytes(await self._stream.receive_some(max_bytes))
-        except trio.BrokenResourceError:
+            return bytes(await (self.tls or self._stream).receive_some(max_bytes))
+        except trio.BrokenResourceError as error:
+            if reason := tls_failure(error):
+                self._server.traffic.on_tls_failure(self._peer, reason)
             return b""
 
     async def _read_head(self) -> Scope | None:
@@ -300,7 +322,7 @@ class _Connection:
             "asgi": {"version": "3.0", "spec_version": "2.3"},
             "http_version": request.http_version.decode(),
             "method": request.method.decode().upper(),
-            "scheme": "http",
+            "scheme": "https" if self.tls else "http",
             "path": unquote(path),
             "raw_path": path,
             "query_string": query,
@@ -371,14 +393,15 @@ class _Connection:
 
     async def _write(self, data: bytes) -> None:
         with suppress(OSError):  # The socket usually takes a small response at once, which then needs no deadline.
-            if len(data) <= _READ_BYTES and not (data := data[os.write(self._stream.socket.fileno(), data) :]):
+            is_direct = len(data) <= _READ_BYTES and not self.tls
+            if is_direct and not (data := data[os.write(self._stream.socket.fileno(), data) :]):
                 return
         self.held_bytes += len(data)
         try:
             with self._waiting_for_client():
                 for start in range(0, len(data), _WRITE_BYTES):
                     with trio.fail_after(STALLED_S):
-                        await self._stream.send_all(data[start : start + _WRITE_BYTES])
+                        await (self.tls or self._stream).send_all(data[start : start + _WRITE_BYTES])
         except (trio.BrokenResourceError, trio.TooSlowError):
             await self._abandon()
         self.held_bytes -= len(data)

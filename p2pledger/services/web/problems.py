@@ -12,6 +12,7 @@ from starlette.responses import JSONResponse
 
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.services.web.access_log import note
 
 __all__ = ["MEDIA_TYPE", "Problem", "Problematic", "problem_of", "response_to"]
 
@@ -94,6 +95,7 @@ def response_to(error: Exception) -> JSONResponse:
         hint = "Report it, with the log of the web process"
         error = Problematic("internal server error", hint=hint, code="failed")
     problem = problem_of(error)
+    note(code=problem.code)
     if problem.status in _RETRY:
         headers["Retry-After"] = "1"
     if problem.status == HTTPStatus.UNAUTHORIZED:

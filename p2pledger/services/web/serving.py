@@ -12,6 +12,7 @@ import trio
 from p2pledger.engine import system
 from p2pledger.engine.server.monitoring import Probe, Status, blocked_status, serving_status
 from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.services.web.access_log import AccessLog
 from p2pledger.services.web.app import application
 from p2pledger.services.web.connections import Traffic, serve_http
 from p2pledger.services.web.draft_store import Tray
@@ -39,12 +40,13 @@ async def serve(
     ended: Callable[[], Awaitable[None]],
     reach: Reach | None = None,
     probe: Probe | None = None,
+    traffic: Traffic | None = None,
 ) -> None:
     """Serve a node's HTTP API.
 
     ``directory`` is the node's. ``listening`` gets the URL. The server shuts down cleanly when ``ended`` returns.
     """
-    reach = reach or Reach()
+    reach, traffic, probe = reach or Reach(), traffic or Traffic(), probe or Probe("web")
     try:
         shelf = await _opened(directory, reach)
     except BaseException:
@@ -54,24 +56,28 @@ async def serve(
     desk = Desk(directory)
     live = Live(shelf, Watch(shelf, desk))
     tray = Tray(directory / DRAFTS_FOLDER)
-    app = application(shelf, desk, tray, live, reach, at_once=_AT_ONCE)
+    app = AccessLog(application(shelf, desk, tray, live, reach, at_once=_AT_ONCE), reach.client_of)
+    traffic.on_tls_failure = app.refuse_tls
 
     async def trigger() -> None:
         await ended()
         live.end()
 
     async def check() -> Status:
-        return serving_status() if (mark := await live.mark()) is None else blocked_status(str(mark))
+        if (mark := await live.mark()) is not None:
+            return blocked_status(str(mark))
+        return serving_status(probe.reload_fault, traffic.tls.fault if traffic.tls else "")
 
-    traffic = Traffic()
-    if probe is not None:
-        probe.set_callbacks(check, traffic.measure)
+    probe.set_callbacks(check, traffic.measure)
+    scheme = "https" if traffic.tls else "http"
     host, port = listener.getsockname()[:2]
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(live.run)
             nursery.start_soon(desk.run)
-            listening(f"http://{f'[{host}]' if ':' in host else host}:{port}{reach.prefix}")
+            for limit in app.limits:
+                nursery.start_soon(limit.run)
+            listening(f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}{reach.prefix}")
             await serve_http(app, listener, trigger, reach.is_proxy, traffic)
             nursery.cancel_scope.cancel()
     finally:

@@ -28,6 +28,7 @@ from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_messa
 from p2pledger.primitives.responses.views import Shortages, ShortLine
 from p2pledger.primitives.schema.forms import within
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
+from p2pledger.services.web.access_log import note
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand
@@ -111,6 +112,7 @@ async def _outcomes(
     given = _identified(transactions, errand.desk.genesis, is_list=is_list)
     _require_equal_copies(given)
     with errand.desk.room_for(given):
+        note(outcomes=[(each.id, "pending") for each in given])
         found = await errand.desk.deliver(given, seconds + _MIN_WAIT_S)
     took_s = round(time.monotonic() - begun_s, 4)
     lines = tuple(
@@ -119,6 +121,7 @@ async def _outcomes(
         else OutcomeAnswer(each.id, "pending", "", "", "", None, 0, 0, took_s, ())
         for each in given
     )
+    note(outcomes=[(line.id, f"{line.state}:{line.code}") for line in lines if line.code])
     errand.require_height(max(line.height for line in lines))
     if any(line.code == _SHORT for line in lines):
         with suppress(P2PLedgerError):  # The outcomes count, even if the index cannot explain them now.

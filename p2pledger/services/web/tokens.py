@@ -18,6 +18,7 @@ from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.schema.field_types import PublicKey
 from p2pledger.primitives.schema.forms import reader_of, schema_of, values_of, within
 from p2pledger.primitives.text.dates import time_text
+from p2pledger.services.web.access_log import note
 
 __all__ = ["LONGEST_MS", "Token", "read_token"]
 
@@ -70,6 +71,7 @@ def read_token(text: str, *, network_id: bytes, node: str, now_ms: int) -> Token
     ``late_token``.
     """
     token = _verified(text)
+    note(key=token.key)
     if token.network_id != network_id:
         why = f"it is for network {token.network_id.hex()}, but this network is {network_id.hex()}"
         raise InvalidInput("the token belongs to another network", why=why, hint=_HINT, code="foreign_token")
