@@ -30,6 +30,9 @@ secrets:
   pin: "" # Key 'pin': the PIN of a hardware module.
 
 # The node and each service also take 'env', a list of variables, and all services take 'args', a list of options.
+# Each 'service' also takes labels, port, nodePort, and these fields of a Service: clusterIP, externalIPs,
+# externalTrafficPolicy, internalTrafficPolicy, ipFamilies, ipFamilyPolicy, loadBalancerClass, loadBalancerIP,
+# loadBalancerSourceRanges, allocateLoadBalancerNodePorts and sessionAffinity.
 node:
   settings: # Those of config.json (docs/operating/node.md#settings), which is written anew at each start.
     index: true # Web, FIX and export need it.
@@ -41,6 +44,7 @@ node:
 web:
   enabled: false
   args: [] # Such as [--name=ledger.bank.example, --proxy=10.0.0.0/8].
+  tlsSecret: "" # Holds tls.crt and tls.key, for HTTPS without an ingress.
   service: {type: ClusterIP, annotations: {}}
   resources: &service
     requests: {cpu: 100m, memory: 512Mi}
@@ -81,6 +85,20 @@ export:
 persistence:
   size: 100Gi
   storageClass: "" # Every vote waits for this disk.
+  existingClaim: "" # A claim to use instead of a new one. No other release may use it.
+
+# The pods never call the Kubernetes API, and mount no token for it.
+serviceAccount:
+  create: false
+  name: "" # By default the release's name if it is created, and otherwise the namespace's default.
+  annotations: {} # Such as a cloud role for the export.
+
+networkPolicy:
+  enabled: false
+  # Lists of NetworkPolicy peers for node, web, fix, keeper, mintette and metrics. An empty list admits nobody. Without
+  # a list, anybody reaches an institution's service, and only the release's own pods reach any other port.
+  from: {}
+  egress: [] # NetworkPolicy rules. If there are any, the pods reach only these, DNS and each other.
 
 disruptionBudget:
   enabled: true
@@ -103,6 +121,8 @@ extraVolumes: []
 extraVolumeMounts: []
 
 podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {} # By default the pods of a release prefer different machines.

@@ -85,11 +85,13 @@ class Pod:
         steps = [["mount", "-t", "tmpfs", "none", path] for path in ("/var/lib", "/run")]
         steps += [["mount", "--bind", shared / file, f"/etc/{file}"] for file in ("hosts", "nsswitch.conf")]
         for mount in sorted(container["volumeMounts"], key=lambda mount: mount["mountPath"]):
-            (source := self.home / mount["name"] / mount.get("subPath", "")).mkdir(exist_ok=True)
+            if not (source := self.home / mount["name"] / mount.get("subPath", "")).exists():
+                source.mkdir()
             if (target := mount["mountPath"]) == "/tmp":
                 variables["TMPDIR"] = str(source)
             else:
-                steps += [["mkdir", "-p", target], ["mount", "--bind", *["-r"] * ("readOnly" in mount), source, target]]
+                steps += [["mkdir", "-p", target]] * source.is_dir()
+                steps += [["mount", "--bind", *["-r"] * ("readOnly" in mount), source, target]]
         words = [re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], word) for word in words]
         words = [re.sub(r"=(\[::\]|::$)", f"={self.address}", word) for word in words]
         steps += [["cd", "/var/lib/p2pledger"]]

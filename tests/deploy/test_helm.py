@@ -75,6 +75,8 @@ def test_the_namespace_refuses_a_pod_of_root(plane: ControlPlane) -> None:
         ("institution.roles=null", "roles"),
         ("node.settings.listen_port=1", "listen_port is set by the chart"),
         ("web.enabled=true,node.settings.index=false", "web needs node.settings.index"),
+        (r"podLabels.app\.kubernetes\.io/name=x", "is set by the chart"),
+        ("institution.name=,testNetwork.enabled=true,persistence.existingClaim=a", "needs its own volume"),
         ("fix.enabled=true", "fix.secret is required"),
         ("network.file=network.json", "pass --set-file"),
         ("testNetwork.enabled=true", "makes its own members"),
@@ -93,6 +95,44 @@ def test_a_node_needs_no_resource_limits(tmp_path: Path) -> None:
         tmp_path, "template", "a", CHART, "--set=institution.name=A,institution.address=a:1,node.resources=null"
     )
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.slow
+def test_a_companys_settings_reach_the_pod_and_its_services(plane: ControlPlane) -> None:
+    priority = {"metadata": {"name": "ledger"}, "value": 1_000}
+    assert plane.call("POST", "/apis/scheduling.k8s.io/v1/priorityclasses", priority)[0] == 201
+    balancer = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "loadBalancerClass": "example.com/inner"}
+    balancer |= {"loadBalancerSourceRanges": ["192.0.2.0/24"], "ipFamilyPolicy": "PreferDualStack"}
+    members, monitors = [{"ipBlock": {"cidr": "192.0.2.0/24"}}], [{"podSelector": {"matchLabels": {"app": "monitor"}}}]
+    values = INSTITUTION | {
+        "network": {"file": "{}"},
+        "serviceAccount": {"create": True, "annotations": {"example.com/role": "export"}},
+        "podLabels": {"cost-centre": "4711"},
+        "priorityClassName": "ledger",
+        "persistence": {"existingClaim": "kept"},
+        "node": {"service": balancer | {"port": 443, "nodePort": 30_400, "labels": {"zone": "outer"}}},
+        "web": {"enabled": True, "tlsSecret": "certificate"},
+        "fix": {"enabled": True, "secret": "gateway"},
+    }
+
+    def install(**policy: object) -> tuple[dict[tuple[int, ...], object], list[object]]:
+        plane.install("firm", values | {"networkPolicy": {"enabled": True, **policy}})
+        spec = plane.named("networkpolicies", "apis/networking.k8s.io/v1")["firm"]["spec"]
+        rules = {tuple(sorted(x["port"] for x in rule["ports"])): rule.get("from") for rule in spec["ingress"][1:]}
+        return rules, spec.get("egress", [])[2:]
+
+    assert install() == ({(7400, 7410): None, (8080,): None, (9880,): None}, [])
+    limits = {"from": {"node": members, "metrics": monitors, "fix": []}, "egress": [{"to": members}]}
+    assert install(**limits) == ({(7400, 7410): members, (8080,): None, (7401, 7402, 7403): monitors}, limits["egress"])
+    pod = plane.pod("firm-0", {"node", "web", "fix", "admin"})
+    spec, service = pod["spec"], plane.named("services")["firm-node"]
+    assert (spec["serviceAccountName"], spec["priority"]) == ("firm", 1_000)
+    assert plane.named("serviceaccounts")["firm"]["metadata"]["annotations"]["example.com/role"] == "export"
+    assert (pod["metadata"]["labels"]["cost-centre"], service["metadata"]["labels"]["zone"]) == ("4711", "outer")
+    assert {"name": "data", "persistentVolumeClaim": {"claimName": "kept"}} in spec["volumes"]
+    assert [x["name"] for x in spec["containers"] if any(y["name"] == "web" for y in x["volumeMounts"])] == ["web"]
+    assert balancer.items() <= service["spec"].items()
+    assert [service["spec"]["ports"][0][name] for name in ("port", "targetPort", "nodePort")] == [443, 7400, 30_400]
 
 
 @pytest.mark.slow
@@ -176,7 +216,7 @@ def test_an_institution_founds_a_network_and_runs_every_service(plane: ControlPl
             "relay": {"ledgers": {"cash": {"member": "Alpha", "secret": "cash"}}},
             "keeper": {"address": f"alpha-keeper.{DOMAIN}:7435"},
             "mintette": {"money": "EUR@CSD"},
-            "export": {"out": "/var/lib/lake", "args": ["--every=1"]},
+            "export": {"out": "/var/lib/lake", "args": ["--every=1", "--as=Alpha"]},
         }
         values |= {name: settings | {"enabled": True} for name, settings in services.items()}
         values |= {"extraVolumes": [{"name": "lake", "emptyDir": {}}]}
@@ -190,6 +230,8 @@ def test_an_institution_founds_a_network_and_runs_every_service(plane: ControlPl
         pod.start("node")
         pod.await_probes("node")
         assert [pod.run("ls keys", name) for name in ("node", "web", "admin")] == ["", "", "Alpha.json\n"]
+        seen = pod.run("cat keys/* nodes/*/node.key; env | grep ^P2PLEDGER_P || true; ls -R /run", "export")
+        assert [seen.lower().count(word) for word in ("public_key", "seed", "encrypted", "passphrase")] == [2, 0, 0, 0]
         pod.run("p2pledger market define --asset EUR@CSD --kind money --decimals 2 --issuer Alpha --name Euro")
         other.healthy("Alpha")
         pod.start(*SERVICES)
@@ -203,6 +245,7 @@ def test_an_institution_founds_a_network_and_runs_every_service(plane: ControlPl
             for port in service["spec"]["ports"] if name.startswith("alpha") else ():
                 socket.create_connection((pod.address, port["targetPort"])).close()
         assert pod.get(8080, "/", Host=f"alpha-web.{DOMAIN}") == 200
+        assert "has reloaded" in pod.run("p2pledger fix reload /run/p2pledger/fix/gateway.toml", "fix")
         pod.stop(*SERVICES, "node")
 
     safety_stop.record_stop(folder, "finality_violated", "two final blocks")

@@ -18,9 +18,10 @@ from p2pledger.client.access.founding import FoundingFile
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.network_file import NetworkFile
-from p2pledger.engine.directory.config import CONFIG_FILE, load_config, write_keypair
+from p2pledger.engine.directory.config import CONFIG_FILE, KEY_FILE, load_config, write_keypair
 from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
+from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
@@ -130,6 +131,16 @@ def configure(listen: str, announced: dict[str, Any]) -> None:
     write_durably(folder / CONFIG_FILE, text.encode())
 
 
+def write_public_keys(folder: Path) -> None:
+    """Write key files that cannot sign. The export sees them in place of the real ones."""
+    (folder / "keys").mkdir(exist_ok=True)
+    places = {path: folder / "keys" / path.name for path in DIRECTORY.glob("keys/*.json")}
+    for source, target in (places | {Institution.load(DIRECTORY).node_folder / KEY_FILE: folder / KEY_FILE}).items():
+        key = KeyFile.load(source)
+        target.unlink(missing_ok=True)
+        KeyFile(key.name, ExternalSigner(command=["false"], public_key=key.keypair.public_key)).save(target)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--listen", required=True)
@@ -140,6 +151,8 @@ def main() -> None:
     else:
         announced = prepare_institution()
     configure(options.listen, announced)
+    if (MOUNTS / "public").exists():
+        write_public_keys(MOUNTS / "public")
 
 
 def run(program: Callable[[], None]) -> None:

@@ -41,9 +41,24 @@ labels:
   app.kubernetes.io/managed-by: {{ $root.Release.Service }}
 {{- end }}
 
+{{/* Takes the root and the chart's own labels of a pod. */}}
+{{- define "p2pledger.podLabels" -}}
+{{ last . }}
+{{- range $name, $value := (first .).Values.podLabels }}
+{{- if hasKey (fromYaml (last $)) $name }}{{ fail (printf "podLabels: %s is set by the chart" $name) }}{{ end }}
+{{ quote $name }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+
 {{/* The fields that all pods share. */}}
 {{- define "p2pledger.pod" -}}
 automountServiceAccountToken: false
+{{- if or (.Values.serviceAccount).name (.Values.serviceAccount).create }}
+serviceAccountName: {{ .Values.serviceAccount.name | default (include "p2pledger.name" .) | quote }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 enableServiceLinks: false
 securityContext: {{ toJson .Values.podSecurityContext }}
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}

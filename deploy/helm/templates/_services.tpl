@@ -39,9 +39,13 @@ web:
     - --name={{ $name }}.{{ .Release.Namespace }}
     - --name={{ $name }}.{{ .Release.Namespace }}.svc
     - --name={{ $name }}.{{ include "p2pledger.domain" . }}
+    {{- if $values.web.tlsSecret }}
+    - --tls-certificate=/run/p2pledger/web/tls.crt
+    - --tls-key=/run/p2pledger/web/tls.key
+    {{- end }}
   port: 8080
   metrics: 7402
-  mounts: [hide-keys]
+  mounts: [hide-keys, web]
 {{- end }}
 {{- if $values.fix.enabled }}
 {{- $_ := required "fix.secret is required" $values.fix.secret }}
@@ -100,7 +104,7 @@ mintette:
 export:
   command: {{ concat (list "p2pledger" "report" "export" "--follow" $out) $values.export.tables | toJson }}
   metrics: 7407
-  mounts: []
+  mounts: [public-keys, public-node-key]
 {{- end }}
 {{- end }}
 
@@ -108,6 +112,9 @@ export:
 {{- define "p2pledger.mounts" -}}
 data: {name: data, subPath: institution, mountPath: /var/lib/p2pledger}
 hide-keys: {name: empty, mountPath: /var/lib/p2pledger/keys, readOnly: true}
+public: {name: public, mountPath: /run/p2pledger/public}
+public-keys: {name: public, subPath: keys, mountPath: /var/lib/p2pledger/keys, readOnly: true}
+public-node-key: {name: public, subPath: node.key, mountPath: {{ printf "/var/lib/p2pledger/nodes/%s/node.key" .Values.institution.name | quote }}, readOnly: true}
 fix-store: {name: data, subPath: fix, mountPath: /var/lib/p2pledger-fix}
 keeper: {name: data, subPath: keeper, mountPath: /var/lib/p2pledger-keeper}
 ledgers: {name: data, subPath: ledgers, mountPath: /var/lib/p2pledger-ledgers}
@@ -128,6 +135,7 @@ chart: {name: chart, mountPath: /run/p2pledger/chart, readOnly: true}
 {{- end }}
 {{- $_ := set $secrets "seed" (printf "%s-seed" (include "p2pledger.name" .)) }}
 {{- end }}
+{{- if $values.web.enabled }}{{ $_ := set $secrets "web" $values.web.tlsSecret }}{{ end }}
 {{- if $values.fix.enabled }}{{ $_ := set $secrets "fix" $values.fix.secret }}{{ end }}
 {{- range $name, $ledger := ternary $values.relay.ledgers dict $values.relay.enabled }}
 {{- $_ := set $secrets (print "ledger-" $name) $ledger.secret }}
@@ -143,7 +151,8 @@ chart: {name: chart, mountPath: /run/p2pledger/chart, readOnly: true}
 {{- define "p2pledger.environment" -}}
 {{- $root := index . 0 }}
 {{- $known := include "p2pledger.mounts" $root | fromYaml }}
-{{- $mounts := concat (list "data" "passphrase") (index . 2) | uniq -}}
+{{- $mounts := concat (list "data" "passphrase") (index . 2) | uniq }}
+{{- if has "public-node-key" $mounts }}{{ $mounts = without $mounts "passphrase" }}{{ end -}}
 env:
   - {name: P2PLEDGER_DIRECTORY, value: /var/lib/p2pledger}
   {{- range $secret := list "passphrase" "pin" }}
@@ -170,6 +179,7 @@ volumeMounts:
 {{- define "p2pledger.volumes" -}}
 - {name: tmp, emptyDir: {}}
 - {name: empty, emptyDir: {}}
+- {name: public, emptyDir: {}}
 - {name: chart, configMap: {name: {{ include "p2pledger.name" . | quote }}}}
 {{- range $volume, $secret := include "p2pledger.secrets" . | fromYaml }}
 - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288}} # 0440

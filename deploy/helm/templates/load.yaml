@@ -16,7 +16,7 @@ spec:
   activeDeadlineSeconds: {{ int $load.deadlineSeconds }}
   template:
     metadata:
-      labels: {{- include "p2pledger.selector" (list . "load") | nindent 8 }}
+      labels: {{- include "p2pledger.podLabels" (list . (include "p2pledger.selector" (list . "load"))) | nindent 8 }}
     spec:
       {{- include "p2pledger.pod" . | nindent 6 }}
       restartPolicy: Never

@@ -17,7 +17,7 @@ spec:
     matchLabels: {{- include "p2pledger.selector" (list . "node") | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "p2pledger.current" . | nindent 8 }}
+      labels: {{- include "p2pledger.podLabels" (list . (include "p2pledger.current" .)) | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: admin
         checksum/plan: {{ include "p2pledger.plan" . | sha256sum | quote }}
@@ -31,8 +31,8 @@ spec:
           {{- include "p2pledger.container" . | nindent 10 }}
           command: [python3, /run/p2pledger/chart/prepare.py, "--listen=[::]:7400", "--pod=$(POD_NAME)"]
           resources: {{ toJson $small }}
-          {{- $mounts := list "chart" "ledgers" }}
-          {{- range $name, $_ := omit (include "p2pledger.secrets" . | fromYaml) "fix" }}{{ $mounts = append $mounts $name }}{{ end }}
+          {{- $mounts := concat (list "chart" "ledgers") (ternary (list "public") list (hasKey $services "export")) }}
+          {{- range $name, $_ := omit (include "p2pledger.secrets" . | fromYaml) "fix" "web" }}{{ $mounts = append $mounts $name }}{{ end }}
           {{- $pod := dict "name" "POD_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name")) }}
           {{- include "p2pledger.environment" (list . "prepare" $mounts (list $pod)) | nindent 10 }}
       {{- end }}
@@ -73,6 +73,10 @@ spec:
           resources: {{ toJson (dict "requests" $small.requests "limits" (pick (($values.node.resources).limits | default dict) "memory")) }}
           {{- include "p2pledger.environment" (list . "admin" (list "ledgers" "member" "pin") list) | nindent 10 }}
       volumes: {{- include "p2pledger.volumes" . | nindent 8 }}
+  {{- if $values.persistence.existingClaim }}
+  {{- if $isTest }}{{ fail "each validator of a test network needs its own volume: unset persistence.existingClaim" }}{{ end }}
+        - {name: data, persistentVolumeClaim: {claimName: {{ quote $values.persistence.existingClaim }}}}
+  {{- else }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -83,6 +87,7 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ quote $values.persistence.size }}}
+  {{- end }}
 {{- if $values.disruptionBudget.enabled }}
 {{- $spare := ternary (div (sub $values.testNetwork.validators 1) 3) (ternary 0 1 (eq $values.institution.kind "validator")) $isTest }}
 ---

@@ -19,13 +19,21 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {{- include "p2pledger.metadata" (list $ (print "-" $name)) | nindent 2 }}
+    {{- with $own.labels }}{{ toYaml . | nindent 4 }}{{ end }}
   annotations: {{ toJson $own.annotations }}
 spec:
-  type: {{ $own.type }}
+  {{- range $field, $value := omit $own "annotations" "labels" "port" "nodePort" }}
+  {{ $field }}: {{ toJson $value }}
+  {{- end }}
   publishNotReadyAddresses: true
   selector: {{- include "p2pledger.selector" (list $ "node") | nindent 4 }}
   ports:
-    - {name: {{ $name }}, port: {{ $service.port }}}
+    - name: {{ $name }}
+      port: {{ $own.port | default $service.port }}
+      targetPort: {{ $service.port }}
+      {{- with $own.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
     {{- if and (eq $name "node") $.Values.node.settings.index }}
     - {name: index, port: 7410}
     {{- end }}
