@@ -3,12 +3,15 @@
     python benchmarks/bench_library.py
     python benchmarks/bench_library.py --rows first-trade --investors 100000
     python benchmarks/bench_library.py --rows cpu
+    python benchmarks/bench_library.py --rows real-time
 
 ``trade`` has 256 tasks call ``ledger.trade``, and ``each_of`` gives the same trades to the bulk call. ``postgres`` is a
 central registrar: a stored function with durable commits, no replica and no signatures, under the best of three numbers
 of pgbench clients. All trade among eight brokers, whose row locks PostgreSQL holds through each commit.
 ``first-trade`` is the time from connecting to the outcome of a trade with an investor, among few and many of them.
 ``cpu`` is the client's CPU time for trades, instructions and orders (``client_costs.py``).
+``real-time`` is the time from sending a funded trade's second side until the block that settles it is final, beside the
+latency of a plain trade. Each starts on an idle network.
 
 The systems alternate, and a figure is the median of the rounds. A missed target is only reported.
 """
@@ -41,7 +44,7 @@ from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 
-ROWS: Final = ("trade", "each_of", "postgres", "first-trade", "cpu")
+ROWS: Final = ("trade", "each_of", "postgres", "first-trade", "cpu", "real-time")
 _RELEASE: Final = "ledger.trade of the release"
 _TARGETS: Final = {"trade": 12, "each_of": 25}
 _FEW_INVESTORS: Final = 20
@@ -163,6 +166,33 @@ async def first_trades_ms(investors: int, rounds: int) -> dict[str, list[float]]
     return {f"{count:,}": found for count, found in times_ms.items()}
 
 
+async def settlement_times_ms(count: int) -> tuple[list[float], list[float]]:
+    """Return the latencies of plain trades and of real-time settlements, which alternate."""
+    plain_ms, matched_ms = [], []
+    async with p2pledger.Cluster(4, seed=7, index=False) as cluster:
+        ledger = await cluster.ledger()
+        hours = {"utc_offset": "+00:00", "opening_minute": "00:00", "settlement_minute": "00:00", "late": "move"}
+        (await ledger.do("set_calendar", by="CSDC", name="RT", cut_off_minute="24:00", real_time=True, **hours)).check()
+        today = time.strftime("%F", time.gmtime())
+        legs = "broker-1,broker-2,CND100000017@CSDC,1; broker-2,broker-1,CNY@ICBC,1.00"
+        terms = {"origin": "party", "calendar": "RT", "tolerance": 0, "leg_count": 2, "legs": legs}
+        instruct = partial(ledger.do, "instruct", trade_day=today, settle_day=today, **terms)
+        for number in range(count):
+            (await instruct(by="broker-1", counterparty="broker-2", reference=f"T-{number}")).check()
+            await trio.sleep(0.1)
+            began_s = time.perf_counter()
+            (await ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 1, price="1.00 CNY@ICBC")).check()
+            plain_ms.append(1_000 * (time.perf_counter() - began_s))
+            await trio.sleep(0.1)
+            began_s = time.perf_counter()
+            outcome = (await instruct(by="broker-2", counterparty="broker-1", reference=f"T-{number}")).check()
+            await ledger.read_barrier(min_height=outcome.height + 1)
+            matched_ms.append(1_000 * (time.perf_counter() - began_s))
+            if len((await ledger.client.settled(outcome.height + 1)).statement.lines) != 2:
+                sys.exit(f"bench_library: T-{number} did not settle in the block after its match")
+    return plain_ms, matched_ms
+
+
 async def client_costs_us(investors: int, calls: int, rounds: int) -> Costs:
     cluster = partial(p2pledger.Cluster, [VENUE], seed=7, index=False)
     async with cluster() as small, cluster() as large:
@@ -213,6 +243,10 @@ def main() -> int:
             times_ms = trio.run(first_trades_ms, options.investors, options.rounds)
             rows = [(count, f"{median(found):.1f}", f"{min(found):.1f}") for count, found in times_ms.items()]
             print(table(("investors", "first trade (ms)", "fastest"), rows))
+        if "real-time" in options.rows:
+            plain_ms, matched_ms = map(median, trio.run(settlement_times_ms, 20 * options.rounds))
+            figures = f"{plain_ms:.1f}", f"{matched_ms:.1f}", f"{matched_ms / plain_ms:.2f}", "2"
+            print(table(("plain trade (ms)", "second side to settlement (ms)", "ratio", "target"), [figures]))
         if "cpu" in options.rows:
             costs = trio.run(client_costs_us, options.investors, options.calls, options.rounds)
             print(table(("client CPU (us a call)", *KINDS, "target"), cost_rows(costs)))

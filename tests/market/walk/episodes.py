@@ -64,6 +64,7 @@ class Episode:
     critical_ms: list[int] = field(default_factory=list)
     """The times at which something falls due. Disturbances begin shortly before one of them."""
     market: str = MARKET
+    is_real_time: bool = False
 
     def at(self, days: int, hour: float) -> int:
         return (self.day + days) * DAY_MS + int(hour * HOUR_MS)
@@ -135,13 +136,30 @@ def draw_episode(room: Room, business: Part | None = None, disturbances: Sequenc
     episode.send(0, calendar(MARKET, weekend=()), Define(episode.asset, AssetKind.SECURITY, 0, ISSUER, "A security"))
     episode.send(0, Quarantine(account("pboc"), CASH, False, bytes(32)))
     episode.cues.append((0, lambda: _refunds(room, [*parties, ISSUER])))
-    (business or room.pick(BUSINESSES))(episode)
+    if business is None:
+        business = room.pick(BUSINESSES)
+        if business is not cycle and room.stage.rules_version >= 7 and room.stage.height % 2:
+            business = real_time(business)
+    business(episode)
     if disturbances is None:
         disturbances = [room.pick(DISTURBANCES) for _ in range(room.pick((1, 2, 3)))]
     for disturbance in disturbances:
         disturbance(episode)
     episode.cues.sort(key=lambda cue: cue[0])
     return episode
+
+
+def real_time(business: Part) -> Part:
+    """Return the same business in a market that settles in real time."""
+
+    def part(episode: Episode) -> None:
+        episode.is_real_time = True
+        episode.send(0, calendar(MARKET, weekend=(), real_time=True))
+        episode.send(episode.at(0, 8))
+        episode.critical_ms.append(episode.at(0, 8))
+        business(episode)
+
+    return part
 
 
 def _security(stem: str) -> bytes:
@@ -383,8 +401,8 @@ def new_calendar(episode: Episode) -> None:
     room, (start_ms, end_ms) = episode.room, episode.period()
     holiday = {"holidays": (start_ms // DAY_MS + room.pick((-1, 0, 1)),)}
     change = room.pick((holiday, holiday, {"settlement": 600}, {"cut_off": 985}, {"cut_off": 900}))
-    episode.send(start_ms, calendar(episode.market, weekend=(), **change))
-    episode.send(end_ms, calendar(episode.market, weekend=()))
+    episode.send(start_ms, calendar(episode.market, weekend=(), real_time=episode.is_real_time, **change))
+    episode.send(end_ms, calendar(episode.market, weekend=(), real_time=episode.is_real_time))
 
 
 def quarantine(episode: Episode) -> None:

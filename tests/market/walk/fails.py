@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
-from p2pledger.market.features.settlement.fails.waiting import Waiting
+from p2pledger.market.features.settlement.fails.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market import fails
@@ -96,10 +96,11 @@ def new_parts(before: Books, after: Books) -> list[bytes]:
 
 
 def retried(before: Books, after: Books) -> set[bytes]:
-    """The trades that stopped waiting for units in a block, and those whose rest a cycle tried after a part."""
+    """The trades that were blocked or stopped waiting for units, and those whose rest a cycle tried after a part."""
     cut = {key[1:33] for key, pieces in after.rows(Pieces) if pieces != before.row(Pieces, key)}
-    in_cycles = {each for each in cut if (row := before.row(InstructionRow, each)) and row.due_kind == DueKind.CYCLE}
-    return in_cycles | {row.instruction for key, row in before.rows(Waiting) if after.row(Waiting, key) is None}
+    found = {each for each in cut if (row := before.row(InstructionRow, each)) and row.due_kind == DueKind.CYCLE}
+    found |= {key[1:33] for key, _ in before.rows(Blocked)}
+    return found | {row.instruction for key, row in before.rows(Waiting) if after.row(Waiting, key) is None}
 
 
 def penalties_paid(before: Books, after: Books, ways: Ways) -> None:

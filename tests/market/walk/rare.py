@@ -46,7 +46,7 @@ from p2pledger.primitives.names import AssetKind, stake_id
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.market.features.corporate_actions.reorganising import VOLUNTARY
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
-from tests.market.trading import dvp, instruct, offer
+from tests.market.trading import affirm, calendar, dvp, instruct, offer
 from tests.market.walk import confidential as pool_draws
 from tests.market.walk import cross_ledger as cross_ledger_draws
 from tests.market.walk import offerings as offering_draws
@@ -164,6 +164,14 @@ _OF_VOTES = (
 )
 
 
+def _frozen_real_time_trade(room: Room) -> list[Operation]:
+    market = calendar("NOW", weekend=(), opening=0, cut_off=1_440, real_time=True)
+    made = instruct(
+        "alice", dvp(), "bob", trade_day=room.today, settle_day=room.today, calendar="NOW", salted=room.salt()
+    )
+    return [market, _order(room, orders.Power.FREEZE, account=ALICE), made, affirm(made, "bob")]
+
+
 def _full_offering(room: Room) -> list[Operation]:
     issue, made, *_ = offering_draws.opening(room, offerings.Method.PRICE_AUCTION)
     made = replace(made, lot=0)
@@ -195,6 +203,7 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task assess_penalties": _kinds(fails.AuthorisePenalties),
     "scheduled task collect_penalties": _kinds(fails.AuthorisePenalties),
     "scheduled task retry_funded": _kinds(fails.AuthorisePenalties),
+    "scheduled task review_fails": _frozen_real_time_trade,
     "scheduled task watch_cut_off": _kinds(fails.AuthorisePenalties),
     "scheduled task default": _kinds(netting.DeclareDefault),
     "scheduled task guardians": _kinds(recovery.SetRecovery),

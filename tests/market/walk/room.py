@@ -867,6 +867,7 @@ class Room:
         changes = [self.now_ms + HOUR_MS * hours for hours in (self.pick((1, 30)), 60)]
         return replace(
             made,
+            real_time=self.stage.rules_version >= 7 and self.stage.height % 2 == 0,
             working_days=tuple(weekend[: self.pick((0, 1, 2))] if not self.one_in(8) else [self.today + 1]),
             half_days=tuple(HalfDay(self.today + ahead, self.pick((840, 750, 720, 990))) for ahead in (0, 3)),
             offset_changes=tuple(OffsetChange(time_ms, self.pick((1_440, 1_500, 2_040))) for time_ms in changes),

@@ -22,6 +22,7 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.features.settlement import match_index
 from p2pledger.market.features.settlement.agreement import statement_of
@@ -190,6 +191,10 @@ class Standing:
                 return _Reason()
             case IsoReason.FUTU | IsoReason.CYCL if row.affirmed < row.participants and (who := self._unaffirmed()):
                 return _Reason("OTHR", who)  # A venue's instruction is matched on entry, affirmed or not.
+            case IsoReason.FUTU if require_calendar(self._read.books, row.calendar).real_time:
+                return _Reason("FUTU", f"{MEANINGS['FUTU']}, on which its market settles in real time")
+            case IsoReason.CYCL if require_calendar(self._read.books, row.calendar).real_time:
+                return _Reason("CYCL", "awaiting its next attempt; its market settles in real time while it is open")
             case IsoReason.PREA:
                 holding = self._who("held")
                 return _Reason("PREA", f"put on hold by {self._names(holding)}", holding)

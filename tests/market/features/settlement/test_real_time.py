@@ -16,7 +16,9 @@ from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.responses.views import InstructionReasons
 from tests.market.authority import by_authority
+from tests.market.features.corporate_actions.servicing import told
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, CHAIN, agreed, chain, charges, market, run, sold
 from tests.market.market_world import BOND, CASH, ROLES, SHARE, account, founded, in_bulk, with_money
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
@@ -64,6 +66,7 @@ def test_a_trade_settles_in_the_block_after_its_match_on_the_bulk_path():
 def test_a_later_trade_settles_at_the_opening(is_locked, is_closed):
     world = opened()
     trade = matched(world, calendar="TARGET", settle_day=TODAY + 1)
+    assert "in real time" in told(world, InstructionReasons, "instruction_reasons", trade).why
     if is_locked:
         world.do(lock(trade, "bob"), "bob")
     if is_closed:

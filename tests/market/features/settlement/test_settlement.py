@@ -480,12 +480,13 @@ def test_it_settles_by_itself_at_the_settlement_minute_of_its_day() -> None:
     assert queue(world) == []
 
 
-def test_what_is_matched_after_the_settlement_minute_is_tried_on_the_next_business_day() -> None:
-    world = founded()
+@pytest.mark.parametrize(("rules_version", "due_ms"), [(6, at(TODAY + 7, 14)), (7, at(TODAY + 4, 15, 45, 0, 999))])
+def test_the_attempt_of_a_trade_that_matches_after_the_settlement_minute(rules_version, due_ms) -> None:
+    world = founded(rules_version=rules_version)
     world.do(calendar(), "operator")
     friday = TODAY + 4
     identifier = matched(world, settle_day=friday, calendar="TARGET", at_ms=at(friday, 14, 0, 0, 1))
-    assert queue(world)[0].time_ms == at(friday + 3, 14)
+    assert queue(world)[0].time_ms == due_ms
     assert state(world, identifier).reason is IsoReason.CYCL
 
 
@@ -653,7 +654,7 @@ def test_what_is_locked_settles_however_late_the_block_is() -> None:
 
 def test_a_reorganisation_across_the_cut_off() -> None:
     """Two branches from one state: in one the block came in time, in the other it did not. Each is right for itself."""
-    world = founded()
+    world = founded(rules_version=6)  # Later versions try it before the cut-off, unasked.
     world.do(calendar(), "operator")
     identifier = matched(world, calendar="TARGET", at_ms=at(TODAY, 15))
     fork, height = world.version, world.height

@@ -56,6 +56,7 @@ from tests.market.walk.books.offerings import Offerings
 from tests.market.walk.books.outturns import is_mandatory
 from tests.market.walk.books.penalties import Penalties
 from tests.market.walk.books.programs import Programs
+from tests.market.walk.books.real_time import RealTime
 from tests.market.walk.books.records import Block, Task, differences
 from tests.market.walk.books.reorganisations import Reorganisations
 from tests.market.walk.books.repos import Repos
@@ -106,6 +107,7 @@ class Auditor:
         self._item, self._awaited = None, None
         self._restrictions = Restrictions(self.counts)
         self._instructions = Instructions(self.counts)
+        self._real_time = RealTime(self.counts)
         self._stops = Stops(self.counts)
         self._frozen_stakes = FrozenStakes(self.counts)
         self._stake_amounts = StakeAmounts(self.counts)
@@ -274,6 +276,7 @@ class Auditor:
         self._findings += segregation(block, self.counts)
         self._findings += self._restrictions.block(block)
         self._findings += self._instructions.block(block)
+        self._findings += self._real_time.block(block)
         self._findings += self._stops.block(block)
         self._findings += self._channels.block(block, place.height, sent, outcome)
         self._findings += undescribed_issues(block, self.counts)
