@@ -26,6 +26,7 @@ class BatchExchange(PeerProtocol):
             # A node in doubt stops unless it gains on the clock, so one slow peer must not set its pace.
             max_wait_ms = host.genesis.parameters.slot_ms // 4 + 1 if host.node.has_heavier_rival else None
             for request in self._fetcher.due_requests(sorted(host.nodes), host.now_ms, max_wait_ms):
+                host.nodes[request.peer].pacer.charge(len(request.items), host.now_ms)
                 host.send(host.nodes[request.peer], WantBatches(request.items))
 
     def on_disconnect(self, session: PeerSession) -> None:

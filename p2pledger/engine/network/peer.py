@@ -8,7 +8,7 @@ Around the node it keeps
   Usually everybody is connected with everybody, and a busy maker's batches travel in pieces (``dispersal.py``). Where
   nodes have fewer sessions (``degree``) all this is relayed along a mesh (``relay.py``), and a node may find its peers
   by itself (``discovery.py``);
-* **batches** that a block names and that are missing, which it fetches (``batch_exchange.py``);
+* **batches** that a block names and that are missing, which it fetches (``batch_exchange.py``, ``prefetch.py``);
 * **clients**: submissions, notifications, and questions (``queries.py``), whose answers are marked if the node is not
   current (``freshness.py``, ``reads.py``, ``read_index.py``).
 
@@ -75,6 +75,7 @@ from p2pledger.engine.network.node_protocol import NodeProtocol
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.peer_reports import PeerReports
 from p2pledger.engine.network.peer_scores import LIMIT_POINTS, PeerScores
+from p2pledger.engine.network.prefetch import BatchPrefetcher
 from p2pledger.engine.network.queries import (
     CHECK_QUERY,
     FAILED_CODE,
@@ -250,6 +251,9 @@ class Peer:
         self._read_index = ReadIndex(self, self._send_if_connected)
         self._stream_waits = StreamWaits(self, self.freshness, self._reads)
         self._batch_exchange = BatchExchange(self, self._batch_fetcher)
+        self._prefetcher = BatchPrefetcher(
+            self, lambda digest: digest in self._batch_fetcher or bool(self._dispersal.fetch_due_ms(digest, ()))
+        )
         protocols: tuple[PeerProtocol | None, ...] = (
             self.reports,
             self._last_votes,
@@ -262,6 +266,7 @@ class Peer:
             AccessReview(self, self._sessions, self._disconnect),
             self._batch_exchange,
             self._block_exchange,
+            None if self._routes is None else self._prefetcher,
             self._gaps,
             self._detours,
             self._relay,  # It sends the messages that earlier protocols have published.
@@ -640,6 +645,7 @@ class Peer:
                 if (
                     digest is None
                     or digest in self._batch_fetcher
+                    or digest in self._prefetcher
                     or not self._dispersal.queue_if_blocked(message, sender, digest)
                 ):
                     self._on_batch(message, sender, digest)
@@ -653,6 +659,7 @@ class Peer:
                 self._batch_exchange.serve_batches(session, digests)
             case MissingBatches(digests):
                 self._batch_fetcher.mark_missing_at(sender, digests)
+                self._prefetcher.mark_missing_at(sender, digests)
             case WantBlocks(ids):
                 self._serve_blocks(session, ids)
             case Status():
@@ -688,6 +695,7 @@ class Peer:
             if self._routes is not None and isinstance(message, BatchForLeader):
                 self._routes.mark_for_forwarding(digest)
         wanted = digest is not None and self._batch_fetcher.mark_received(digest)
+        wanted |= digest is not None and self._prefetcher.mark_received(sender, digest, len(message.data))
         self.is_dirty |= wanted
         self.apply_effects(
             self.node.receive_batch(message.data, sender, wanted=wanted, now_ms=self.now_ms, digest=digest)
@@ -726,7 +734,7 @@ class Peer:
                     elif not self._dispersal.try_disperse(digest, data, is_new=is_new):
                         self.broadcast(BatchMessage(data), bulk=True)
                 case WantBatches(digests, hints):
-                    self._batch_fetcher.add_wanted(digests, hints, self._dispersal.fetch_due_ms)
+                    self._batch_fetcher.add_wanted(digests, hints, self._fetch_due_ms)
                 case ReportAdmission(client, request, codes, retry_after_ms):
                     if client in self._sessions:
                         # A refusal may rest on the final state, so it keeps its place.
@@ -747,6 +755,9 @@ class Peer:
                     self._penalise(sender, reason)
                 case _:
                     self._block_exchange.apply_effect(effect)
+
+    def _fetch_due_ms(self, digest: bytes, hints: tuple[bytes, ...]) -> int:
+        return self._prefetcher.deadline_ms(digest) or self._dispersal.fetch_due_ms(digest, hints)
 
     def _trace_arrival(self, item: bytes, data: bytes, *, is_block: bool = False) -> None:
         if self.node.is_tracing:

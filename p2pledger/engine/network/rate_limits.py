@@ -37,4 +37,16 @@ class TokenBucket:
         return True
 
 
+@dataclass(slots=True)
+class RequestPacer:
+    """Keeps this node's bulk requests within a peer's ``TokenBucket``, with a reserve for its other requests."""
+
+    ready_ms: int = -_MAX_TOKENS
+    """The time from which the next request may be sent."""
+
+    def charge(self, items: int, now_ms: int) -> None:
+        """Record a request. An item costs a millisecond, which is a little more than the bucket takes to refill."""
+        self.ready_ms = max(self.ready_ms, now_ms - _MAX_TOKENS * 3 // 4) + items
+
+
 add_released_names(__name__)

@@ -7,7 +7,7 @@ from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.effects import CLIENT, Identity
-from p2pledger.engine.network.rate_limits import TokenBucket
+from p2pledger.engine.network.rate_limits import RequestPacer, TokenBucket
 from p2pledger.primitives.chain.votes import Vote
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.responses.releases import NodeRelease
@@ -58,6 +58,7 @@ class PeerSession:
     """Whether this node opened the connection."""
     sender: bytes = b""
     """The member that the session submits for, from its first submission on (``node/fairness.py``)."""
+    pacer: RequestPacer = field(default_factory=RequestPacer)
 
     @property
     def key(self) -> bytes:

@@ -1,10 +1,10 @@
 """Catching up: which peer to ask for the next piece of the chain of final blocks.
 
-There is one outstanding request at a time, and the next one waits for the execution of the answer. Any peer that claims
-a greater final height may be asked. Claims are unverified, so:
+There is one outstanding request at a time. In the chain family, the next one waits for the execution of the answer. Any
+peer that claims a greater final height may be asked. Claims are unverified, so:
 
-* Under simplex a piece carries its proof. A peer that does not answer within two seconds is passed over for the next
-  one.
+* Under simplex a piece carries its proof. A peer that does not answer within two seconds, or sends a short piece, is
+  passed over until all others have failed too.
 * In the chain family nothing proves a height but the blocks themselves, each of which is validated as if it had been
   announced. If a peer does not advance the node within two seconds, its claim is ignored until it makes a new one. A
   peer that was only silent, as when the node has used up its allowance, renews its claim by announcing a block far
@@ -99,6 +99,9 @@ class Sync:
     def is_waiting(self) -> bool:
         return self._peer is not None
 
+    def is_waiting_for(self, key: bytes) -> bool:
+        return self._peer == key
+
     def on_disconnect(self, key: bytes) -> None:
         """Forget a peer whose session has ended, and expire any request to it."""
         self._silent.pop(key, None)
@@ -126,13 +129,14 @@ class Sync:
     ) -> bool:
         """Record a received piece of the chain, or return False if it was not requested.
 
-        In the chain family, ``is_news`` means that the piece was long enough for its sender to be asked again.
+        ``is_news`` means that the piece was long enough for its sender to be asked again.
         """
         if self._peer != key or self._awaited is not None:
             return False
         if self.is_proved:
             self._peer = None
-            self._tried.clear()
+            if is_news:
+                self._tried.discard(key)
         else:
             self._awaited, self._from_height, self._brought_news = last_block, last_height + 1, is_news
             self.due_ms, self._connects = now_ms + _TIMEOUT_MS, connects

@@ -4,10 +4,10 @@
   (``fetch.py``).
 * **The network's height** is the height that more than f validators claim. A message of an epoch implies that its
   sender has finished the previous one.
-* A node that is behind requests consecutive **pieces of the chain** from one peer (``sync.py``). A piece ends with a
+* A node that is behind requests consecutive **pieces of the chain** from its peers (``sync.py``). A piece ends with a
   block for which there is a finalisation, so it does not matter who sends it. It ends in the next epoch at the latest,
-  since the node knows no later validators. Nothing more is asked for while final blocks wait for their batches or their
-  execution.
+  since the node knows no later validators. The next pieces, and their batches (``prefetch.py``), are fetched while
+  earlier blocks are executed.
 
 Everything here is signed, so a peer that sends anything invalid is disconnected at once.
 """
@@ -55,6 +55,10 @@ __all__: list[str] = []
 
 _CERTIFICATES_COST: Final = 64
 """The number of rate-limit tokens that a peer's request for certificates costs."""
+_MAX_BACKLOG_BLOCKS: Final = 2 * MAX_SYNC_BLOCKS
+"""The number of unexecuted final blocks above which no further piece is requested."""
+_MAX_SINGLE_FETCHES: Final = 8
+"""The longest gap that is filled block by block, at one round trip each."""
 
 
 class SimplexExchange(BlockExchange):
@@ -69,6 +73,7 @@ class SimplexExchange(BlockExchange):
         self._faults = faults
         self._block_fetcher = Fetcher()
         self._sync = Sync(is_proved=True)
+        self._sync_due_ms: int | None = None
 
     # --- messages -------------------------------------------------------------------------------------------------
 
@@ -109,6 +114,10 @@ class SimplexExchange(BlockExchange):
         """Accept a block only if it was requested. Simplex does not announce blocks."""
         if self._block_fetcher.mark_received(block.id):
             self._step_engine(consensus.BlockArrived(block))
+            height = self._node.chain.highest_final().block.height
+            is_unreported_gap = session.final_height <= height < block.height - _MAX_SINGLE_FETCHES
+            if is_unreported_gap and not self._sync.is_waiting and self._may_request_above(height):
+                self._request_piece(session, height + 1, 1)  # The answer reports the peer's height.
 
     def _step_engine(self, event: consensus.Input) -> None:
         self._host.apply_effects(self._node.on_engine_input(event, self._host.now_ms))
@@ -212,7 +221,9 @@ class SimplexExchange(BlockExchange):
     def _accept_chain_piece(self, session: PeerSession, blocks: list[Block], certificate: Certificate | None) -> None:
         newest, now_ms = blocks[-1], self._host.now_ms
         session.final_height = max(session.final_height, newest.height)
-        self._sync.on_piece(session.key, newest.id, newest.height, now_ms)
+        is_long = self._sync.is_long_enough((block, block.encode()) for block in blocks)
+        ends_epoch = newest.height == self._node.epochs.last_height(newest.header.epoch)
+        self._sync.on_piece(session.key, newest.id, newest.height, now_ms, is_news=is_long or ends_epoch)
         self._host.apply_effects(self._node.receive_final_blocks(blocks, certificate, session.key, now_ms))
 
     def _is_past_epoch_end(self, block: Block) -> bool:
@@ -227,19 +238,38 @@ class SimplexExchange(BlockExchange):
         if self._block_fetcher:
             for request in self._block_fetcher.due_requests(sorted(host.nodes), host.now_ms):
                 host.send(host.nodes[request.peer], WantBlocks(request.items))
-        if node.has_unexecuted_finals:
+        self._sync_due_ms = None
+        height, sync = node.chain.highest_final().block.height, self._sync
+        if not self._may_request_above(height):
             return
-        asked = self._sync.next_request(host.nodes, self.own_height, node.final_height, host.now_ms, node.is_executed)
-        if asked is not None:
-            host.send(asked[0], WantChain(asked[1], MAX_SYNC_BLOCKS))
+        ahead = [each for each in host.nodes.values() if each.final_height > height]
+        ready = {each.key: each for each in ahead if each.pacer.ready_ms <= host.now_ms or sync.is_waiting_for(each.key)}
+        if asked := sync.next_request(ready, height, height, host.now_ms, node.is_executed):
+            self._request_piece(*asked, min(MAX_SYNC_BLOCKS, 2 * node.parameters.epoch_blocks))
+        if sync.is_waiting:
+            self._sync_due_ms = sync.due_ms
+        elif ahead:
+            self._sync_due_ms = min((each.pacer.ready_ms for each in ahead if each.key not in ready), default=None)
+
+    def _may_request_above(self, height: int) -> bool:
+        """Return whether the piece above this final height fits the window, and could be verified by now."""
+        node, restart = self._node, self._node.pending_restart
+        if height == node.final_height:
+            return True
+        if height - node.final_height > _MAX_BACKLOG_BLOCKS or (restart is not None and height >= restart.base_height):
+            return False
+        epoch_after, epoch = node.epochs.epoch_after, node.epochs.epoch_after(node.final_height)
+        return epoch_after(height) == epoch or epoch_after(height + MAX_SYNC_BLOCKS) <= epoch + 1
+
+    def _request_piece(self, session: PeerSession, from_height: int, limit: int) -> None:
+        session.pacer.charge(limit, self._host.now_ms)
+        self._host.send(session, WantChain(from_height, limit))
 
     def timers_ms(self) -> Iterator[int | None]:
         yield self._routes.due_ms
         if self._block_fetcher:
             yield self._block_fetcher.next_due_ms
-        if self._sync.is_waiting and not self._node.has_unexecuted_finals:
-            # Else nobody would be asked at that time, and it would come again at once.
-            yield self._sync.due_ms
+        yield self._sync_due_ms
 
     def on_connect(self, session: PeerSession) -> None:
         self._routes.on_connect(session)

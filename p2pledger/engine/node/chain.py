@@ -8,7 +8,7 @@ versions.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -65,6 +65,9 @@ class Chain:
         self.root = Entry(root, accepted=True, final=True, outcome=outcome)
         self._entries: dict[bytes, Entry] = {root.id: self.root}
         self._children: dict[bytes, list[Entry]] = {}
+        self._by_digest: dict[bytes, dict[bytes, Entry]] = {}
+        """The entries above the root that order each batch, by id."""
+        self._highest_final = self.root
         self._change_count = 0
         self._ordered_cache: tuple[bytes, int, set[bytes]] | None = None
         """The cached result of ``ordered_digests``, with its entry and the tree's change count."""
@@ -87,6 +90,8 @@ class Chain:
             self._change_count += 1
             entry = self._entries[block.id] = Entry(block)
             self._children.setdefault(block.header.parent, []).append(entry)
+            for digest in entry.digests:
+                self._by_digest.setdefault(digest, {})[entry.id] = entry
         return entry
 
     def parent(self, entry: Entry) -> Entry | None:
@@ -101,6 +106,17 @@ class Chain:
         while current is not None and current is not self.root:
             yield current
             current = self.parent(current)
+
+    def finals_above(self, entry: Entry) -> Iterator[Entry]:
+        """Yield an entry's final descendants, executed or not, oldest first."""
+        while child := next((each for each in self.children(entry) if each.final), None):
+            yield (entry := child)
+
+    def highest_final(self) -> Entry:
+        """Return the newest final entry that is linked to the root. It may still wait for its execution."""
+        for entry in self.finals_above(self._highest_final):
+            self._highest_final = entry
+        return self._highest_final
 
     def has_ordered_batch(self, entry: Entry, digest: bytes) -> bool:
         """Return whether the entry's block, or an ancestor above the root, includes this batch."""
@@ -134,19 +150,29 @@ class Chain:
 
     def references_batch(self, digest: bytes) -> bool:
         """Return whether any block above the root, on any branch, orders this batch."""
-        return any(digest in entry.digests for entry in self._entries_above_root())
+        return digest in self._by_digest
 
     def needs_batch(self, digest: bytes) -> bool:
         """Return whether an accepted block above the root includes this batch."""
-        return any(entry.accepted and digest in entry.digests for entry in self._entries_above_root())
+        return any(entry.accepted for entry in self._entries_with(digest))
 
     def executed_digests(self, digests: frozenset[bytes]) -> set[bytes]:
         """Return the given digests that a block above the root has executed, or is executing."""
-        begun = (entry for entry in self._entries_above_root() if entry.executing or entry.outcome is not None)
-        return {digest for entry in begun for digest in digests & entry.digests}
+        return {
+            digest
+            for digest in digests
+            for entry in self._entries_with(digest)
+            if entry.executing or entry.outcome is not None
+        }
 
-    def _entries_above_root(self) -> Iterator[Entry]:
-        return (entry for entry in self._entries.values() if entry is not self.root)
+    def _entries_with(self, digest: bytes) -> Iterable[Entry]:
+        return self._by_digest.get(digest, {}).values()
+
+    def _unindex(self, entry: Entry) -> None:
+        for digest in entry.digests:
+            del self._by_digest[digest][entry.id]
+            if not self._by_digest[digest]:
+                del self._by_digest[digest]
 
     def record_outcome(self, entry: Entry, outcome: Outcome) -> None:
         """Record the outcome of an entry whose parent is executed."""
@@ -187,12 +213,16 @@ class Chain:
         del self._entries[self.root.id]
         del self._children[self.root.id]
         self.root = entry
+        self._unindex(entry)
         while losers:
             loser = losers.pop()
             losers += self._children.pop(loser.id, [])
             del self._entries[loser.id]
+            self._unindex(loser)
         height = entry.block.height
-        for stranger in [other for other in self._entries.values() if other.block.height <= height]:
+        if self._highest_final.block.height <= height:
+            self._highest_final = entry
+        for stranger in [other for other in self._entries.values() if other.block.header.height <= height]:
             if stranger is not entry:  # its parent never came
                 self._drop(stranger)
 
@@ -211,6 +241,7 @@ class Chain:
     def _drop(self, entry: Entry) -> None:
         self._change_count += 1
         del self._entries[entry.id]
+        self._unindex(entry)
         siblings = self._children[entry.block.header.parent]
         siblings.remove(entry)
         if not siblings:

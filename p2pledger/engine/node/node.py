@@ -337,6 +337,10 @@ class Node:
         """Return the bytes of a pending or final batch, to serve a peer; None if it is unknown."""
         return self.pool.batch_bytes(digest) or self.archive.batch(digest)
 
+    def is_batch_missing(self, digest: bytes) -> bool:
+        """Return whether a batch is neither in memory nor being checked."""
+        return self._intake.is_batch_missing(digest)
+
     @property
     def mempool(self) -> Mempool:
         """The client transactions that are not in a batch yet."""
@@ -429,7 +433,8 @@ class Node:
         They are final at once. The engine is notified afterwards, and may already know a much later finalisation.
         """
         self._begin_step(now_ms)
-        self._validator_proofs.synced_finalisation = certificate
+        if certificate is not None and blocks[-1].height > self.final_height:
+            self._validator_proofs.pending_finalisations[blocks[-1].height] = certificate
         self._accept_as_final(blocks)
         if certificate is not None:  # Else the blocks end with the base of a restart.
             self.step_engine(consensus.CertificateArrived(sender, certificate))

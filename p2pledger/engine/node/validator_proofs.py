@@ -33,7 +33,9 @@ class ValidatorProofRecorder:
         self._family = family
         self._epoch = 0
         self.synced_finalisation: Certificate | None = None
-        """The finalisation of the last piece of the chain that a peer has sent."""
+        """The finalisation of the last piece of the chain that was executed."""
+        self.pending_finalisations: dict[int, Certificate] = {}
+        """The finalisations of the unexecuted pieces of the chain that peers have sent, by their last heights."""
 
     def restart_records(self, genesis: Genesis, height: int) -> tuple[ValidatorProofRecord, ...]:
         """Return the placeholder validator-set proofs to store with a restart block.
@@ -49,6 +51,7 @@ class ValidatorProofRecorder:
 
         ``before`` is the state after its parent.
         """
+        self.synced_finalisation = self.pending_finalisations.pop(header.height, self.synced_finalisation)
         if not self._is_enabled or header.epoch <= self._epoch:
             return ()
         for certificate in (self._family.newest_finalisation, self.synced_finalisation):
