@@ -23,7 +23,8 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.engine.ledger.finality import Finality
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.rpc.fetch import await_with_timeout, fetch_finality, fetch_validator_proofs
+from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality, fetch_validator_proofs
+from p2pledger.engine.rpc.read_ahead import ReadAhead
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.proofs.holding_proof import ProvedHolding, holding_under, proved_owner, proved_row, rows_to_prove
@@ -64,8 +65,9 @@ class LightClient:
         """Return the newest header that the node can prove final."""
         async with self._request_lock:
             final = await await_with_timeout(client.final_height())
+            reader = ReadAhead(client, RESPONSE_TIMEOUT_S)
             for height in range(final, max(0, final - _MAX_ATTEMPTS), -1):
-                if (await await_with_timeout(client.block(height))).finalisation:
+                if (await reader.block(height)).finalisation:
                     self._update_newest_header((await fetch_finality(client, self.validators, height)).header)
                     break
             else:

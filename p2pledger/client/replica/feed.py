@@ -15,6 +15,7 @@ from collections import Counter, deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import count
 from math import inf
 from tempfile import SpooledTemporaryFile
@@ -29,6 +30,7 @@ from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor, EntriesPruned, Entry, ReplicaStopped
 from p2pledger.engine.network.freshness import MAX_AGE_MS
 from p2pledger.engine.rpc.queries import decode_reply, request_error
+from p2pledger.engine.rpc.read_ahead import fetch_together, next_window
 from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after
 from p2pledger.market.proofs.holding_proof import proved_row
@@ -281,8 +283,7 @@ class Feed:
         """Fill the backlog up to a certified row. After an error, the next node continues the download."""
         is_continued = self._download is not None
         download = self._download = self._download or await self._begin_download(node, timeout_s)
-        while not download.has_ended:
-            self._append_to_backlog(download, (await self._request_page(node, download.next_cursor, timeout_s))[0])
+        await self._download_pages(node, download, timeout_s)
         self._download, row = None, download.row
         if (download.position, download.running_hash) == (row.count, row.running_hash):
             self._backlog.seek(0)
@@ -294,6 +295,27 @@ class Feed:
             await self._fetch(node, timeout_s)
         else:
             raise self._history_mismatch_error(download.pruned_below if download.position < row.count else 0)
+
+    async def _download_pages(self, node: Client, download: _Download, timeout_s: float) -> None:
+        """Fetch the remaining pages. While they span equally many blocks, several are requested at once."""
+        window, stride, is_pipelined = 1, 0, True
+        while not download.has_ended:
+            heights = (download.next_cursor[0] + at * stride for at in range(1, window))
+            places = [download.next_cursor, *((height, 0) for height in heights if height <= download.row.last_height)]
+            try:
+                pages = await fetch_together([partial(self._request_page, node, at, inf) for at in places], timeout_s)
+            except P2PLedgerError as error:
+                if len(places) == 1 or isinstance(error, TimedOut):
+                    raise
+                pages = []
+            is_pipelined &= len(pages) == len(places)  # Up to release 0.4.0, a node answers one at a time.
+            regular = size_bytes = 0
+            for place, (answer, _) in zip(places, pages, strict=False):
+                if place == download.next_cursor and not download.has_ended:
+                    self._append_to_backlog(download, answer)
+                    regular = regular + 1 if download.next_cursor == (place[0] + stride, 0) else 0
+                    stride, size_bytes = answer.next_height - place[0], max(size_bytes, sum(map(len, answer.entries)))
+            window = next_window(regular, size_bytes) if is_pipelined else 1
 
     async def _begin_download(self, node: Client, timeout_s: float) -> _Download:
         start_height = min(self._start_height, self._client.seen_height)  # A restore lowers the client's height.

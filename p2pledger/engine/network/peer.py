@@ -79,6 +79,7 @@ from p2pledger.engine.network.prefetch import BatchPrefetcher
 from p2pledger.engine.network.queries import (
     CHECK_QUERY,
     FAILED_CODE,
+    PIPELINED_KINDS,
     RECENT_QUERY,
     NodeStatus,
     answer,
@@ -157,6 +158,7 @@ from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.freshness import READ_INDEX_QUERY
 from p2pledger.primitives.responses.releases import RELEASE_QUERY
+from p2pledger.primitives.responses.storage import MAX_PIPELINED_QUERIES
 
 __all__ = ["Peer"]
 
@@ -164,6 +166,7 @@ INLINE_US: Final = 1_000
 """The longest estimated work, in microseconds, that the server lets a node do in its main loop (``Node.inline_us``)."""
 _MAX_OUTCOMES_PER_MESSAGE: Final = 4_096
 """The most transaction outcomes in one message to a client."""
+_MAX_QUEUED_QUERY_BYTES: Final = 256
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
 _NODE_ONLY_MESSAGES: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Submit, Query)
 """The message types that change only the ``Node``. They do not set ``is_dirty``, since the node has its own flag."""
@@ -233,6 +236,8 @@ class Peer:
         self._timer_ms: int | None = None
         self._out: list[Effect] = []
         self._heavy_query_sessions: set[int] = set()
+        self._queued_queries: dict[int, list[tuple[Query, AnswerMarker]]] = {}
+        """By session, the pipelined queries that wait for its running heavy query."""
         self._program_queries: list[tuple[PeerSession, Query, AnswerMarker]] = []
         """The queries that run ledger programs. Only one runs at a time, so that the other workers serve consensus."""
         self.is_dirty = False
@@ -481,6 +486,7 @@ class Peer:
         if session is None:
             return
         self.is_dirty = True
+        self._queued_queries.pop(number, None)
         key = session.key
         if session.is_client:
             self.node.close_client(number)
@@ -609,6 +615,11 @@ class Peer:
     def _schedule_heavy_query(self, session: PeerSession, query: Query, finish: AnswerMarker) -> None:
         """Answer a heavy query in a ``Compute`` effect. Each client may have one running."""
         if session.number in self._heavy_query_sessions:
+            if query.kind in PIPELINED_KINDS and len(query.encode()) <= _MAX_QUEUED_QUERY_BYTES:
+                queued = self._queued_queries.setdefault(session.number, [])
+                if len(queued) < MAX_PIPELINED_QUERIES:
+                    queued.append((query, finish))
+                    return
             self._send_answer(
                 session, Answer(query.request, "busy", ("your previous query of this kind is still running",))
             )
@@ -630,6 +641,8 @@ class Peer:
         def on_computed(result: Answer) -> None:
             self._heavy_query_sessions.discard(session.number)
             self._send_if_connected(session, finish(result))
+            if queued := self._queued_queries.get(session.number):
+                self._schedule_heavy_query(session, *queued.pop(0))
             if is_trial:
                 self._drop_orphaned_queries()
                 del self._program_queries[0]

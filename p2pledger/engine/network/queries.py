@@ -47,6 +47,8 @@ _MAX_LOOKUPS: Final = 4_096
 _MAX_PROOFS: Final = 64
 _HEAVY_KINDS: Final = ("transactions", "snapshot", LOG_QUERY)
 """Queries whose answers read a whole block, or from the disk."""
+PIPELINED_KINDS: Final = ("snapshot", LOG_QUERY)
+"""Heavy queries of downloads. They wait for their session's running query, instead of being refused as busy."""
 _REFUSAL_ERRORS: Final = (NoAnswer, NotEntitled, PeerFault, Pruned, Damaged)
 FAILED_CODE: Final = "failed"
 """The error code of a query that failed because of a bug in this node."""

@@ -10,6 +10,7 @@ from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.storage import (
+    MAX_PIPELINED_QUERIES,
     MAX_SNAPSHOTS,
     MAX_VALIDATOR_PROOFS,
     ChunkAnswer,
@@ -52,11 +53,14 @@ def answer_validator_proofs(node: Node, fields: Fields, reader: Access) -> Turns
 
 def answer_snapshot_chunk(query: Query, node: Node, reader: Access) -> ChunkAnswer:
     """Serve a snapshot chunk to a reader with access to all batches, from which the state follows anyway."""
-    fields = Fields(query.arguments, what="query snapshot", count=2)
+    fields = Fields(
+        (*query.arguments, 0) if len(query.arguments) == 2 else query.arguments, what="query snapshot", count=3
+    )
     height, cursor = fields.integer("height"), fields.integer("cursor", most=_MAX_NUMBER)
+    skip = fields.integer("skip", most=MAX_PIPELINED_QUERIES)
     if not reader.reads_all:
         raise reader.refusal("a snapshot of the whole state")
-    found = node.retention.snapshot_chunk(height, cursor)
+    found = node.retention.snapshot_chunk(height, cursor, skip)
     if found is None:
         raise NoAnswer(
             "unknown_snapshot",

@@ -243,7 +243,9 @@ class SimplexExchange(BlockExchange):
         if not self._may_request_above(height):
             return
         ahead = [each for each in host.nodes.values() if each.final_height > height]
-        ready = {each.key: each for each in ahead if each.pacer.ready_ms <= host.now_ms or sync.is_waiting_for(each.key)}
+        ready = {
+            each.key: each for each in ahead if each.pacer.ready_ms <= host.now_ms or sync.is_waiting_for(each.key)
+        }
         if asked := sync.next_request(ready, height, height, host.now_ms, node.is_executed):
             self._request_piece(*asked, min(MAX_SYNC_BLOCKS, 2 * node.parameters.epoch_blocks))
         if sync.is_waiting:

@@ -50,8 +50,8 @@ class Retention:
         """Return (height, size in bytes) of each snapshot, newest first."""
         return []
 
-    def snapshot_chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
-        """Return a snapshot's chunk and the next cursor; None if there is no such chunk. It is thread-safe."""
+    def snapshot_chunk(self, height: int, cursor: int, skip: int = 0) -> tuple[bytes, int] | None:
+        """Return the chunk ``skip`` chunks after a cursor, and the next cursor, or None. It is thread-safe."""
         return None
 
 

@@ -12,6 +12,7 @@ from p2pledger.engine.ledger.finality import Finality, ValidatorSetProof
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.connection import RequestFailed, TimedOut
 from p2pledger.engine.rpc.queries import NodeQueries
+from p2pledger.engine.rpc.read_ahead import ReadAhead
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 
@@ -77,10 +78,11 @@ async def fetch_certified_headers(client: NodeQueries, height: int) -> tuple[tup
     Return them, the finalisation and its epoch, unverified.
     """
     headers: list[bytes] = []
+    reader = ReadAhead(client, RESPONSE_TIMEOUT_S)
 
     async def fetch_until_finalised() -> tuple[int, bytes] | None:
         for _ in range(_HEADER_BATCH_SIZE):
-            answer = await client.block(height + len(headers))
+            answer = await reader.block(height + len(headers))
             header = Block.decode(answer.block).header
             if header.height != height + len(headers):
                 raise PeerFault(

@@ -14,8 +14,9 @@ import trio
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.rpc.connection import Endpoint, RequestFailed, TimedOut
-from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout
+from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S
 from p2pledger.engine.rpc.queries import NodeQueries
+from p2pledger.engine.rpc.read_ahead import ReadAhead
 from p2pledger.engine.server.journal import Journal
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Value
@@ -38,7 +39,7 @@ class RepairSources:
         self._config, self._genesis, self._keypair, self._journal = config, genesis, keypair, journal
         self.addresses: Callable[[], Mapping[bytes, tuple[str, int]]] = lambda: config.peer_addresses
         self._endpoints: dict[str, Endpoint] = {}
-        self._clients: dict[str, tuple[NodeQueries, trio.CancelScope]] = {}
+        self._clients: dict[str, tuple[ReadAhead, trio.CancelScope]] = {}
         self._failures: dict[str, tuple[str, float]] = {}
         """By peer, the reason for its failure and the time until which it is skipped."""
         self._credit_s: dict[str, float] = {}
@@ -90,11 +91,12 @@ class RepairSources:
                 await tried.wait()
         if name not in self._clients:
             raise P2PLedgerError(self._failures.get(name, ("the peer's address has changed",))[0])
-        asked_s = trio.current_time()
+        reader = self._clients[name][0]
+        asked_s, received_bytes = trio.current_time(), reader.received_bytes
         try:
-            result = await await_with_timeout(self._clients[name][0].query(kind, *arguments))
+            result = await reader.query(kind, *arguments)
             if kind == "snapshot":
-                earned_s = sum(len(value) for value in result if isinstance(value, bytes)) / _MIN_BYTES_PER_S
+                earned_s = (reader.received_bytes - received_bytes) / _MIN_BYTES_PER_S
                 waited_s = trio.current_time() - asked_s
                 self._credit_s[name] = self._credit_s.get(name, 2 * RESPONSE_TIMEOUT_S) + earned_s - waited_s
                 if self._credit_s[name] < 0:
@@ -114,7 +116,7 @@ class RepairSources:
                     endpoint.host, endpoint.port, genesis, keypair, name=self._config.name, node_key=endpoint.node_key
                 ) as client:
                     scope.deadline = float("inf")
-                    self._clients[name] = client, scope
+                    self._clients[name] = ReadAhead(client, RESPONSE_TIMEOUT_S), scope
                     tried.set()
                     await trio.Event().wait()
             if not tried.is_set():

@@ -147,14 +147,14 @@ class RetainingArchive(StoreArchive, Retention):
                 found.append((height, self._snapshots.path_of(height).stat().st_size))
         return found
 
-    def snapshot_chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
+    def snapshot_chunk(self, height: int, cursor: int, skip: int = 0) -> tuple[bytes, int] | None:
         path = self._snapshots.path_of(height)
         with self._read_lock, suppress(OSError, DamagedStore):  # Not reported: the cursor may be wrong.
             file = self._open_snapshots.pop(height)[0] if height in self._open_snapshots else path.open("rb")
             self._open_snapshots[height] = file, monotonic()
             if len(self._open_snapshots) > _MAX_OPEN_SNAPSHOTS:
                 self._open_snapshots.pop(next(iter(self._open_snapshots)))[0].close()
-            return chunk_at(file, path, cursor, most_bytes=MAX_CHUNK_BYTES)
+            return chunk_at(file, path, cursor, most_bytes=MAX_CHUNK_BYTES, skip=skip)
         return None
 
     def close_snapshots(self, idle_s: float = _IDLE_S) -> None:

@@ -27,7 +27,8 @@ from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.connection import Endpoint, TimedOut
 from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality
-from p2pledger.engine.rpc.queries import NodeQueries
+from p2pledger.engine.rpc.queries import NodeQueries, decode_reply
+from p2pledger.engine.rpc.read_ahead import ReadAhead
 from p2pledger.engine.server.anchor import check_receipts, scan_stored_batch
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.resources import read_memory
@@ -47,6 +48,8 @@ from p2pledger.primitives.chain.records import (
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault, SignerFailed
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.responses.queries import BatchAnswer
+from p2pledger.primitives.responses.storage import ChunkAnswer
 
 __all__ = ["StateSync"]
 
@@ -241,14 +244,15 @@ class StateSync:
 
     async def _fetch_snapshot_block(self, client: NodeQueries, above: Header) -> list[Record]:
         """Fetch the records of the snapshot's block. A start needs its batches and receipts for the receipts root."""
-        answer = await await_with_timeout(client.block(above.height - 1))
+        reader = ReadAhead(client, RESPONSE_TIMEOUT_S)
+        answer = await reader.block(above.height - 1)
         block = Block.decode(answer.block)
         if block.id != above.parent or block.seal:
             raise PeerFault("the snapshot's block is not the parent of the certified one", code="other_block")
         records: list[Record] = []
         batches = []
         for digest in block.digests:
-            data = await await_with_timeout(client.batch(digest))
+            data = decode_reply(BatchAnswer, "batch", await reader.query("batch", digest)).batch
             batches.append(scan_stored_batch(self._genesis, digest, data))
             records.append(BatchRecord(digest, batches[-1].maker, batches[-1].sequence, data))
         if not all(verdict.valid for verdict in core.verify_all(batches)):  # A digest leaves out its maker's signature.
@@ -267,11 +271,12 @@ class StateSync:
         Only waits for the peer count towards its timeout.
         """
         cursor, got_bytes, waited_s = 0, 0, 0.0
+        reader = ReadAhead(client, RESPONSE_TIMEOUT_S)
 
         async def fetch() -> bytes:
             nonlocal cursor, got_bytes, waited_s
             asked_s = trio.current_time()
-            answer = await await_with_timeout(client.snapshot_chunk(height, cursor))
+            answer = decode_reply(ChunkAnswer, "snapshot", await reader.query("snapshot", height, cursor))
             if not answer.chunk:
                 return b""
             waited_s += trio.current_time() - asked_s
@@ -280,7 +285,7 @@ class StateSync:
                 raise PeerFault(
                     f"the peer's snapshot is longer than the {size_bytes} bytes it offered", code="too_large"
                 )
-            if waited_s > 2 * RESPONSE_TIMEOUT_S + got_bytes / _MIN_BYTES_PER_S:
+            if waited_s > 2 * RESPONSE_TIMEOUT_S + reader.received_bytes / _MIN_BYTES_PER_S:
                 raise TimedOut(f"the peer sends less than {_MIN_BYTES_PER_S // 1024} KiB a second")
             self._log_throttled("state_sync_progress", ("height", height), ("bytes", got_bytes), ("of", size_bytes))
             return answer.chunk

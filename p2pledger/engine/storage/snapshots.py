@@ -102,11 +102,15 @@ def _read_chunks(file: IO[bytes], path: Path, on_read: Callable[[bytes], None] =
         raise _damage_error(path, f"it has {count} chunks instead of {expected_count}")
 
 
-def chunk_at(file: IO[bytes], path: Path, cursor: int, *, most_bytes: int) -> tuple[bytes, int]:
+def chunk_at(file: IO[bytes], path: Path, cursor: int, *, most_bytes: int, skip: int = 0) -> tuple[bytes, int]:
     """Return a snapshot's chunk at a cursor, and the next cursor. The first cursor is 0, and the end an empty chunk.
 
-    Raises DamagedStore if no valid chunk is there.
+    ``skip`` chunks are passed over first. Raises DamagedStore if no valid chunk is there.
     """
+    for _ in range(skip):
+        file.seek(_CHUNKS_OFFSET + cursor)
+        if length := _CHUNK.unpack(_read_exactly(file, _CHUNK.size, path))[0]:
+            cursor += _CHUNK.size + length
     file.seek(_CHUNKS_OFFSET + cursor)
     length, expected = _CHUNK.unpack(_read_exactly(file, _CHUNK.size, path))
     if length > most_bytes:

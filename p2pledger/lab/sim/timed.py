@@ -209,14 +209,21 @@ class TimedValidator:
         self._inbox.append(SessionOpened(session, identity, is_dialled))
         self._network.after(0, self._wake)
 
-    def _hang_up(self, other: TimedValidator) -> None:
-        """Close this end of the session with another validator, and open it again a second later."""
+    def disconnect(self, duration_us: int) -> None:
+        """Close the sessions with all other validators for a time."""
+        for route in self._routes.values():
+            if route.peer is not None:
+                self._hang_up(route.peer, duration_us)
+                route.peer._hang_up(self, duration_us)
+
+    def _hang_up(self, other: TimedValidator, duration_us: int = _REDIAL_US) -> None:
+        """Close this end of the session with another validator, and open it again later."""
         session, route = next((number, route) for number, route in self._routes.items() if route.peer is other)
         if session not in self._closed:
             self._closed.add(session)
             self._inbox.append(SessionClosed(session))
             self._network.after(0, self._wake)
-            self._network.after(_REDIAL_US, partial(self.open, session, other.identity, route))
+            self._network.after(duration_us, partial(self.open, session, other.identity, route))
 
     def receive(self, session: int, payloads: Sequence[bytes]) -> None:
         self._inbox.extend(Received(session, payload) for payload in payloads)

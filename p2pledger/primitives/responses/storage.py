@@ -15,6 +15,8 @@ __all__ = ["ChunkAnswer", "Pruned", "StorageAnswer", "TurnsAnswer"]
 MAX_SNAPSHOTS: Final = 4
 MAX_VALIDATOR_PROOFS: Final = 64
 """The maximum number of validator-set proofs in one answer."""
+MAX_PIPELINED_QUERIES: Final = 16
+"""The maximum number of queries of one download that are in flight at once."""
 
 
 class Pruned(InvalidInput):
