@@ -164,3 +164,22 @@ async def test_trust_needs_a_ledger_with_one_node(tmp_path):
         with pytest.raises(InvalidInput, match="uses one node"):
             async with replicate(ledger, Journal(), **CHANNEL, trust_node=True):
                 pass
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("node_queues", [True, False])
+async def test_a_backlog_is_requested_several_pages_at_once(tmp_path, monkeypatch, node_queues):
+    monkeypatch.setattr("p2pledger.engine.network.proved_logs._MAX_BLOCKS", 1)
+    if not node_queues:  # As in release 0.4.0.
+        monkeypatch.setattr("p2pledger.engine.network.peer.PIPELINED_KINDS", ())
+    windows, fetch = [], feed.fetch_together
+    monkeypatch.setattr(
+        feed, "fetch_together", lambda pages, limit_s: windows.append(len(pages)) or fetch(pages, limit_s)
+    )
+    async with network(tmp_path, 1) as connect, connect() as ledger:
+        async with replicate(ledger, Journal(), **CHANNEL, by="bank") as writer:
+            for number in range(12):
+                await writer.submit(b"%d" % number)
+        async with replicate(ledger, Journal(), **CHANNEL) as reader:
+            assert reader.machine.lines == writer.machine.lines
+    assert max(windows) >= (8 if node_queues else 2)
