@@ -213,6 +213,7 @@ def rekey(
             encrypt, token = _protection_of(folder)
         keypair = key or (token.generate_for(folder.name, "node") if token else Keypair.from_seed(os.urandom(32)))
         passphrase = passphrase_for_new_key(folder / KEY_FILE) if encrypt else None
+        Contacts.rebuild(folder)
         contacts = Contacts.load(folder) or Contacts()
         with suppress(DamagedStore, UnknownFormat):  # reassign_store reports a chain.db that it cannot use.
             apply_log_entries(folder, logged_entries(folder))

@@ -191,7 +191,7 @@ class Institution:
 
         The institution's own node is included if it is a validator.
         """
-        known = Contacts.load(self.node_folder if self.card.has_node else self.directory)
+        known = Contacts.load_if_intact(self.node_folder if self.card.has_node else self.directory)
         if known is None:
             return list(self.network().nodes)
         for one in () if self.card.has_node else self.network().nodes:

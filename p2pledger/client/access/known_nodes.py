@@ -25,7 +25,7 @@ class KnownNodes:
 
     def __init__(self, network_id: bytes, directory: Path | None = None) -> None:
         self._network_id, self._directory = network_id, directory
-        self._contacts = (Contacts.load(directory) if directory else None) or Contacts()
+        self._contacts = (Contacts.load_if_intact(directory) if directory else None) or Contacts()
 
     def endpoints(self, known: list[Endpoint], keypair: Keypair | None = None) -> list[Endpoint]:
         """Return the ``known`` node addresses, followed by the discovered ones."""

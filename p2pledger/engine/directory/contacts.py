@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Final
@@ -156,10 +157,39 @@ class Contacts:
         path = directory / CONTACTS_FILE
         if not path.exists():
             return None
+        return cls._read(path, _SCHEMA)
+
+    @classmethod
+    def load_if_intact(cls, directory: Path) -> Contacts | None:
+        """Like ``load``, but a damaged file counts as missing."""
+        with suppress(BadConfiguration):
+            return cls.load(directory)
+        return None
+
+    @classmethod
+    def rebuild(cls, directory: Path) -> str:
+        """Replace a node's unreadable or deleted contacts with those of its institution's network file.
+
+        Return a note if it did. The node learns later addresses from any validator that it reaches. Raises OSError.
+        """
+        path, home = directory / CONTACTS_FILE, directory.absolute().parent.parent
+        is_institution = (home / "card.toml").exists() and directory.absolute().parent.name == "nodes"
+        if not (is_institution or path.exists()) or cls.load_if_intact(directory) is not None:
+            return ""
+        contacts = cls()
+        with suppress(BadConfiguration):
+            contacts = cls._read(home / "network.json", "p2pledger.network/1") if is_institution else contacts
+        with suppress(FileNotFoundError):
+            path.replace(path.with_suffix(".damaged"))
+        contacts.save(directory)
+        return f"{CONTACTS_FILE} could not be read, and begins again with {len(contacts.by_key)} known addresses"
+
+    @classmethod
+    def _read(cls, path: Path, schema: str) -> Contacts:
         try:
             values = parse_json_file(read_bounded(path), str(path), "list of contacts", error=BadConfiguration)
-            if values["schema"] != _SCHEMA:
-                raise ValueError(f"its schema is {values['schema']!r}, not {_SCHEMA!r}")
+            if values["schema"] != schema:
+                raise ValueError(f"its schema is {values['schema']!r}, not {schema!r}")
             return cls.of(
                 map(Contact.from_json, values["nodes"]), require_number_within(values["height"], "height", 0, 2**63)
             )

@@ -37,7 +37,7 @@ VIEW_FILE: Final = "voted_view"
 Its name does not match ``votes.db*``, so that copying those files does not restore an old one.
 """
 LATER_VOTE_FILE: Final = "later_vote"
-"""The file that holds the node's public key once a peer has shown a vote that its vote log lacks."""
+"""The file that holds the node's public key once its vote log is known to lack votes."""
 
 
 def _read_voted_view(directory: Path) -> int:
@@ -110,7 +110,7 @@ def require_newest_votes(directory: Path, view: int) -> None:
 
 
 def record_later_vote(directory: Path, key: bytes) -> None:
-    """Record that a peer has shown a vote of this key that the vote log lacks.
+    """Record that the vote log lacks votes of this key: a peer has shown one, or the open file was replaced.
 
     The key is then barred from voting at all later starts, by which time the peers may have forgotten that vote.
     """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import Final
 
 import trio
 
@@ -36,6 +37,8 @@ from p2pledger.engine.server.tracing import clock_us
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
+
+_FILE_CHECK_INTERVAL_S: Final = 1.0
 
 
 class NodeServer:
@@ -126,6 +129,7 @@ class NodeServer:
             nursery.start_soon(node.addresses.run)
         await nursery.start(self._sessions.run)
         nursery.start_soon(self._transfer_record_log)
+        nursery.start_soon(self._watch_files)
         node.start_storage_tasks(nursery)
         if node.signer is not None:
             nursery.start_soon(node.signer.watch, self._on_signer_available)
@@ -154,6 +158,14 @@ class NodeServer:
             await trio.to_thread.run_sync(
                 self._node.store.run_transfer_loop, abandon_on_cancel=True, limiter=own_thread
             )
+        self._driver.stop()
+
+    async def _watch_files(self) -> None:
+        """Stop the node if a file of its store is deleted or replaced. ``stop_log`` reports which."""
+        with suppress(P2PLedgerError):
+            while True:
+                await trio.sleep(_FILE_CHECK_INTERVAL_S)
+                await trio.to_thread.run_sync(self._node.store.require_files)
         self._driver.stop()
 
     async def _on_index_port(self, port: int) -> None:

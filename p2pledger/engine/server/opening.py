@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -24,6 +24,7 @@ from p2pledger.engine.directory.config import (
 from p2pledger.engine.directory.contacts import Contacts
 from p2pledger.engine.directory.restore_detection import (
     has_later_vote,
+    record_later_vote,
     require_newest_votes,
     require_original,
 )
@@ -49,8 +50,8 @@ from p2pledger.engine.server.startup_repair import repair_at_start
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer
 from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.engine.storage.damaged_rows import is_structural, rebuild_reason, request_rebuild
-from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.files import remove_durably
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.engine.storage.files import VOTES_FILE, remove_durably
 from p2pledger.engine.storage.salvage import is_vote_log_damage, open_salvaging, set_aside_vote_log
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -254,7 +255,7 @@ async def _open_store(
             require_newest_votes(config.directory, store.highest_voted_view())
         if has_later_vote(store.directory, keypair.public_key):
             store.may_vote = store.has_complete_vote_log = False
-            sentence = "A peer has shown a vote that the vote log lacks: this node observes until it has a new key"
+            sentence = "This key has cast votes that the vote log lacks: this node observes until it has a new key"
             journal.write("warning", "store_note", (("sentence", sentence),))
         for note in store.notes:
             journal.write("warning", "store_note", (("sentence", note),))
@@ -265,6 +266,10 @@ async def _open_store(
             require_newest_votes(config.directory, store.highest_voted_view())
     except BaseException as error:
         for cause in leaf_exceptions(error):
+            if isinstance(cause, StorageFailed) and cause.code == "file_lost" and cause.where == VOTES_FILE:
+                with suppress(OSError):
+                    if (config.directory / VOTES_FILE).exists():  # An older copy has taken its place.
+                        record_later_vote(config.directory, keypair.public_key)
             if is_structural(cause):
                 request_rebuild(config.directory, str(getattr(cause, "why", "")))
         raise

@@ -7,7 +7,7 @@ opens the files and restores the peer, and ``node_server.py`` opens the sockets 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, closing, suppress
 from dataclasses import replace
 from typing import Any
 
@@ -19,6 +19,7 @@ from p2pledger.engine.directory.config import (
     LOG_FILE,
     ServerConfig,
 )
+from p2pledger.engine.directory.contacts import Contacts
 from p2pledger.engine.network.transport.opening import LogLine
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.server.clock import Clock
@@ -69,6 +70,9 @@ async def serve(
     try:
         clock = Clock() if unix_time is None else Clock(unix_time)
         probe = probe or Probe("node")
+        with suppress(OSError):  # If the file cannot be replaced, reading it reports the damage.
+            if note := Contacts.rebuild(config.directory):
+                journal.write("warning", "contacts_rebuilt", (("sentence", note),))
         opening = open_node(
             with_contacts(config),
             journal,

@@ -31,7 +31,7 @@ from p2pledger.engine.storage.tables import (
     Table,
     damage_error,
 )
-from p2pledger.engine.storage.wal import inspect_wal
+from p2pledger.engine.storage.wal import cut_wal, inspect_wal
 from p2pledger.primitives.errors import P2PLedgerError
 
 __all__ = ["FORMAT_VERSION", "PRUNED_FORMAT", "Connection", "FileKind", "is_present", "sync_directory"]
@@ -114,7 +114,8 @@ class Connection:
     ) -> None:
         self.kind = kind
         self.lock = threading.RLock()
-        uri = f"{(directory.resolve() / kind.name).as_uri()}?mode={'rwc' if create else 'rw'}"
+        self.path = directory.resolve() / kind.name
+        uri = f"{self.path.as_uri()}?mode={'rwc' if create else 'rw'}"
         if alone:
             uri = _read_only_uri(directory, kind)
         with translate_errors(kind.name):
@@ -267,18 +268,27 @@ class Connection:
                     pass
 
     def truncate_wal(self) -> None:
-        """Checkpoint the write-ahead log and truncate it. Raises StorageFailed while another process is reading.
+        """Checkpoint the write-ahead log and truncate it. The caller is the only writer.
 
-        SQLite itself only reports "busy" in that case. Ignoring that would leave the remains of an interrupted write in
-        the log, where they would look like damage after the next interruption.
+        SQLite reports "busy" while another process, such as a backup, is reading. The log is then cut after its last
+        commit, which no reader goes beyond. The remains of an interrupted write must not stay, because they would look
+        like damage after the next interruption.
         """
-        row = self.row("PRAGMA wal_checkpoint(TRUNCATE)")
-        if row is None or row[0]:
+        [(is_busy, frames, _)] = self.rows("PRAGMA wal_checkpoint(TRUNCATE)")
+        if is_busy and frames >= 0:
+            with translate_errors(self.kind.name):
+                cut_wal(Path(f"{self.path}-wal"), frames, self.rows("PRAGMA page_size")[0][0])
+        elif is_busy:
             raise StorageFailed(
                 f"the write-ahead log of {self.kind.name} cannot be emptied",
-                why="another process is reading the file",
+                why="another process is checkpointing the file",
                 hint="Stop that process, or let it read a copy, and start again",
             )
+
+    def copy_to(self, target: Path) -> None:
+        """Write a durable copy of the database, even if its own file has been deleted."""
+        with self.lock, translate_errors(target.name), closing(sqlite3.connect(target)) as copy:
+            self._sqlite.backup(copy)
 
     # Identity
 

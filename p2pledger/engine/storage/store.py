@@ -53,6 +53,7 @@ from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import remove_durably, sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import inspect_log, recover_log
+from p2pledger.engine.storage.lost_files import restore_rescued_chain
 from p2pledger.engine.storage.record_log import untransferred_entries
 from p2pledger.engine.storage.tables import (
     BATCHES,
@@ -226,6 +227,7 @@ class Store:
                 if note is not None:
                     notes.append(note)
                 remove_orphan_wal(directory, kind)
+            notes += restore_rescued_chain(directory)
             has_votes, has_chain = is_present(directory, VOTES_LOG), is_present(directory, CHAIN)
             if has_chain and repairs and (why := damaged_rows.rebuild_reason(directory)):
                 if not (lack := damaged_rows.check_rebuild_space(directory)):
@@ -436,6 +438,10 @@ class Store:
     def run_transfer_loop(self) -> None:
         """Transfer five times a second, or sooner if the log fills, until the log is stopped. Call it in a thread."""
         self._writer.run_transfer_loop()
+
+    def require_files(self) -> None:
+        """Raise StorageFailed ``file_lost``, and refuse later writes, if a file was removed since ``start_log``."""
+        self._writer.require_files()
 
     def expedite_final_block(self) -> None:
         """Move the pending or the next final block from the record log into ``chain.db`` without the usual pause."""

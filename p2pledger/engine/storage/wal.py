@@ -15,7 +15,7 @@ past the first bad frame and among frames of the same salt,
     at most 1 commit an interrupted write, rolled back, said in a note
     2 commits        at least the first of them had been synced: committed data are damaged
 
-Frames that an older use of the log left behind have another salt and do not count. The caller empties the log
+Frames that an older use of the log left behind have another salt and do not count. The caller truncates the log
 right after opening, so that remains of an interrupted write are never counted twice.
 """
 
@@ -25,6 +25,8 @@ import struct
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
+
+from p2pledger.engine import system
 
 __all__ = ["WalTail", "inspect_wal"]
 
@@ -59,6 +61,13 @@ def _running_checksum(data: bytes, order: str, first: int, second: int) -> tuple
         first = (first + left + second) & 0xFFFFFFFF
         second = (second + right + first) & 0xFFFFFFFF
     return first, second
+
+
+def cut_wal(path: Path, frames: int, page_bytes: int) -> None:
+    """Drop everything after a log's first ``frames`` frames, and make those durable. Raises OSError."""
+    with path.open("r+b") as file:
+        file.truncate(_HEADER.size + frames * (_FRAME.size + page_bytes) if frames else 0)
+        system.sync_file(file.fileno())
 
 
 def inspect_wal(path: Path) -> WalTail:

@@ -23,6 +23,7 @@ from p2pledger.engine.storage.digest_filter import DigestFilter
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.group_commit import GroupWriter, conflicting_vote_error, without_superseded, write_votes
+from p2pledger.engine.storage.lost_files import FileWatch, lost_files_error, rescue_chain
 from p2pledger.engine.storage.pruning import clear_logging_format
 from p2pledger.engine.storage.record_log import Cursor, LogWriter, encode_records
 from p2pledger.engine.storage.tables import BLOCKS, CHAIN_FILE, FINALS, LOG_FILE, OPEN_BLOCKS, from_u64
@@ -75,6 +76,7 @@ class Writer:
         self._append_lock, self._write_lock = threading.Lock(), threading.Lock()
         self._failure: BaseException | None = None
         self._is_closed = False
+        self._watch: FileWatch | None = None
         self._log: LogWriter | None = None
         self._backlog: list[tuple[Cursor, tuple[Record, ...]]] = []
         """The groups not yet transferred. Appends add at the end and transfers delete at the front, each atomically."""
@@ -89,9 +91,14 @@ class Writer:
         self._wake, self._skip_pause = threading.Event(), threading.Event()
         self.appended_groups = self.transferred_groups = 0
 
+    def _require_no_lost_file(self) -> None:
+        if isinstance(self._failure, StorageFailed) and self._failure.code == "file_lost":
+            raise self._failure
+
     def _require_usable(self) -> None:
         if self._is_closed:
             raise StorageFailed("the store is closed", where=str(self._directory))
+        self._require_no_lost_file()
         if self._failure is not None:
             raise StorageFailed(
                 "the store cannot be used after an earlier failure", where=str(self._directory), why=str(self._failure)
@@ -123,12 +130,27 @@ class Writer:
                 self._votes.run(f"PRAGMA user_version = {LOGGING_FORMAT}")
             [(newest,)] = self._votes.rows("SELECT max(view) FROM votes")
             self._recent_votes, self._recent_view = {}, 0 if newest is None else from_u64(newest) + 1
+            self._watch = FileWatch(self._chain.path.parent)
+
+    def require_files(self) -> None:
+        with self._record_failure():
+            if self._watch is None or not (lost := self._watch.lost_files()):
+                return
+            if lost == [LOG_FILE]:  # Its records are still in memory, so no vote is lost.
+                self._stop_log()
+            raise lost_files_error(lost)
 
     def stop_log(self) -> None:
+        with suppress(StorageFailed):  # The log must stay if a database is lost. The transfer reports the failure.
+            self.require_files()
+        self._stop_log()
+
+    def _stop_log(self) -> None:
         with self._append_lock, self._write_lock:
             if self._log is None:
+                self._require_no_lost_file()
                 return
-            log, self._log = self._log, None
+            log, self._log, self._watch = self._log, None, None
             log.close()
             self._skip_pause.set()
             self._wake.set()
@@ -145,6 +167,8 @@ class Writer:
                 self.stop_log()
         finally:
             with self._append_lock, self._write_lock:
+                if self._failure is not None and not self._is_closed:
+                    rescue_chain(self._chain)
                 self._is_closed = True
 
     def append(self, records: Sequence[Record]) -> None:

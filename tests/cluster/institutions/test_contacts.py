@@ -23,3 +23,17 @@ def test_an_address_that_was_announced_with_a_clock_ahead_is_replaced(market: Ma
     known.save(market.folder("B"))
     market.start(*"AB")
     eventually(lambda: Contacts.load(market.folder("B")).by_key[keypair.public_key].region == "")
+
+
+@pytest.mark.slow
+def test_nodes_start_and_meet_although_their_rebuildable_files_are_damaged(market: Market) -> None:
+    for name in "AB":
+        market.init(name, "--role", "bank")
+    market.found(list("AB"))
+    for name in "contacts.json", "scrub.json", "addresses.bin", "timings.bin", "damage_report", "lock", "rules.json":
+        (market.folder("A") / name).write_bytes(b'{"schema": \xff')
+    (market.folder("B") / "contacts.json").unlink()
+    market.start(*"AB")
+    assert [market.healthy(name)["state"] for name in "AB"] == ["voting", "voting"]
+    assert (market.folder("A") / "contacts.damaged").exists()
+    assert [len(Contacts.load(market.folder(name)).by_key) for name in "AB"] == [2, 2]

@@ -1,5 +1,7 @@
 """Downloads from a real node take few round trips, and give the same bytes as single queries."""
 
+from functools import partial
+
 import pytest
 import trio
 
@@ -30,7 +32,8 @@ async def test_runs_of_blocks_batches_and_chunks_are_pipelined(tmp_path):
         for heights in range(21, 85), range(84, 20, -1):
             reader = ReadAhead(counted := CountingClient(client), 60)
             for height in heights:
-                assert (answer := await reader.block(height)) == await client.block(height)
+                answer = await reader.block(height)
+                assert answer == await client.block(height)
                 for digest in Block.decode(answer.block).digests:
                     assert await reader.query("batch", digest) == (await client.batch(digest),)
             assert counted.round_trips <= 18
@@ -47,6 +50,6 @@ async def test_runs_of_blocks_batches_and_chunks_are_pipelined(tmp_path):
 
 
 async def test_the_timeout_runs_from_the_last_answer(autojump_clock):
-    assert len(await fetch_together([lambda delay_s=each: trio.sleep(delay_s) for each in (21, 7, 14)], 8)) == 3
+    assert len(await fetch_together([partial(trio.sleep, each) for each in (21, 7, 14)], 8)) == 3
     with pytest.raises(TimedOut):
-        await fetch_together([lambda: trio.sleep(1), trio.sleep_forever], 8)
+        await fetch_together([partial(trio.sleep, 1), trio.sleep_forever], 8)

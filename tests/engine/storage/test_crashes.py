@@ -15,6 +15,7 @@ import pytest
 from p2pledger.engine.storage.errors import DamagedStore, DirectoryInUse, StorageFailed
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store, verify_directory
+from p2pledger.engine.storage.wal import inspect_wal
 from tests.engine.storage.power_cut import Arrived, Disk, Event, traced
 from tests.engine.storage.read_only import read_only_copy
 from tests.engine.storage.workload import (
@@ -239,13 +240,19 @@ def test_reading_changes_nothing(killed: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_log_with_an_external_reader_is_not_treated_as_emptied(killed: Path) -> None:
-    """SQLite answers "busy" instead of failing. What an interrupted write has left would stay in the log."""
+def test_a_store_opens_beside_a_reader_and_drops_an_interrupted_write(killed: Path) -> None:
+    """SQLite answers "busy" instead of emptying the log. The remains of an interrupted write would stay in it."""
+    log = killed / "chain.db-wal"
+    whole = log.read_bytes()
+    log.write_bytes(whole + whole[-4_120:])
+    assert inspect_wal(log).is_interrupted
     with closing(sqlite3.connect(killed / "chain.db", isolation_level=None)) as other:
         other.execute("BEGIN")
         other.execute("SELECT * FROM finals").fetchone()
-        with pytest.raises(StorageFailed, match=r"the write-ahead log of chain\.db cannot be emptied: another process"):
-            open_store(killed)
+        with open_store(killed) as store:
+            assert store.load().height == 7
+            assert log.read_bytes() == whole
+        assert other.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
     with open_store(killed) as store:
         assert store.load().height == 7
         assert (killed / "chain.db-wal").stat().st_size == 0
