@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -19,6 +19,7 @@ from p2pledger.client.access.connecting import connect
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import ClusterState, is_institution
+from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import HOST
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, NodeRefused
 from p2pledger.client.api.index import connect_index
@@ -122,6 +123,9 @@ class TenantRunner:
                 self.failure = error
                 self.has_tried.set()
             await trio.sleep(_BACKOFF_S.limit)
+            with suppress(BadConfiguration):  # The key may have been rotated while the tenant was away.
+                if (key := KeyFile.load(self.tenant.config.key).keypair).public_key != self.keypair.public_key:
+                    self.keypair = key
 
     async def _prepare(self, client: Client) -> tuple[Market, set[bytes]]:
         """Check the configuration against the ledger, and return the tenant's market and the accounts to follow.

@@ -112,6 +112,15 @@ async def test_accounts_and_keys_change_within_a_connection_but_a_lost_right_end
         await expect_logout(one, "settings were changed")
 
 
+async def test_a_tenant_that_cannot_start_reads_its_key_file_again(site):
+    keys, key = site.directory / "keys", site.folder / "key.json"
+    key.write_bytes((keys / "broker-1.json").read_bytes())
+    tenants = site.tenant(VENUE, ONE), site.tenant("broker-2", TWO, venue=VENUE, key=str(key))
+    async with site.gateway(*tenants), site.trader("TWO", "broker-2") as two:
+        key.write_bytes((keys / "broker-2.json").read_bytes())
+        await trade(two, "A")
+
+
 async def test_a_faulty_file_changes_nothing(site):
     good, other_key = site.tenant(VENUE, ONE | REPLACED), str(site.directory / "keys" / "broker-2.json")
     async with reloadable(site, site.tenant(VENUE, ONE)) as reload:
