@@ -66,16 +66,15 @@ class _Queue:
         read, accounts = self._read, self._accounts
         is_ours, is_matched = row.by in accounts, row.matched is Matched.MATCHED
         near = self._breaks.line(key, row) if is_ours or row.counterparty in accounts else None
-        if near and not is_ours:  # Our side of the break stands for both.
+        if near and not is_ours and not near.is_duplicate:  # Our side of the break stands for both.
             return None
         own = {account: said for account, said in participants_of(read.books, key) if account in accounts}
-        actions = tuple(
-            [TradeAction(name, account) for account in own for name in _actions(row, account, own[account])]
-        )
+        rival = self._breaks.rival(key, row) if row.counterparty in accounts else b""
+        actions = tuple([TradeAction(name, by) for by in own for name in _actions(row, by, own[by], rival)])
         requests = tuple(sorted({each for side in (key, row.pair) for each in self._requests.get(side, ())}))
         is_in = {
-            "breaks": near,
-            "affirm": any(each.action == "affirm" for each in actions),
+            "breaks": near and is_ours,
+            "affirm": any(each.action.startswith("affirm") for each in actions),
             "unmatched": is_ours and not is_matched and not near,
             "fails": row.settlement is Settlement.FAILING,
             "held": row.holds,
@@ -88,7 +87,11 @@ class _Queue:
         if row.pair and not is_ours and row.counterparty in accounts and not is_in["affirm"]:
             key, row = row.pair, require_instruction(read.books, row.pair)
         row = foreseen(read.books, row)
-        if near and near.is_duplicate:
+        if rival and not is_ours:
+            other = read.books.row(InstructionRow, rival)
+            name = (other and (other.own_reference or other.reference)) or rival.hex()[:8]
+            code, why, near = "OTHR", f"it may be the same trade as your {name}, and would then settle twice", None
+        elif near and near.is_duplicate:
             code, why, near = "OTHR", "it may repeat a trade that you have affirmed", None
         elif near and near.differences:
             code = near.differences[0].code
@@ -103,13 +106,13 @@ class _Queue:
         return OpenTrade(line, why, terms_of(read, key, row), theirs, differences, queues, actions, requests)
 
 
-def _actions(row: InstructionRow, account: bytes, said: AffirmationRow) -> Iterator[str]:
+def _actions(row: InstructionRow, account: bytes, said: AffirmationRow, rival: bytes) -> Iterator[str]:
     if row.is_locked:
         return
     is_matched, is_sender = row.matched is Matched.MATCHED, account == row.by
     if row.processing is Processing.ACCEPTED:
         if not said.affirmed:
-            yield "affirm"
+            yield "affirm_separate" if rival and account == row.counterparty else "affirm"
         if is_sender and not is_matched and row.leg_count <= MAX_CORRECTED_LEGS and not row.transformed_ms:
             yield "correct"
     yield "release" if said.held else "hold"

@@ -14,7 +14,7 @@ QUEUES: Final = ("breaks", "affirm", "unmatched", "fails", "held", "cancellation
 
 @dataclass(frozen=True, slots=True)
 class TradeAction:
-    """An action that is open to one of the party's accounts: affirm, correct, hold, release or cancel."""
+    """A possible action of one of the party's accounts: affirm, affirm_separate, correct, hold, release or cancel."""
 
     action: str
     account: bytes

@@ -14,7 +14,7 @@ from typing import Any
 
 from p2pledger.services.web.launcher import address_in
 from tests.services.web.browser.conftest import Page, chromium
-from tests.services.web.conftest import Web, served
+from tests.services.web.conftest import Web, served_apart
 
 PICTURE = Path(__file__).parents[4] / "docs" / "start" / "explorer.png"
 DEMO = ["demo", "--scenario", "multi_venue_equity"]
@@ -54,7 +54,7 @@ def capture_desk() -> None:
     options = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "env": {**os.environ, "PATH": path}}
     with TemporaryDirectory() as folder, subprocess.Popen(["bash", "-ec", script], cwd=folder, **options) as shell:
         assert "ready\n" in shell.stdout
-        with served(Path(folder, "csd")) as web, chromium() as driver:
+        with served_apart(Path(folder, "csd")) as web, chromium() as driver:
             page = Page(driver, web.address)
             driver.execute_cdp_cmd("Emulation.setScrollbarsHidden", {"hidden": True})
             page.resize(1100, 540)

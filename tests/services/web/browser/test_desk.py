@@ -19,7 +19,7 @@ from tests.cli.conftest import p2pledger as p2pledger
 from tests.market.small_market import key
 from tests.services.web.browser.conftest import Page
 from tests.services.web.conftest import bearer, key_file, keypair, served
-from tests.services.web.market import BOND, CASH, MARKUP, SHARE
+from tests.services.web.market import BOND, CASH, MARKUP
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -28,9 +28,9 @@ US, THEM = "broker-1", "broker-2"
 KEYS = {name: key(name).public_key for name in ("ann", "ben")}
 
 
-def side(by, own, quantity, price, *, days=9, security=BOND):
+def side(by, own, quantity, price, *, days=9):
     today, due = (time.strftime("%F", time.gmtime(time.time() + 86_400 * each)) for each in (0, days))
-    legs = [f"{US},{THEM},{security},{quantity}", f"{THEM},{US},{CASH},{price}"]
+    legs = [f"{US},{THEM},{BOND},{quantity}", f"{THEM},{US},{CASH},{price}"]
     terms = {"own_reference": own, "trade_day": today, "settle_day": due, "legs": legs}
     terms |= {"origin": "party", "tolerance": 0, "leg_count": 2}
     return "instruct", {"by": by, "counterparty": THEM if by == US else US, **terms}
@@ -117,7 +117,7 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
     before = ledger.holdings(THEM)
     ledger.each_of([side(by, own, 2_000_000, "9", days=1) for by, own in ((US, "A-4"), (THEM, "B-704"))])
     closed.advance("2d")
-    sides = [side(US, "A-1", 50, "4952"), side(THEM, "B-701", 50, "4925"), side(THEM, MARKUP, 3, "36", security=SHARE)]
+    sides = [side(US, "A-1", 50, "4952"), side(THEM, "B-701", 50, "4925"), side(THEM, MARKUP, 3, "36")]
     sides += [side(US, "A-2", 70, "7700"), side(THEM, "B-702", 7, "770")]
     with office(closed, sides) as desk:
         ann, ben = desk.ann, desk.ben
@@ -147,7 +147,9 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
         ann.click("[name=review]")
         ann.sign()
         assert MARKUP in ann.queue("affirm", 1)
-        assert f"{US} → {THEM} 3 {SHARE}" in ann.review("affirm")
+        ann.picture("desk-affirm")
+        assert "may be the same trade as your A-" in ann.text()
+        assert f"separate trade {MARKUP} {US} → {THEM} 3 {BOND}" in ann.review("affirm_separate")
         ann.sign()
         assert f"LACK {US} lacks 1,000,000" in ann.queue("fails", 1)
         ann.review("cancel")
@@ -170,7 +172,7 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
             assert other.sign() == f"Executed: {count}"
     closed.advance("10d")
     after = ledger.holdings(THEM)
-    assert [after[each] - before[each] for each in (BOND, SHARE, CASH)] == [57, 3, -5_731]
+    assert [after[each] - before[each] for each in (BOND, CASH)] == [60, -5_731]
 
 
 def test_one_decision_covers_a_days_trades(closed, office):

@@ -20,10 +20,12 @@ const QUEUES = ["breaks", "affirm", "unmatched", "fails", "held", "cancellations
 const MAX_TRADES = 2000;
 
 const correction = (id, by, terms) => encodeOperation("correct_instruction", { ...terms, instruction: id, by });
+const affirmation = (options) => ({ id, terms }, by) => encodeOperation("affirm", { instruction: id, account: by, legs: legsDigest(termsOf(terms)), ...options });
 /** Action -> its operation for a trade and one of the firm's accounts. */
 const OPERATIONS = {
   accept: ({ id, theirs }, by) => correction(id, by, termsOf(theirs)),
-  affirm: ({ id, terms }, by) => encodeOperation("affirm", { instruction: id, account: by, legs: legsDigest(termsOf(terms)) }),
+  affirm: affirmation({}),
+  affirm_separate: affirmation({ separate: true }),
   correct: ({ id }, by, edited) => correction(id, by, edited),
   hold: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: true }),
   release: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: false }),
@@ -90,7 +92,7 @@ function tradeColumns(queue, party) {
     { head: t("settle_day"), cell: (row) => text(row.line.settle_day) },
     ...(queue === "breaks"
       ? [{ head: t("work.differs"), cell: (row) => (row.theirs ? row.differences.map((each) => h("div", {}, said("differs", each.field))) : text(row.why)) }, values("ours"), values("theirs")]
-      : [{ head: t("state"), cell: ({ line, why }) => [instructionState(line), reason(line, why)] }]),
+      : [{ head: t("state"), cell: ({ line, why }) => [instructionState(line), reason(line.code === "OTHR" ? {} : line, why)] }]),
   ];
 }
 

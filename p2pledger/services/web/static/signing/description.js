@@ -33,8 +33,12 @@ function valuesOfKind(kind, field, value) {
 const decodeAll = (encoded) => encoded.map(decodeOperation).flatMap((each) => [each, ...(each.name === "post_draft" ? decodeAll(each.fields.operations) : [])]);
 const dayText = (day) => new Date(Number(day) * DAY_MS).toJSON()?.split("T")[0] ?? String(day);
 const clock = (minutes) => [minutes / 60n, minutes % 60n].map((each) => String(each).padStart(2, "0")).join(":");
-const title = ({ name, fields }) => (name === "set_hold" ? said("act", fields.on ? "hold" : "release") : said("operation", name));
 const referenceOf = ({ fields, terms }) => visible(terms?.own_reference || terms?.reference || fields.own_reference || "");
+
+function title({ name, fields }) {
+  if (name === "set_hold") return said("act", fields.on ? "hold" : "release");
+  return name === "affirm" && fields.separate ? t("act.affirm_separate") : said("operation", name);
+}
 
 function legsOf({ name, fields, terms }) {
   if (name === "transfer") return [{ ...fields, giver: fields.source, taker: fields.target }];
@@ -85,7 +89,7 @@ export class Description {
   step(step) {
     return this.decoded.get(step).map((operation) => {
       const { name, schema, fields, terms, problem } = operation;
-      const omitted = { transfer: Object.keys(fields), post_draft: ["operations"], set_hold: ["on"], affirm: ["legs"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
+      const omitted = { transfer: Object.keys(fields), post_draft: ["operations"], set_hold: ["on"], affirm: ["legs", "separate"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
       const isCorrection = name === "correct_instruction";
       const dates = terms && !isCorrection ? [{ name: "trade_day", kind: "Day" }, { name: "settle_day", kind: "Day" }, { name: "calendar" }] : [];
       return h("div", { class: "totals" },
