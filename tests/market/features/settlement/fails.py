@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
-from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.holdings.due import Due, DueItem, DueKind, next_due_ms
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import EU_2017_389, AllowPartial, AuthorisePenalties, Categorised, SetFailRules
@@ -82,3 +82,8 @@ def agreed(world, trades, order=None):
 def chain(names, asset, amount, calendars=("TARGET",) * 3):
     links = zip(pairwise(names), calendars, strict=False)
     return [(giver, taker, [leg(giver, taker, asset, amount)], name) for (giver, taker), name in links]
+
+
+def is_idle(world) -> bool:
+    """Return whether nothing is scheduled, except to forget the affirmations."""
+    return all(DueItem.of(key).kind is DueKind.FORGET_AFFIRMED for key, _ in world.books.rows(Due))

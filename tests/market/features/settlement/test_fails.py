@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from p2pledger.market.conditions.holders import holder_count
 from p2pledger.market.features.settlement.fails.parts import Trade
 from p2pledger.market.features.settlement.rows import IsoReason, LegRow, Processing, Settlement, legs_of
-from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay
@@ -56,6 +55,7 @@ from tests.market.features.settlement.fails import (
     SSE,
     allow,
     charges,
+    is_idle,
     mandate,
     market,
     price,
@@ -84,7 +84,7 @@ def test_10000_liquid_shares_at_50_two_business_days_late_cost_100(due: int, lat
     assert state(world, trade).final.time_ms == at(TODAY + settles, 14)
     assert charges(world) == [(day, ALICE, 50_00, "paid") for day in late]
     assert (world.free("alice", CASH), world.free("bob", CASH)) == (50_050_000 - 100_00, 50_000 + 100_00)
-    assert next_due_ms(world.version) is None
+    assert is_idle(world)
 
 
 @pytest.mark.parametrize(
@@ -192,7 +192,7 @@ def test_a_penalty_waits_for_the_price_of_its_day_however_long() -> None:
     world.do(price("70", TODAY + 2), "sse")
     run(world, at(TODAY + 43))
     assert charges(world)[2][2:] == (70_00, "paid")
-    assert next_due_ms(world.version) is None
+    assert is_idle(world)
 
 
 def test_a_missing_price_has_the_same_deadline_without_the_indexes() -> None:
@@ -299,7 +299,7 @@ def test_the_ledger_settles_what_is_there_and_only_the_rest_is_late() -> None:
     run(world, at(TODAY + 3))
     assert charges(world) == [(0, ALICE, 8_00, "paid")]
     assert (world.free("bob", SHARE), world.free("alice", CASH)) == (3_000, 150_000 - 8_00)
-    assert next_due_ms(world.version) is None
+    assert is_idle(world)
 
 
 def test_both_instructions_of_a_pair_get_their_part_when_the_buyer_is_short() -> None:

@@ -31,6 +31,7 @@ from tests.market.features.settlement.fails import (
     allow,
     chain,
     charges,
+    is_idle,
     mandate,
     market,
     price,
@@ -54,7 +55,7 @@ def test_a_funded_chain_settles_at_once_in_any_order(order):
     trades = agreed(world, chain(names, asset, 700), order)
     run(world, at(TODAY, 17))
     assert {state(world, each).final.time_ms for each in trades} == {at(TODAY, 14)}
-    assert (debtors(world), next_due_ms(world.version)) == (set(), None)
+    assert (debtors(world), is_idle(world)) == (set(), True)
     assert not [*world.books.rows(Waiting), *world.books.rows(Watch)]
 
 
