@@ -101,3 +101,12 @@ def test_a_face_amount_meets_the_other_firms_units(tmp_path, own_side):
             import_market_sync(path, firms.homes[party], format=Format.load(mapping)).check()
         assert firms.delivered() == 100
         assert str(cluster.ledger().holdings(SELLER)["CNY@ICBC"] - cash) == "100230.01"
+
+
+def test_a_chance_likeness_hides_no_break(tmp_path):
+    with started(tmp_path) as cluster:
+        firms = Firms(cluster, tmp_path)
+        firms.load(SELLER, "A,110,10809.70", "B,110,10797.60").check()
+        firms.load(BUYER, "1,111,10907.97", "2,110,10907.60").check()  # 2 is a little nearer to A than 1 is.
+        breaks = cluster.ledger().trade_breaks(SELLER)
+        assert {each.ours.own_reference: each.theirs.own_reference for each in breaks} == {"A": "1", "B": "2"}

@@ -70,7 +70,23 @@ def _pair(left: Sequence[Side], right: Sequence[Side], rounds: int = 6) -> dict[
     if pairs and rounds > 1:  # The others now have new neighbours.
         left, right = ([side for side in each if side[0] not in pairs] for each in (left, right))
         pairs |= _pair(left, right, rounds - 1)
+    _split_chance_pairs(pairs, sides, [(apart, one, other) for apart, _, one, other in ranked])
     return pairs
+
+
+def _split_chance_pairs(
+    pairs: dict[bytes, Side], sides: dict[bytes, Statement], ranked: Sequence[tuple[int, bytes, bytes]]
+) -> None:
+    """Split each pair whose sides both have an unpaired candidate that is as near. Such a pair hides two breaks."""
+    candidates: dict[bytes, list[tuple[int, bytes]]] = {}
+    for apart, one, other in ranked:
+        candidates.setdefault(one, []).append((apart, other))
+        candidates.setdefault(other, []).append((apart, one))
+    for apart, *ends in ranked:
+        if ends[0] in pairs and pairs[ends[0]][0] == ends[1]:
+            spare = [next((x for far, x in candidates[end] if far <= apart and x not in pairs), b"") for end in ends]
+            for one, other in zip(ends, spare, strict=True) if all(spare) else ():
+                pairs[one], pairs[other] = (other, sides[other]), (one, sides[one])
 
 
 class Breaks:
