@@ -57,7 +57,7 @@ class Trades:
         self.search = (OwnSideSearch if format.own_side else Search)(market, staging, progress, options)
         self.corrections = Corrections(market, staging)
         self.has_blotter = False
-        """Whether a row is written from one party's view or signed by one party, and yet books both sides."""
+        """Whether a row books both sides, but may be one firm's record: files of a whole market list its parties."""
         self.positions: set[Position] = set()
         """The holdings that the trades change."""
 
@@ -103,7 +103,7 @@ class Trades:
                 is_daily=self._options.is_daily,
                 as_both=(both_salt, trade.calendar),
             )
-        elif party or bool(self._market.keys_of(trade.seller)) != bool(self._market.keys_of(trade.buyer)):
+        elif party or not self._market.listed.issuperset((trade.seller, trade.buyer)):
             self.has_blotter = True
         self.positions.update(dict(trade.changes()))
         self._by_dates[trade.trade_day, trade.settle_day, trade.calendar] = trade

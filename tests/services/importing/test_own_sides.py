@@ -110,3 +110,16 @@ def test_a_chance_likeness_hides_no_break(tmp_path):
         firms.load(BUYER, "1,111,10907.97", "2,110,10907.60").check()  # 2 is a little nearer to A than 1 is.
         breaks = cluster.ledger().trade_breaks(SELLER)
         assert {each.ours.own_reference: each.theirs.own_reference for each in breaks} == {"A": "1", "B": "2"}
+
+
+def test_an_operator_loads_two_files_of_sellers_and_buyers(tmp_path, p2pledger):
+    with started(tmp_path) as cluster:
+        firms, path = Firms(cluster, tmp_path), tmp_path / "trades.csv"
+        header = "reference,seller,buyer,trade_date,settlement_date,instrument,quantity,amount,currency"
+        for party in (SELLER, BUYER) * 2:
+            path.write_text(f"{header}\nof {party},{SELLER},{BUYER},{TODAY},{TODAY + timedelta(2)},{BOND},7,70,CNY")
+            words = "import", path, "-d", cluster.directory
+            warns = "settles twice" in p2pledger(*words, "--dry-run").talk
+            done = p2pledger(*words, "--own-side", "--party", party, "--json")
+            assert (done.code, done.values["tables"]["trades"]["new"]) == (0, warns), done
+        assert firms.delivered() == 7
