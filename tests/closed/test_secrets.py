@@ -78,6 +78,11 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "publisher": ["csdc"],
         "grouping": ["ultimate"],
         "max_age": [],
+        "only": ["breaks"],
+        "accounts": accounts,
+        "assets": [asset_text(BOND)],
+        "instructions": records["instruction"],
+        "drafts": records["draft"],
         "symbol": ["BOND"],
         "reference": [VARIANTS[0].reference],
         "kind": list(KINDS),
@@ -118,7 +123,7 @@ def questions(planted: Planted, look: ReadContext, reader: str) -> Iterator[tupl
             yield resource.path, partial(resource.respond, look, venue=account("sse"), accounts=tuple(ACCOUNTS))
         elif resource.path == "/views/trade_votes":
             yield resource.path, partial(resource.respond, look, trades=tuple(planted.records["trade"]))
-        elif any(isinstance(each, ListOf) for each in resource.form):
+        elif any(isinstance(each, ListOf) and each.name == "operations" for each in resource.form):
             for number, probe in enumerate(planted.probes):
                 yield f"{resource.path} {number}", partial(resource.respond, look, operations=(encode(probe.values()),))
         elif not resource.is_errand and resource.path not in OF_THE_MACHINE:

@@ -116,7 +116,7 @@ def ask_views(stage: Stage) -> None:
     for name, arguments in views.ARGUMENTS.items():
         has_market = any(each.name == "market" for each in arguments)
         for market, cycle in markets if has_market else [("", 0)]:
-            values = given | {"market": market, "cycle": cycle, "limit": 100, "reference": ""}
+            values = given | {"market": market, "cycle": cycle, "limit": 100, "reference": "", "only": ""}
             asked = [
                 values.get(each.name, 0 if type(each).__name__ in ("Number", "Switch") else b"") for each in arguments
             ]
