@@ -61,6 +61,9 @@ def init(
     as_json: JsonOption = False,
     module: ModuleOption = "",
     token: TokenOption = "",
+    member_token: Annotated[
+        str, typer.Option("--member-token", metavar="LABEL", help="Another token of the module, for the member key.")
+    ] = "",
 ) -> None:
     """Create an institution's keys and its public card. The card describes the institution to the other members.
 
@@ -74,7 +77,8 @@ def init(
     card = InstitutionCard(
         name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ())
     )
-    place = token_of(module, token, {"--encrypt": encrypt})
+    place = token_of(module, token, {"--encrypt": encrypt}) if token or not member_token else None
+    excluded = {"--encrypt": encrypt, "--member-key": member_key}
     made = Institution.make(
         directory,
         card,
@@ -82,6 +86,7 @@ def init(
         member_key=member_key,
         encrypt=encrypt,
         token=place,
+        member_token=token_of(module, member_token, excluded) if member_token else None,
         metrics=metrics,
         index=index,
     )

@@ -74,13 +74,14 @@ class Institution:
         member_key: Path | None = None,
         encrypt: bool = False,
         token: Pkcs11Token | None = None,
+        member_token: Pkcs11Token | None = None,
         **settings: Any,
     ) -> Institution:
         """Create an institution's directory, which must be new or empty, and generate the keys that ``card`` lacks.
 
         ``member_key``: a key file to use instead of a new key. ``settings`` are those of ``ServerConfig``.
         ``encrypt``: the new keys are written under passphrases, from the environment or the terminal.
-        ``token``: the new keys are generated in this hardware module.
+        ``token``: the new keys are generated in this hardware module; the member key in ``member_token``, if given.
         """
         node = Keypair.from_seed(os.urandom(32))
         member = KeyFile.load(member_key) if member_key else KeyFile(card.name, Keypair.from_seed(os.urandom(32)))
@@ -96,14 +97,16 @@ class Institution:
             raise InvalidInput(
                 f"{card.name} has no role, so it is not a member and cannot keep a register", code="usage"
             )
+        if member_token and not card.is_member:
+            raise InvalidInput(f"{card.name} has no role, so it gets no member key in a token", code="usage")
         folder = node_directory(directory, card.name)
         config = ServerConfig(
             folder, card.name, *host_and_port(listen or card.address or _DEFAULT_LISTEN_ADDRESS), **settings
         )
         config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
         with populate_empty_directory(directory):
-            if token is not None and card.is_member and not member_key:
-                member = KeyFile(card.name, token.generate_for(card.name, "member"))
+            if (member_token := member_token or token) and card.is_member and not member_key:
+                member = KeyFile(card.name, member_token.generate_for(card.name, "member"))
                 card = replace(card, member_key=member.keypair.public_key.hex())
             if token is not None and card.has_node:
                 node = token.generate_for(card.name, "node")

@@ -46,6 +46,8 @@ class ExternalSigner(Keypair):
     """
 
     __setattr__ = object.__setattr__  # Unlike a plain key it has a state.
+    _inherits_directory = False
+    """Whether the process stays in the caller's working directory, which it may be unable to enter by name."""
 
     def __init__(
         self, command: Sequence[str], public_key: bytes = b"", *, timeout_s: float = 30.0, directory: str | Path = "."
@@ -133,9 +135,10 @@ class ExternalSigner(Keypair):
         environment = {
             name: value for name, value in os.environ.items() if name not in (PASSPHRASE_VARIABLE, PIN_VARIABLE)
         }
+        directory = None if self._inherits_directory else self.directory
         try:
             self._process = subprocess.Popen(
-                self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=self.directory, env=environment
+                self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=directory, env=environment
             )
         except (OSError, ValueError) as error:
             raise self._signer_error("signer_not_started", "cannot be started", str(error)) from None

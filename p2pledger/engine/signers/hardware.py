@@ -74,6 +74,8 @@ class Pkcs11Token:
 class Pkcs11Key(ExternalSigner):
     """A key in a token. It logs in at the first use, or at once if no ``public_key`` is given."""
 
+    _inherits_directory = True
+
     def __init__(
         self,
         token: Pkcs11Token,
@@ -88,7 +90,7 @@ class Pkcs11Key(ExternalSigner):
         self.token, self.label = token, label
         self.rejections = pins.RejectedPins(f"{token.module}\n{token.label}", key_file)
         self._should_generate, self._entered_pin = generate, ""
-        super().__init__([sys.executable, "-P", str(_DRIVER_PATH)], public_key, timeout_s=timeout_s)
+        super().__init__([sys.executable, "-P", str(_DRIVER_PATH)], public_key, timeout_s=timeout_s, directory="/")
         self._should_generate = False
 
     @property
@@ -111,10 +113,11 @@ class Pkcs11Key(ExternalSigner):
             hint = "Run pip install 'p2pledger[pkcs11]'"
             raise SignerFailed("a key in a hardware module needs python-pkcs11", hint=hint, code="missing_extra")
         with _login_locks.setdefault(self.token, threading.Lock()):
-            return self._log_in()
+            pin = self.read_pin()  # No other process waits for a prompt.
+            with self.rejections.lock(2 * self.timeout_s):
+                return self._log_in(pin)
 
-    def _log_in(self) -> bytes:
-        pin = self.read_pin()
+    def _log_in(self, pin: str) -> bytes:
         if pin in self.rejections:
             raise self._refusal_error(
                 {"code": "wrong_pin"}, "the PIN was not tried again, because that could lock the token"
