@@ -479,7 +479,7 @@ SECTIONS: Final = {
         Entry("verify", "Verify stored data offline, from the genesis on.", "proofs.verify:verify"),
         _NODE,
         _NETWORK,
-        _group("keys", "Create, encrypt and inspect key files.", target="operating.keys:app"),
+        _group("keys", "Create, encrypt, rotate and inspect key files.", target="operating.keys:app"),
         _BENCH,
     ),
 }

@@ -30,6 +30,7 @@ from p2pledger.client.access.directory import (
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.access.keyfiles import load_keys
 from p2pledger.client.access.remote import open_wallet, refuse_submissions_to_observer
+from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, TimedOut
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.party_cache import fetch_names
@@ -609,7 +610,7 @@ class Cluster:
         if oversees:
             return self._session(self.consortium.node_keys[place], owner, place, node, oversees=True)
         if not member or member in founders:
-            return self._session(self.consortium.keypair(owner), owner, place, node)
+            return self._session(self.consortium.keypair(owner), owner, place, node, is_anybody=not member)
         return self._session_of_party(member, place, node)
 
     @asynccontextmanager
@@ -624,7 +625,7 @@ class Cluster:
             yield client
 
     def _session(
-        self, keypair: Keypair, owner: str, place: str, node: str, *, oversees: bool = False
+        self, keypair: Keypair, owner: str, place: str, node: str, *, oversees: bool = False, is_anybody: bool = False
     ) -> AbstractAsyncContextManager[Client]:
         host, port = self.address(place)
 
@@ -632,6 +633,10 @@ class Cluster:
             running = [one for one in self._nodes if one.is_running and one.port and node in ("", one.name)]
             keys = self.consortium.node_keys if oversees else {}
             return [Endpoint(HOST, one.port, one.key, keys.get(one.name)) for one in running]
+
+        def other_keys() -> list[Keypair]:
+            others = self.consortium.member_keys.values() if is_anybody else ()
+            return [*spare_keys(self.directory, self.genesis), *others]
 
         key = self.node(place).key
         return self._known(
@@ -644,6 +649,7 @@ class Cluster:
                 node_key=key,
                 places=places,
                 trouble=lambda: describe_node_faults(self.ps()),
+                spare_keys=other_keys,
             ),
             node,
         )
@@ -653,6 +659,7 @@ class Cluster:
         """Register a client, so that ``restore`` notifies it."""
         async with connection as client:
             refuse_submissions_to_observer(client, self.directory, node)
+            follow_rotations(client, self.directory / "keys")
             self._clients.add(client)
             try:
                 yield client

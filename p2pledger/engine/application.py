@@ -166,7 +166,7 @@ class Application(Protocol[AccessT]):
         """Return the admission check of a network that is not public. ``serves_parties`` is the node's setting."""
 
     def access_roots(self, state: core.Version) -> tuple[bytes, bytes]:
-        """Return two hashes: of the rows that the gatekeeper reads, and of the rows that ``access`` reads.
+        """Return two hashes: of the rows that list the members, and of those that hold their keys and read rights.
 
         A hash is empty if its rows cannot change. When a block changes either hash, a node checks its open sessions
         again.

@@ -41,8 +41,8 @@ ROW_NAMES: Final = {
 }
 """The name of each kind of row in a shared table, such as ``retired_ids``."""
 
-_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS)
-"""The tables that determine whether a network is closed, and which keys may read as supervisors."""
+_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS, Table.REGISTERS)
+"""The tables that determine whether a network is closed, and which keys belong to members and supervisors."""
 _TRANSACTION_US: Final = 8
 _CONFIDENTIAL_LEG_US: Final = 1_500
 _POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})
@@ -93,7 +93,7 @@ class _Market:
 
     def access_roots(self, state: core.Version) -> tuple[bytes, bytes]:
         members = state.table_root(Table.GOVERNANCE) if state.count(Table.GOVERNANCE) else b""
-        return members, b"".join(map(state.table_root, _READING_RIGHTS)) if state.count(Table.CLAIMS) else b""
+        return members, b"".join(map(state.table_root, _READING_RIGHTS))
 
     def is_closed(self, state: Readable) -> bool:
         return is_closed(Books(state))

@@ -10,6 +10,7 @@ import pytest
 
 from p2pledger.engine.server.children import module_command
 from tests.cli.conftest import running_cluster
+from tests.cluster.institutions.market import eventually
 from tests.cluster.nodes import sized_nodes
 
 MONEY = "CNY@PBOC"
@@ -72,5 +73,10 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         assert len(run("resume", "PBOC", MONEY)["unreached"]) == 1
         assert run("collect", "broker-2", MONEY)["amount"] == "100.00"
         assert run("balance", "broker-1", MONEY)["spendable"] == "300.00"
+        rotating = "keys", "rotate", "--overlap", 0, "--json", "-d", directory
+        _, retired = (json.loads(p2pledger(*rotating, name).data)["retired"] for name in ("PBOC", "broker-1"))
+        receipt = run("pay", "broker-1", "broker-1", MONEY, "300", "--key", retired)["receipt"]
+        assert run("receive", "broker-1", MONEY, receipt)["amount"] == "300.00"
+        eventually(lambda: len(run("resume", "PBOC", MONEY)["unreached"]) == 1)  # They obey the bank's new key.
         assert run("end", "PBOC", MONEY)["ends_ms"] == run("balance", "broker-1", MONEY)["ends_ms"] > 0
         assert p2pledger("money", "rscoin", "show", MONEY, "-d", directory).data.count("conflicting_votes") == 3

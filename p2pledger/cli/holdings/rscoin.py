@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
@@ -31,6 +31,7 @@ _Once = Annotated[str, typer.Option("--once", metavar="TEXT", help="A reference:
 _Folder = Annotated[
     Path | None, typer.Option("--folder", metavar="DIR", help="Keep the notes here; by default in DIRECTORY/rscoin.")
 ]
+_Key = Annotated[Path | None, typer.Option("--key", metavar="FILE", help="Use the notes of this former key.")]
 _Wait = Annotated[float, typer.Option("--wait", min=0.1, max=3_600, help="Seconds that a mintette may take to answer.")]
 _MAX_RECEIPT_BYTES = 65_536
 
@@ -53,11 +54,18 @@ def _as_party(who: str, asset: str, target: Target, work: Callable[[Party], Awai
 
 
 def _with_wallet(
-    who: str, asset: str, target: Target, folder: Path | None, work: Callable[[Wallet], Awaitable[_T]]
+    who: str,
+    asset: str,
+    target: Target,
+    folder: Path | None,
+    work: Callable[[Wallet], Awaitable[_T]],
+    key: Path | None = None,
 ) -> _T:
+    from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.services.rscoin.wallet import Wallet
 
-    return _as_party(who, asset, target, lambda party: work(Wallet(party, folder or target.directory / "rscoin")))
+    former, place = KeyFile.load(key).keypair if key else None, folder or target.directory / "rscoin"
+    return _as_party(who, asset, target, lambda party: work(Wallet(replace(party, note_key=former), place)))
 
 
 def _bank(party: Party, directory: Path, folder: Path | None, wait_s: float) -> Bank:
@@ -145,13 +153,13 @@ def issue(who: _Who, asset: _Asset, amount: _Amount, once: _Once = "", *, common
 
 
 @command
-def balance(who: _Who, asset: _Asset, folder: _Folder = None, *, common: Common) -> None:
+def balance(who: _Who, asset: _Asset, folder: _Folder = None, key: _Key = None, *, common: Common) -> None:
     """Finish pending payments, and show a wallet's notes.
 
     \b
     Example: p2pledger money rscoin balance ICBC CNY@PBOC
     """
-    values = asdict(_with_wallet(who, asset, common, folder, lambda wallet: wallet.balance()))
+    values = asdict(_with_wallet(who, asset, common, folder, lambda wallet: wallet.balance(), key))
     shown = {name: value for name, value in values.items() if name != "ends_ms"}
     lines = [f"{name:<11} {value:{',f' if isinstance(value, Decimal) else ''}}" for name, value in shown.items()]
     if values["ends_ms"]:
@@ -167,6 +175,7 @@ def pay(
     amount: _Amount,
     once: _Once = "",
     folder: _Folder = None,
+    key: _Key = None,
     *,
     common: Common,
 ) -> None:
@@ -177,7 +186,7 @@ def pay(
     """
     from p2pledger.engine.storage.files import write_durably
 
-    paid = _with_wallet(who, asset, common, folder, lambda wallet: wallet.pay(payee, amount, once=once))
+    paid = _with_wallet(who, asset, common, folder, lambda wallet: wallet.pay(payee, amount, once=once), key)
     path = (folder or common.directory / "rscoin") / f"{paid.id[:16]}.receipt"
     if paid.receipt:
         write_durably(path, paid.receipt)
@@ -218,13 +227,13 @@ def redeem(
 
 
 @command
-def collect(who: _Who, asset: _Asset, folder: _Folder = None, *, common: Common) -> None:
+def collect(who: _Who, asset: _Asset, folder: _Folder = None, key: _Key = None, *, common: Common) -> None:
     """Collect the money of redeemed notes on the ledger.
 
     \b
     Example: p2pledger money rscoin collect broker-1 CNY@PBOC
     """
-    amount = _with_wallet(who, asset, common, folder, lambda wallet: wallet.collect())
+    amount = _with_wallet(who, asset, common, folder, lambda wallet: wallet.collect(), key)
     _report("collect", {"amount": amount}, f"collected {amount:,f}", common.as_json)
 
 
@@ -350,7 +359,7 @@ def mintette(
     from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.market.rscoin import scheme_id
     from p2pledger.services.rscoin.committee import address_text
-    from p2pledger.services.rscoin.party import KEY_PREFIX, asset_named, key_named
+    from p2pledger.services.rscoin.party import KEY_PREFIX, asset_named, follow_bank_keys, key_named
     from p2pledger.services.rscoin.server import serve
 
     def announce(address: MintetteAddress) -> None:
@@ -361,9 +370,13 @@ def mintette(
         async with RemoteNetwork(directory).connect("", node) as client:
             names = await fetch_names(client)
             money = asset_named(names, asset)
-            bank = KEY_PREFIX + bank_key if bank_key else (await issuer_of(client, money) or b"").hex()
+            issuer = await issuer_of(client, money) or b""
+            bank = KEY_PREFIX + bank_key if bank_key else issuer.hex()
             scheme, key = scheme_id(client.genesis.network_id, money), await key_named(client, names, bank)
-        await serve(folder, scheme, key, host, port, announce, probe=runner.probe)
+            keys = {key}
+            if key in dict((await client.party(issuer)).policy[1]):  # Otherwise the ledger has not granted it.
+                client.start_task(lambda: follow_bank_keys(client, issuer, keys, key if bank_key else b""))
+            await serve(folder, scheme, key, host, port, announce, probe=runner.probe, bank_keys=keys)
 
     runner = Runner("mintette", metrics)
     runner.run(run)

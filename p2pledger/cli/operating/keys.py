@@ -1,4 +1,4 @@
-"""p2pledger keys: create, encrypt and show key files."""
+"""p2pledger keys: create, encrypt, rotate and show key files."""
 
 from __future__ import annotations
 
@@ -7,14 +7,15 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.output import command, counted, emit, say
+from p2pledger.cli.shared.risks import warn
 
 if TYPE_CHECKING:
     from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.engine.signers.hardware import Pkcs11Token
 
-app = typer.Typer(help="Create, encrypt and inspect key files.", no_args_is_help=True)
+app = typer.Typer(help="Create, encrypt, rotate and inspect key files.", no_args_is_help=True)
 
 KeyArgument = Annotated[Path, typer.Argument(help="A member's key file, or the node.key of a node.")]
 NewKeyArgument = Annotated[Path, typer.Argument(help="The key file to create, or with --name a folder for it.")]
@@ -161,6 +162,61 @@ def pkcs11(
     key = KeyFile(owner, Pkcs11Token(module, token).key(label or owner, timeout_s=timeout))
     key.save(path)
     _show(key, path, as_json)
+
+
+@app.command()
+@command
+def rotate(
+    member: Annotated[str, typer.Argument(metavar="WHO", help="The party; by default the institution.")] = "",
+    key: Annotated[
+        Path | None, typer.Option("--key", metavar="FILE", help="The key file to rotate; by default the party's.")
+    ] = None,
+    new_key: Annotated[
+        Path | None, typer.Option("--new-key", metavar="FILE", help="Use this key instead of generating one.")
+    ] = None,
+    module: ModuleOption = "",
+    token: TokenOption = "",
+    accounts: Annotated[
+        list[str] | None, typer.Option("--account", help="An account of the key that a closed network does not list.")
+    ] = None,
+    overlap: Annotated[
+        int, typer.Option("--overlap", min=0, max=86_400, help="Seconds for which both keys are valid.")
+    ] = 30,
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Replace a member's key on the ledger and in its file.
+
+    The new key is protected like the old one. Running services change over by themselves.
+    After an interruption the key file still works, and the same command finishes the rotation.
+
+    \b
+    Example: p2pledger keys rotate -d alpha
+    """
+    from p2pledger.cluster.key_rotation import rotate_key
+
+    source = token_of(module, token, {"--new-key": new_key}) or new_key
+    done = rotate_key(
+        directory, member, path=key, source=source, accounts=accounts or (), overlap_s=overlap, report=say
+    )
+    for account in done.unchanged:
+        warn(f"account {account.hex()} still has the old key: change it with 'p2pledger account set-policy'")
+    if not done.has_searched_all:
+        warn("the network is closed, so only the party's accounts with holdings, and --account, were searched")
+    if as_json:
+        values = {
+            "public_key": done.new_key.hex(),
+            "old_key": done.old_key.hex(),
+            "path": str(done.path),
+            "retired": str(done.retired),
+            "accounts": [each.hex() for each in done.accounts],
+            "unchanged": [each.hex() for each in done.unchanged],
+            "searched_all": done.has_searched_all,
+        }
+        emit("p2pledger.keys.rotate/1", values)
+    else:
+        print(f"{done.new_key.hex()} signs for {counted(len(done.accounts), 'account')}")
+    say(f"back up the new key. Keep {done.retired} while it has confidential or RSCoin notes")
 
 
 @app.command()

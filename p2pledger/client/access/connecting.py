@@ -13,6 +13,7 @@ from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.keyfiles import KeyFile, load_keys
 from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.access.remote import RemoteNetwork, open_wallet
+from p2pledger.client.access.rotated_keys import follow_rotations
 from p2pledger.client.api.client import Client, Endpoint
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
@@ -52,6 +53,7 @@ async def connect(
     if directory and not (host or port or genesis):
         remote = RemoteNetwork(Path(directory))
         async with remote.connect(member, node) as client:
+            _follow_key_files(client, keys)
             if strict_once:
                 client.use_strict_once()
             if outbox:
@@ -70,8 +72,15 @@ async def connect(
         )
     known = genesis if isinstance(genesis, Genesis) else load_genesis(Path(genesis))
     async with Client.connect(
-        host, port, known, keypairs[0], name=member or _owner_name(keys[0]), node_key=node_key
+        host,
+        port,
+        known,
+        keypairs[0],
+        name=member or _owner_name(keys[0]),
+        node_key=node_key,
+        spare_keys=lambda: keypairs,
     ) as client:
+        _follow_key_files(client, keys)
         if node_key is None:
             first, nodes = Endpoint(host, port, client.node.node_key), KnownNodes(known.network_id)
             client.failover_endpoints, client.discover_endpoints = lambda: nodes.endpoints([first]), nodes.discover_from
@@ -98,6 +107,12 @@ async def _stop_signers_on_exit(
     finally:
         loaded = (*ledger._keypairs, *node_keys)
         await stop_signers(keypair for keypair in loaded if not any(keypair is each for each in given))
+
+
+def _follow_key_files(client: Client, keys: Iterable[str | Path | Keypair]) -> None:
+    for key in keys:
+        if not isinstance(key, Keypair):
+            follow_rotations(client, Path(key))
 
 
 def _load_keypair(key: str | Path | Keypair) -> Keypair:

@@ -15,6 +15,7 @@ from urllib.parse import quote
 from p2pledger.engine.directory.config import KEY_FILE, load_keypair
 from p2pledger.engine.directory.restore_detection import is_marked_original, mark_original
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA, load_protected_key, protected_fields
+from p2pledger.engine.signers.retired import current_path
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
@@ -86,7 +87,12 @@ class KeyFile:
                 return cls(path.absolute().parent.name or path.stem, load_keypair(path.parent))
             schema = values["schema"]
             if schema == PROTECTED_SCHEMA:
-                return cls(require_text(values["name"], "name").strip(), load_protected_key(values, path, passphrase))
+                name, keypair = (
+                    require_text(values["name"], "name").strip(),
+                    load_protected_key(values, path, passphrase),
+                )
+                vars(keypair)["is_retired"] = current_path(path) != path
+                return cls(name, keypair)
             if schema != _KEY_SCHEMA:
                 raise BadConfiguration(f"the key file has the schema {schema!r}", where=str(path), code="bad_key_file")
             keypair = Keypair.from_seed(bytes.fromhex(values["secret_seed"]))

@@ -18,6 +18,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.known_nodes import KnownNodes
+from p2pledger.client.access.rotated_keys import spare_keys
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.directory.config import load_config, load_keypair
@@ -95,6 +96,9 @@ async def connect_institution(
                     name=owner,
                     node_key=place.node_key,
                     places=lambda: later if node else known.endpoints(list(later), abroad),
+                    spare_keys=lambda: (
+                        spare_keys(institution.directory, consortium.genesis) if owner == card.name else ()
+                    ),
                 )
                 try:
                     return await stack.enter_async_context(opening)
@@ -143,7 +147,10 @@ def _redirect_submissions(client: Client, name: str, endpoints: Sequence[Endpoin
 def _connection_error(institution: Institution, failures: Sequence[P2PLedgerError]) -> P2PLedgerError:
     for failure in failures:
         if failure.code == "stranger":
-            failure.hint = f"{institution.card.name} has to be voted in first (see 'p2pledger docs running-a-network')"
+            failure.hint = (
+                f"{institution.card.name} has to be voted in first (see 'p2pledger docs running-a-network'). "
+                "If its key was replaced, put the new key file into keys/"
+            )
             return failure
     for failure in failures:
         if failure.code == "wrong_genesis" and failure.hint:  # It says which side has to accept a restart.

@@ -19,6 +19,7 @@ from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_di
 from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import ClusterState, NodeState, describe_node_faults, is_institution
 from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
+from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.references import names_with_accounts
@@ -182,6 +183,7 @@ class RemoteNetwork:
                     refusal.hint = f"{member} is not a member, and the network is closed. Ask as its custodian"
                     raise
             self._chosen_node = node
+            follow_rotations(client, self.directory / "keys")
             yield client
 
     @asynccontextmanager
@@ -239,6 +241,7 @@ class RemoteNetwork:
                     node_key=bytes.fromhex(candidate.key),
                     places=endpoints,
                     trouble=lambda: describe_node_faults(self._node_states()),
+                    spare_keys=lambda: spare_keys(self.directory, consortium.genesis) if owner in founders else (),
                 ) as client:
                     connected = True
                     refuse_submissions_to_observer(client, self.directory, node)

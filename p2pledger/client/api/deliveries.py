@@ -403,15 +403,13 @@ class ReliableSubmitter(Submissions):
             if once and is_enforced is None:
                 is_enforced = await self._check_key_enforcement()
             operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
-            max_fee = fee * len(operations)
+            max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
             if once and is_enforced:
                 call = once, *(intent.ledger_digests or (intent.request, intent.digest))
                 limit = self._genesis.parameters.max_transaction_bytes
-                body = attach_key(
-                    body, *call, is_strict=self._is_once_strict, signers=len(intent.keypairs), max_bytes=limit
-                )
-            identifier, data = await _sign_body(body, intent.keypairs)
+                body = attach_key(body, *call, is_strict=self._is_once_strict, signers=len(keypairs), max_bytes=limit)
+            identifier, data = await _sign_body(body, keypairs)
             found[at] = OutboxEntry.from_decoded(identifier, data, operations, once, intent.digest)
             found[at].request, found[at].is_enforced = intent.request, body.once is not None
             new.append(found[at])

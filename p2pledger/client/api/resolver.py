@@ -96,7 +96,7 @@ class Resolver:
         directory: Callable[[], Awaitable[Names]],
     ) -> None:
         self._client, self._key_files, self._directory = client, key_files, directory
-        self.keypairs = {keypair.public_key: keypair for keypair in keypairs}
+        self._keypairs = {keypair.public_key: keypair for keypair in keypairs}
         self.all_names: Names | None = None
         """The whole directory, if it was read and no lookup has contradicted it since."""
         self.all_names_height = 0
@@ -114,6 +114,14 @@ class Resolver:
         self.understood_rules = client.genesis.rules
         """A rules version whose operations the node is known to read."""
         self._cache_generation = client.times_restored, client.times_lost
+
+    @property
+    def keypairs(self) -> dict[bytes, Keypair]:
+        """The local keys, and the successors of rotated ones, by public key."""
+        for old, new in self._client.key_replacements.successors.items():
+            if old in self._keypairs:
+                self._keypairs.setdefault(new.public_key, new)
+        return self._keypairs
 
     def read_key_files(self) -> dict[str, bytes]:
         """Add the keys in the key files to ``keypairs``, and return their public keys by name."""

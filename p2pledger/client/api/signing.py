@@ -30,7 +30,7 @@ async def keys_for(
     client: Client, accounts: Iterable[bytes], keypairs: Iterable[Keypair], names: Names
 ) -> list[Keypair]:
     """Return the keys in these accounts' current policies. Raises InvalidInput ``no_key`` or ``suspended``."""
-    by_public = {keypair.public_key: keypair for keypair in keypairs}
+    by_public = {keypair.public_key: keypair for keypair in client.key_replacements.with_successors([*keypairs])}
     signing: dict[bytes, Keypair] = {}
     for account in accounts:
         held = local_signing_keys(await client.party(account), by_public, names.name_of(account) or account.hex())

@@ -58,9 +58,13 @@ async def fetch_whole_table(client: Client, table: int) -> dict[bytes, bytes]:
 def local_seeds(policy: Policy, keypairs: Iterable[Keypair], network_id: bytes) -> dict[bytes, bytes]:
     """Return the wallet seeds, by public key, of an account's local keys and of its possible former keys.
 
-    Other keys that are encrypted or external are left out, because they would prompt.
+    Other keys that are encrypted or external are left out, because they would prompt, unless a rotation retired them.
     """
-    usable = [each for each in keypairs if each.public_key in dict(policy.keys) or type(each) is Keypair]
+    usable = [
+        each
+        for each in keypairs
+        if each.public_key in dict(policy.keys) or type(each) is Keypair or getattr(each, "is_retired", False)
+    ]
     return {keypair.public_key: wallet_seed(keypair, network_id) for keypair in usable}
 
 

@@ -1,14 +1,21 @@
-"""Ends the sessions of parties that a vote, a key recovery or the closing of the network has excluded."""
+"""Ends the sessions that would no longer be admitted, after a change of members, keys or read rights.
+
+Nodes are checked at once. After a change of keys, clients are checked a little later: one that has replaced its own key
+still gets its outcomes, and a run of blocks that open accounts costs one review. Read rights need no review, since each
+answer takes them from the newest state.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Protocol
+from typing import Final, Protocol
 
 from p2pledger.engine.network.block_exchange import Host
-from p2pledger.engine.network.effects import Identity
+from p2pledger.engine.network.effects import VALIDATOR, Identity
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
+
+_CLIENT_DELAY_MS: Final = 2_000
 
 
 class _AdmittingHost(Host, Protocol):
@@ -30,34 +37,50 @@ class AccessReview(PeerProtocol):
     ) -> None:
         self._host, self._node, self._sessions, self._disconnect = host, host.node, sessions, disconnect
         self._reviewed_height = -1
-        self._reviewed_members = self._reviewed_rights = b"", 0
-        """The roots of the members and of the read permissions at their last reviews, each with the epoch."""
+        self._reviewed = b"", b"", 0
+        """The application's access roots and the epoch at the last review."""
+        self._clients_due_ms: int | None = None
+        self._are_validators_due = False
         self._introduced: set[bytes] = set()
         """Keys that got a session through ``is_introduced``. They are checked once the state has caught up."""
+
+    @property
+    def due_ms(self) -> int | None:
+        return self._clients_due_ms
 
     def on_connect(self, session: PeerSession) -> None:
         if self._host.is_introduced(session.key):
             self._introduced.add(session.key)
 
     def poll(self) -> None:
+        host = self._host
+        if self._reviewed_height != self._node.final_height:
+            self._on_final_block()
+        if self._clients_due_ms is not None and self._clients_due_ms <= host.now_ms:
+            self._clients_due_ms = None
+            self._disconnect_excluded(each for each in self._sessions.values() if each.is_client)
+        # A node that is catching up needs its validators, and its old state may not know that they have returned.
+        if self._are_validators_due and not host.catching_up:
+            self._are_validators_due = False
+            self._disconnect_excluded(each for each in host.nodes.values() if each.identity.role == VALIDATOR)
+
+    def _on_final_block(self) -> None:
         host, node = self._host, self._node
-        if self._reviewed_height == node.final_height:
-            return
         self._reviewed_height = node.final_height
         for key in sorted(key for key in self._introduced if not host.is_introduced(key)):
             self._introduced.remove(key)
             if key in host.nodes:
                 self._disconnect_excluded([host.nodes[key]])
-        state, epoch = node.final_version, node.validators.epoch
-        members, rights = node.application.access_roots(state)
-        # The old state of a node that is catching up does not know newer members.
-        if rights and self._reviewed_rights != (rights, epoch) and not host.catching_up:
-            self._reviewed_rights = rights, epoch
-            if node.application.is_closed(state):  # Some nodes may have lost the right to all blocks.
-                self._disconnect_excluded(host.nodes.values())
-        if members and self._reviewed_members != (members, epoch) and not host.catching_up:
-            self._reviewed_members = members, epoch
-            self._disconnect_excluded(self._sessions.values())
+        (members, rights), epoch = node.application.access_roots(node.final_version), node.validators.epoch
+        before, self._reviewed = self._reviewed, (members, rights, epoch)
+        if before == self._reviewed:
+            return
+        self._disconnect_excluded(each for each in host.nodes.values() if each.identity.role != VALIDATOR)
+        self._are_validators_due |= bool(members) or node.application.is_closed(node.final_version)
+        if (before[0], before[2]) != (members, epoch):
+            self._clients_due_ms = host.now_ms
+        elif self._clients_due_ms is None and len(self._sessions) > len(host.nodes):
+            self._clients_due_ms = host.now_ms + _CLIENT_DELAY_MS
 
     def _disconnect_excluded(self, sessions: Iterable[PeerSession]) -> None:
         for session in list(sessions):

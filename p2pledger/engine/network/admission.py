@@ -2,12 +2,12 @@
 
     profile       nodes that take part in consensus     nodes that observe        clients
     public        any key                               any key                   any key
-    private       validators                            keys of the genesis       keys of the genesis
+    private       validators                            members and producers     members and producers
     consortium    validators                            members and validators    members and validators
 
 *Validators* are those of the current and the adjacent epochs. A joining one is admitted before its first block, and a
-leaving one for one more epoch, in which it serves data. *Keys of the genesis* are those of its validators, stakes and
-members. A node also admits its own key as a client, for its operator.
+leaving one for one more epoch, in which it serves data. *Producers* are the validators and, under a chain engine, the
+stakes of the genesis. A node also admits its own key as a client, for its operator.
 
 The application decides about everybody else, from the final state (``Application.gatekeeper``).
 """

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import field, replace
 from itertools import count
@@ -24,6 +24,7 @@ from p2pledger.engine.network.transport import (
     open_session,
 )
 from p2pledger.engine.rpc.background import require_trio
+from p2pledger.engine.rpc.client_keys import KeyReplacements
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Message, Query, Submit, Submitted, decode_message
@@ -134,6 +135,7 @@ class Connection:
         """Why the last search for a node failed."""
         self._describe_faults: Callable[[], str] = lambda: ""
         self._local_end: LocalIdentity | None = None
+        self.key_replacements = KeyReplacements()
         self._secondary_connections: list[Connection] = []
         """Other sessions that end with this client."""
         self.failover_endpoints: Callable[[], Sequence[Endpoint]] = lambda: ()
@@ -159,12 +161,13 @@ class Connection:
         node_key: bytes | None = None,
         places: Callable[[], Sequence[Endpoint]] | None = None,
         trouble: Callable[[], str] = lambda: "",
+        spare_keys: Callable[[], Iterable[Keypair]] = tuple,
     ) -> AsyncIterator[Self]:
         """Open a session with the node at an address. ``node_key`` pins the node's key.
 
         ``name`` is the member's name, by which a closed network recognises regulators and auditors. ``places`` returns
         other nodes to try when the session is lost; without it the client retries the same address. ``trouble`` returns
-        known faults of the network, for timeout messages.
+        known faults of the network, for timeout messages. ``spare_keys`` are tried if a node does not admit the key.
 
         Raises CannotConnect, or NodeRefused if either side rejects the other. Exceptions of the body are not wrapped in
         groups.
@@ -174,14 +177,16 @@ class Connection:
             name = genesis_account_id(name).hex()
         keypair.unlock()  # A handshake has no time for a prompt.
         local, first = LocalIdentity(genesis.hash, keypair, CLIENT, name), Endpoint(host, port, node_key)
-        client = cls(await _open_session(first, genesis, local), genesis)
+        keys = KeyReplacements(spare_keys)
+        client = cls(await _open_with_valid_key(first, genesis, local, keys), genesis)
+        client.key_replacements = keys
 
         async def reopen_session() -> Session:
             failure: P2PLedgerError | None = None
             preferred, client._preferred_endpoint = client._preferred_endpoint, None
             for place in (*([preferred] if preferred else []), *client.failover_endpoints()):
                 try:
-                    return await _open_session(place, genesis, client._local_end or local)
+                    return await _open_with_valid_key(place, genesis, client._local_end or local, keys)
                 except (CannotConnect, NodeRefused) as error:
                     failure = error
             raise failure or CannotConnect("no node is running")
@@ -323,7 +328,7 @@ class Connection:
         """
         if self._local_end is None or self._nursery is None:
             raise self.connection_lost_error()
-        session = await _open_session(place, self._genesis, self._local_end)
+        session = await _open_with_valid_key(place, self._genesis, self._local_end, self.key_replacements)
         self._require_open(session)
         other = kind(session, self._genesis)
         self._secondary_connections = [one for one in self._secondary_connections if not one._is_lost] + [other]
@@ -439,6 +444,24 @@ def session_end_error(session: Session) -> ConnectionLost:
     """Return the error that describes how a session ended."""
     what, why = f"the session with node {session.identity.name} ended", session.close_reason
     return ConnectionLost(what, where=session.address, why="" if why is None else why.sentence, hint="Connect again")
+
+
+async def _open_with_valid_key(
+    endpoint: Endpoint, genesis: Genesis, local: LocalIdentity, keys: KeyReplacements
+) -> Session:
+    """Open a session with the given key or its replacement, or else with a spare key, which then replaces it."""
+    given = endpoint.keypair or local.keypair
+    keypair = keys.for_sessions.get(given.public_key, given)
+    try:
+        return await _open_session(endpoint if keypair is given else replace(endpoint, keypair=keypair), genesis, local)
+    except NodeRefused as refusal:
+        for spare in keys.spare_keys() if refusal.code == "stranger" else ():
+            if spare.public_key != keypair.public_key:
+                with suppress(P2PLedgerError):
+                    session = await _open_session(replace(endpoint, keypair=spare), genesis, local)
+                    keys.for_sessions[given.public_key] = spare
+                    return session
+        raise
 
 
 async def _open_session(endpoint: Endpoint, genesis: Genesis, local: LocalIdentity) -> Session:

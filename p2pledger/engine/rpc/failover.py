@@ -29,6 +29,7 @@ from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, Sub
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES, READ_INDEX_QUERY, Staleness
 
 FAILOVER_TIMEOUT_S: Final = 6.0
@@ -221,6 +222,20 @@ class Failover(Connection):
             self._failover_count, self._preferred_endpoint, self._discovery_due_s = moves + 1, place, -inf
             self.suspend_session()
             return True
+
+    async def replace_key(self, old: bytes, new: Keypair) -> None:
+        """Sign with ``new`` wherever the key ``old`` is given, and move its sessions to it, as in a failover."""
+        keys = self.key_replacements
+        given = [self._local_end and self._local_end.keypair, *(each.keypair for each in self.failover_endpoints())]
+        used = {each.public_key: keys.for_sessions.get(each.public_key, each).public_key for each in given if each}
+        if moved := [first for first, present in used.items() if present == old]:
+            await trio.to_thread.run_sync(new.unlock, abandon_on_cancel=True)
+            keys.for_sessions |= dict.fromkeys(moved, new)
+            self._failover_count += 1
+            self.suspend_session()
+            for connection in self._secondary_connections:
+                connection.end_node_session()
+        keys.successors[old] = new
 
     def _other_endpoints(self) -> list[Endpoint]:
         places = self.failover_endpoints()

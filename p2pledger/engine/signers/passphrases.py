@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.signers.retired import current_path
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.text.saved_text import decode_text
 
@@ -29,7 +30,9 @@ def passphrase_from_environment(key_file: Path) -> str | None:
     """Return the passphrase named by the environment. If it names a folder, that holds one file for each key file."""
     if named := os.environ.get(PASSPHRASE_FILE_VARIABLE):
         path = Path(named)
-        return from_file(path / key_file.name if path.is_dir() else path)
+        if path.is_dir() and not (path := path / key_file.name).exists():
+            path = current_path(path.with_name(path.name.removesuffix(".next")))  # A file of a key rotation.
+        return from_file(path)
     return os.environ.get(PASSPHRASE_VARIABLE) or None
 
 

@@ -62,7 +62,7 @@ class ReaderRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RecoveredRow(PartRow):
-    """Marks a party whose keys have been recovered, so that its genesis keys no longer open a session."""
+    """Marks a party whose keys have been recovered. Writing it makes nodes review their sessions at once."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 2

@@ -62,6 +62,7 @@ _MOST_OPEN: Final = 64
 """The maximum number of open queries per session. Further ones are refused with ``busy``."""
 _MOST_WAIT_MS: Final = 20_000
 """The longest time for which a query waits for events."""
+_REVIEW_INTERVAL_S: Final = 2.0
 _PATIENCE_S: Final = 5.0
 """The seconds that a query waits for a height that the client has seen on another node, since this one may lag."""
 _SHORT_PATIENCE_S: Final = 1.0
@@ -177,14 +178,14 @@ class Service:
 
     async def _answer(self, session: int, reader: Identity, query: Query) -> None:
         try:
-            if unwelcome := self.admit(reader):  # Its key may have been replaced since the session began.
-                raise _NoAnswer(*unwelcome)
+            self._require_admitted(reader)
             kind = _KINDS.get(query.kind)
             if kind is None:
                 known = ", ".join(_KINDS)
                 raise _NoAnswer("unknown_query", f"the index has no query {query.kind!r}; the queries are: {known}")
             count, respond = kind
             reply = await respond(self, reader, Fields(query.arguments, what=query.kind, count=count))
+            self._require_admitted(reader)  # It may have waited.
             answer = Answer(query.request, "", reply.values() if isinstance(reply, Reply) else reply)
         except _NoAnswer as refusal:
             answer = Answer(query.request, refusal.code, (refusal.sentence,))
@@ -200,6 +201,15 @@ class Service:
         if session in self._clients:
             self._open[session] -= 1
             self._send(session, answer.encode())
+
+    def _require_admitted(self, reader: Identity) -> None:
+        """Refuse a reader whose key was withdrawn after its session began."""
+        if refusal := self.admit(reader):
+            raise _NoAnswer(*refusal)
+
+    def _require_entitled(self, reader: Identity, what: str, account: bytes, asset: bytes | None = None) -> None:
+        self._require_admitted(reader)
+        self._past.reader(reader.node_key, reader.name).require(what, [account], asset)
 
     async def _status(self, reader: Identity, fields: Fields) -> IndexStatus:
         index = self._index
@@ -277,10 +287,9 @@ class Service:
 
     async def _retired(self, reader: Identity, fields: Fields) -> RetiredPart:
         identifier, number = fields.binary("identifier", most=PART_KEY_WIDTH), fields.integer("part", most=2**32)
-        scope = self._past.reader(reader.node_key, reader.name)
         until = trio.current_time() + _PATIENCE_S
         while True:
-            height = self._index.height
+            height, scope = self._index.height, self._past.reader(reader.node_key, reader.name)
             try:
                 return await trio.to_thread.run_sync(
                     part_of, self._past, scope, identifier, number, limiter=self._workers
@@ -302,30 +311,35 @@ class Service:
 
     async def _events(self, reader: Identity, fields: Fields, *, explained: bool = False) -> EventsAnswer:
         account, asset = fields.binary("account", 32), fields.binary("asset", most=16)
-        scope = self._past.reader(reader.node_key, reader.name)
-        scope.require("the events of", [account], asset or None)
+        authorise = partial(self._require_entitled, reader, "the events of", account, asset or None)
 
         def read(position: Position, limit: int) -> EventsAnswer:
             answer = self._page(account, asset, position, limit, explained)
-            if explained and not scope.may_read(account):
+            if explained and not self._past.reader(reader.node_key, reader.name).may_read(account):
                 answer = replace(answer, blocks=tuple(map(without_cause_details, answer.blocks)))
             return answer
 
-        return await self._follow(account, fields, read)
+        return await self._follow(account, fields, read, authorise)
 
     async def _executions(self, reader: Identity, fields: Fields) -> EventsAnswer:
         account = fields.binary("account", 32)
-        self._past.reader(reader.node_key, reader.name).require("the executions of", [account])
+        authorise = partial(self._require_entitled, reader, "the executions of", account)
         stream = account_stream(account)
-        return await self._follow(stream, fields, partial(stream_page, self._index, stream))
+        return await self._follow(stream, fields, partial(stream_page, self._index, stream), authorise)
 
     async def _follow(
-        self, stream: bytes, fields: Fields, read: Callable[[Position, int], EventsAnswer]
+        self,
+        stream: bytes,
+        fields: Fields,
+        read: Callable[[Position, int], EventsAnswer],
+        authorise: Callable[[], None],
     ) -> EventsAnswer:
         """Return the page of a stream that the query's cursor and limit ask for.
 
-        If there are no new entries, wait for some for up to the query's ``wait_ms``.
+        If there are no new entries, wait for some for up to the query's ``wait_ms``. ``authorise`` is repeated
+        meanwhile, since the reader may lose its right.
         """
+        authorise()
         position = Position(
             fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip")
         )
@@ -343,8 +357,12 @@ class Service:
                     self._require_own_chain(position)
                     answer = read(position, limit)
                     if answer.blocks or answer.next != position:
+                        authorise()
                         return answer
-                await self._happened_to(stream)
+                with trio.move_on_after(_REVIEW_INTERVAL_S):
+                    await self._happened_to(stream)
+                    continue
+                authorise()
         return answer
 
     async def _happened_to(self, account: bytes) -> None:

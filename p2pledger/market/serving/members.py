@@ -1,7 +1,7 @@
 """Decides who may connect to a node of a private network or a consortium, beside its validators.
 
-Votes admit further members, and *readers*: nodes that only observe. A member connects with a key of its current policy
-or, until its account is recovered, with its genesis key. An expelled member may connect only as a client.
+Votes admit further members, and *readers*: nodes that only observe. A member connects with a key of its current policy.
+An expelled member may connect only as a client.
 
 The nodes of a development cluster also admit registered parties as clients. The session's name says which party.
 """
@@ -16,7 +16,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.network.admission import NON_MEMBER_REFUSAL
 from p2pledger.market.conditions.lookalikes import NameKind, owner_of
-from p2pledger.market.conditions.membership import MemberRow, RecoveredRow, is_expelled, is_reader
+from p2pledger.market.conditions.membership import MemberRow, is_expelled, is_reader
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.names import genesis_account_id
 
@@ -31,12 +31,13 @@ class Members:
         self._serves_parties = serves_parties
         self._founders = {member.name: member.account for member in genesis.members}
         self._first_keys: dict[bytes, list[bytes]] = {}
-        """Maps each key in the genesis to the members that it belongs to."""
+        """Maps each key in the genesis to the members that it belonged to. It only shortens the search."""
         for member in genesis.members:
             for key, _ in member.policy.keys:
                 self._first_keys.setdefault(key, []).append(self._founders[member.name])
         producers = {stake.key: "" for stake in genesis.stakes} | {seat.key: seat.name for seat in genesis.validators}
-        self._producers = producers if genesis.profile == "private" else {}
+        self._producers = producers if genesis.profile == "private" and genesis.engine != "simplex" else {}
+        """The block producers that no vote can replace."""
 
     def refusal(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
         """Return None if this caller is admitted, else the code and the sentence of a refusal."""
@@ -70,8 +71,9 @@ class Members:
         if key in self._producers:
             yield genesis_account_id(self._producers[key])
         first = self._first_keys.get(key, [])
-        yield from (member for member in first if books.row(RecoveredRow, RecoveredRow.key(member)) is None)
         named = [self._founders[name]] if name in self._founders else []
+        if books.row(MemberRow, MemberRow.key(later := genesis_account_id(name))) is not None:
+            named.append(later)
         admitted = (place[1:33] for place, _ in books.rows(MemberRow))
         for member in chain(first, named, admitted, islice(self._founders.values(), _MOST_SEARCHED)):
             account = books.account(member)

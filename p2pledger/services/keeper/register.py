@@ -141,6 +141,10 @@ class Register:
         self._pause_ms: dict[bytes, int] = {}
         """For each pool whose freezes may have changed, the minimum time between its last listing and the next."""
 
+    def add_seed(self, seed: bytes) -> None:
+        self.seeds = [*self.seeds, seed]
+        self._viewing_keys.clear()
+
     def viewing_key(self, asset: bytes, public: bytes) -> ViewingKey | None:
         """Return the keeper's viewing key for one of a pool's present or former public keys, or None if it lacks it."""
         if (asset, public) not in self._viewing_keys:

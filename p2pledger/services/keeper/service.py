@@ -120,6 +120,7 @@ async def serve(
                 if not register.pools:
                     _LOG.warning("this account keeps no pool: see the keepers with 'p2pledger confidential pools'")
                 nursery.start_soon(service.work)
+                nursery.start_soon(service.review_sessions)
                 nursery.start_soon(service.distribute)
                 await nursery.start(partial(trio.serve_listeners, service.accept, listeners))
                 if probe is not None:
@@ -143,6 +144,8 @@ class _Service:
         self._callers = Callers(_MAX_PER_ADDRESS, _MAX_HANDSHAKES)
         self._connections = 0
         self._sessions = Counter[bytes]()
+        self._admitted: dict[Session, int] = {}
+        """The open sessions, each with the height of its last review."""
         self._requests = Counter[bytes]()
         self._minute = 0.0
         self._published: set[bytes] = set()
@@ -213,6 +216,20 @@ class _Service:
                 _LOG.warning("%s", error)
                 await trio.sleep(_RETRY_S)
 
+    async def review_sessions(self) -> None:
+        """End the sessions of replaced keys, also those that are idle or wait for a counterparty."""
+        keeper = self._keeper
+        while True:
+            await trio.sleep(_TICK_S)
+            height = keeper.register.height
+            for session in [each for each, reviewed in self._admitted.items() if reviewed != height]:
+                with suppress(P2PLedgerError):  # ``work`` follows the ledger, and reports its failures.
+                    policy = await keeper.policy(bytes.fromhex(session.identity.name))
+                    if session.identity.node_key not in dict(policy.keys):
+                        session.end("stranger", "the session's key was replaced")
+                    elif session in self._admitted:
+                        self._admitted[session] = height
+
     async def distribute(self) -> None:
         while True:
             await self._distributor.run_once()
@@ -257,6 +274,8 @@ class _Service:
                                 raise KeeperRefused(f"the account has {_MAX_PER_ACCOUNT} sessions already", code="busy")
                             self._sessions[account] += 1
                             ending.callback(self._end, account, seats)
+                            self._admitted[session] = 0
+                            ending.callback(self._admitted.pop, session)
                             is_admitted, checked_height = True, self._keeper.register.height
                         self._charge(account)
                         if checked_height != self._keeper.register.height:  # The key may have been replaced.

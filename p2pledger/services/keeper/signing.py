@@ -22,6 +22,7 @@ from typing import Final, TypeVar
 import trio
 
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome
+from p2pledger.client.confidential.keys import wallet_seed
 from p2pledger.client.confidential.messages import (
     MAX_LISTED_NOTES,
     REFERENCE_BYTES,
@@ -126,7 +127,16 @@ class Keeper:
         return await self.read(lambda books, _: require_account(books, signer_of(books, account)).policy)
 
     async def keys(self) -> list[Keypair]:
-        return signing_keys(await self.policy(self.account), self.keypairs, self.account)
+        """Return the keys that sign for the keeper. During a rotation, the new key is preferred."""
+        policy, replacements = await self.policy(self.account), self.client.key_replacements
+        held = {each.public_key for each in self.keypairs}
+        for new in replacements.with_successors(self.keypairs):
+            if new.public_key not in held and new.public_key in dict(policy.keys):
+                self.register.add_seed(wallet_seed(new, self._spec.network_id))
+                self.keypairs = [*self.keypairs, new]
+        newest = [each for each in self.keypairs if each.public_key not in replacements.successors]
+        is_enough = policy.satisfied_by(each.public_key for each in newest)
+        return signing_keys(policy, newest if is_enough else self.keypairs, self.account)
 
     def pool(self, asset: bytes) -> PoolLine:
         if pool_of(self.register.all_pools, asset).keeper != self.account:

@@ -175,16 +175,17 @@ class _Sender:
         if trio.current_time() >= self._fee_due_s:
             self._fee, self._fee_due_s = await client.least_fee(), trio.current_time() + _FEE_REFRESH_S
         valid_until = client.seen_height + min(_VALID_HEIGHTS, genesis.parameters.replay_window)
+        keypairs = client.key_replacements.with_successors(self._keypairs)
 
         def sign() -> list[bytes]:
             return [
                 Transaction(genesis.network_id, valid_until, os.urandom(16), self.payer, (each,), self._fee).sign(
-                    self._keypairs
+                    keypairs
                 )
                 for each in operations
             ]
 
-        is_external = any(keypair.is_external for keypair in self._keypairs)
+        is_external = any(keypair.is_external for keypair in keypairs)
         signed = await trio.to_thread.run_sync(sign) if is_external else sign()
         outcomes = await client.submit_and_wait(signed, timeout_s=_FINAL_WITHIN_S)
         if any(outcome.code == Reason.FEE_TOO_LOW for outcome in outcomes):

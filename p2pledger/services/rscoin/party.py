@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Final
+
+import trio
 
 from p2pledger.client.api.client import Client, Outcome, RequestFailed
 from p2pledger.client.api.ledger import Ledger
@@ -13,7 +16,7 @@ from p2pledger.client.api.ledger_base import fetch_ledger_names
 from p2pledger.client.api.party_cache import fetch_names
 from p2pledger.client.api.references import names_with_accounts
 from p2pledger.client.api.signing import keys_for, policy_keys
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.rscoin import scheme_id
 from p2pledger.primitives.names import asset_text
@@ -54,6 +57,17 @@ def asset_named(names: Names, asset: str) -> bytes:
     return identifier
 
 
+async def follow_bank_keys(client: Client, bank: bytes, keys: set[bytes], named: bytes = b"") -> None:
+    """Keep in ``keys`` those that sign alone for the bank, or only the ``named`` one while its policy has it."""
+    while True:
+        await trio.sleep(1)
+        with suppress(P2PLedgerError):  # Notes circulate without the ledger.
+            await client.reconnect()
+            threshold, policy, _ = (await client.party(bank)).policy
+            keys.clear()
+            keys.update(key for key, weight in policy if (key == named if named else weight >= threshold))
+
+
 @dataclass(frozen=True, slots=True)
 class Party:
     """An account with the keys that sign for it. The first of them owns its notes, and speaks to mintettes."""
@@ -63,6 +77,8 @@ class Party:
     account: bytes
     keypairs: Sequence[Keypair]
     asset: bytes
+    note_key: Keypair | None = None
+    """A former key of the account, to use its notes instead."""
 
     @classmethod
     async def of(cls, ledger: Ledger, who: str, asset: str, *keypairs: Keypair) -> Party:
@@ -75,7 +91,7 @@ class Party:
 
     @property
     def keypair(self) -> Keypair:
-        return self.keypairs[0]
+        return self.note_key or self.keypairs[0]
 
     @property
     def scheme_id(self) -> bytes:

@@ -6,7 +6,7 @@ are handled one at a time, and a reply is sent only after its log entry is durab
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
@@ -45,7 +45,8 @@ class Service:
     """A mintette with its files, across periods. After an OSError it must not be used again."""
 
     def __init__(self, journal: Journal, scheme: bytes, bank_key: bytes, kind: type[Mintette] = Mintette) -> None:
-        self._journal, self._scheme, self._bank_key, self._kind = journal, scheme, bank_key, kind
+        self._journal, self._scheme, self._kind = journal, scheme, kind
+        self.bank_keys: Container[bytes] = (bank_key,)
         stored = journal.load()
         if stored and stored[0].scheme != scheme:
             raise InvalidInput("the folder belongs to a mintette of another money or network", code="wrong_scheme")
@@ -79,7 +80,7 @@ class Service:
 
     def _answer(self, caller: bytes, request: Request) -> Answer:
         verb, mintette = request.verb, self._mintette
-        if verb in _OF_THE_BANK and caller != self._bank_key:
+        if verb in _OF_THE_BANK and caller not in self.bank_keys:
             return Answer(Reply(Refusal.NOT_THE_BANK))
         if verb is Verb.LOAD:
             self._upload[min(request.offset, len(self._upload)) :] = request.data
@@ -117,16 +118,22 @@ async def serve(
     ready: Callable[[MintetteAddress], None],
     kind: type[Mintette] = Mintette,
     probe: Probe | None = None,
+    bank_keys: Container[bytes] | None = None,
 ) -> None:
-    """Run a mintette until it is cancelled. Raises StorageFailed if its disk fails."""
+    """Run a mintette until it is cancelled. Raises StorageFailed if its disk fails.
+
+    ``bank_keys`` replaces ``bank_key``. The caller may change it while the mintette runs.
+    """
     with locked(folder, "a mintette"), closing(Journal(folder)) as journal:
         service, certificate = Service(journal, scheme, bank_key, kind), NodeCertificate.fresh()
+        if bank_keys is not None:
+            service.bank_keys = bank_keys
         local = LocalIdentity(scheme, journal.keypair, OBSERVER, "mintette")
         callers, sessions = Callers(MAX_SESSIONS_PER_ADDRESS, MAX_HANDSHAKES), set[trio.SocketStream]()
         failures: list[OSError] = []
 
         def admit(identity: Identity) -> tuple[str, str] | None:
-            is_full = len(sessions) >= MAX_SESSIONS and identity.node_key != bank_key
+            is_full = len(sessions) >= MAX_SESSIONS and identity.node_key not in service.bank_keys
             return ("busy", "the mintette has too many sessions") if is_full else None
 
         async def converse(raw: trio.SocketStream) -> None:

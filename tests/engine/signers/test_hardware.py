@@ -38,8 +38,8 @@ class Device:
     def logins(self) -> int:
         return (self.home / "logins").stat().st_size
 
-    def add_token(self) -> None:
-        command = ["softhsm2-util", "--init-token", "--free", "--label", "ledger", "--pin", PIN, "--so-pin", "officer"]
+    def add_token(self, label: str = "ledger") -> None:
+        command = ["softhsm2-util", "--init-token", "--free", "--label", label, "--pin", PIN, "--so-pin", "officer"]
         subprocess.run(command, check=True, capture_output=True)
 
     def remove(self) -> None:
@@ -163,6 +163,38 @@ def test_a_wrong_pin_is_sent_once(device: Device, tmp_path: Path, monkeypatch: p
         with pytest.raises(SignerFailed, match="rejected the PIN"):
             Pkcs11Token(device.home / "faulty.so", "ledger", "guessed").key("alice")
     assert device.logins == logins + 1
+
+
+def test_a_node_and_services_that_start_together_send_a_wrong_pin_once(device: Device, tmp_path: Path) -> None:
+    ok("node", "init", "A", "--address", "127.0.0.1:7400", "--role", "bank", "-d", tmp_path, *device.options)
+    (device.home / "pin").write_text("outdated")
+    script = "import sys, p2pledger; key = p2pledger.KeyFile.load(sys.argv[1]); input('.'); key.keypair.unlock()"
+    pipes, logins = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE), device.logins
+    files = "keys/A.json", "keys/A.json", "nodes/A/node.key"
+    services = [subprocess.Popen([sys.executable, "-c", script, tmp_path / x], bufsize=0, **pipes) for x in files]
+    assert [each.stdout.read(1) for each in services] == [b"."] * 3
+    for each in services:
+        each.stdin.write(b"\n")
+    assert [b"rejected the PIN" in each.communicate()[1] for each in services] == [True] * 3
+    assert device.logins == logins + 1
+
+
+def test_a_member_key_has_its_own_token_and_is_rotated_there(device: Device, tmp_path: Path, monkeypatch) -> None:
+    device.add_token("treasury")
+    with market_in(tmp_path) as market:
+        old = market.init("A", *KEEPER, *device.options, "--member-token", "treasury")["member_key"]
+        market.found(["A"])
+        market.start("A")
+        market.healthy("A")
+        rotated = market.at("A", "keys", "rotate", "--overlap", 0)
+        issue_cash(market)
+    (tmp_path / "gone").mkdir()
+    monkeypatch.chdir(tmp_path / "gone")
+    (tmp_path / "gone").rmdir()  # A token needs no working directory.
+    member, node = ok("keys", "check", rotated["path"]), ok("keys", "show", market.folder("A") / "node.key")
+    assert (member["token"], node["token"], rotated["old_key"]) == ("treasury", "ledger", old)
+    assert member["public_key"] == rotated["public_key"] != old
+    assert not [file for file in tmp_path.glob("A/**/*.*") if b'secret_seed"' in file.read_bytes()]
 
 
 def test_a_typed_pin_is_asked_for_once(device: Device, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

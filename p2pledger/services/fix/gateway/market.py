@@ -12,6 +12,7 @@ from typing import Final, TypeVar
 import trio
 
 from p2pledger.client.access.remote import TableReader, table_rows
+from p2pledger.client.access.rotated_keys import follow_rotations
 from p2pledger.client.api.client import Client, ConnectionLost
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.names import fetch_node_names, rows_of_kind
@@ -116,6 +117,7 @@ class Market:
             trading = (each for each in config.sessions if each.signs)
             signers += {market.accounts[name] for each in trading for name in each.accounts.values()}
         await keys_for(client, signers, [keypair], market._names)
+        follow_rotations(client, config.key)
         assets = [asset_text(asset) for asset in market._names.decimals]
         for name in config.assets:
             if name not in assets:

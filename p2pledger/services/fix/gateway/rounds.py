@@ -202,8 +202,9 @@ class Rounds:
         client, operations = self._market.client, [operation for _, operation in made]
         if (draft := self._draft) is None or trio.current_time() >= draft[0]:
             draft = self._draft = trio.current_time() + _DRAFT_S, await client.draft(operations[:1], self._market.party)
-        sign = partial(_signed, draft[1], operations, self._keypair)
-        signed = await trio.to_thread.run_sync(sign, abandon_on_cancel=True) if self._keypair.is_external else sign()
+        keypair = client.key_replacements.successors.get(self._keypair.public_key, self._keypair)
+        sign = partial(_signed, draft[1], operations, keypair)
+        signed = await trio.to_thread.run_sync(sign, abandon_on_cancel=True) if keypair.is_external else sign()
         genesis = client.genesis
         columns, faults = core.scan_transactions(signed, genesis.network_id, limits_of(genesis.parameters))
         ids, at, bad, refused = columns.ids, 0, dict(faults), []
