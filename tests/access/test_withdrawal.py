@@ -8,7 +8,6 @@ import os
 import re
 import socket
 import time
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -17,7 +16,7 @@ import trio
 
 from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.client import Client
+from p2pledger.client.api.client import Client, ConnectionLost
 from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.client.confidential import messages
 from p2pledger.client.confidential.channel import open_channel
@@ -108,6 +107,7 @@ class Interfaces:
             nursery.start_soon(self.each_round, saw, trio.lowlevel.checkpoint)
             await link.run(discard)
             nursery.cancel_scope.cancel()
+        raise ConnectionLost(str(link.close_reason))
 
     async def http(self, holder, path, saw, pattern):
         token = Token(self.cluster.genesis.network_id, holder.key.public_key, holder.name, NODE, self.until_ms)
@@ -128,12 +128,13 @@ class Interfaces:
         await self.http(holder, path, saw, rb"event: moved\nid: (\d+)")
 
     async def keeper(self, holder, saw):
-        policy, request = Policy.of(self.cluster.consortium.keypair(NODE).public_key), messages.Lodge(())
+        policy = Policy.of(self.cluster.consortium.keypair(NODE).public_key)
+        request = messages.Begin(asset_id(BOND), bytes(32), ())
         await self.rounds[1].wait()
         async with open_channel(self.cluster.genesis, self.keeper_address, policy, holder.account, holder.key) as link:
             while True:  # It closes idle sessions.
                 height = max(self.heights.values())
-                await link.send_request(request, messages.Nothing)
+                await link.send_request(request, messages.Position)
                 saw(height)
                 await trio.sleep(1)
 
@@ -149,7 +150,9 @@ class Interfaces:
 @pytest.mark.parametrize(("is_closed", "rules"), [(False, 6), (True, 7)], ids=["open", "closed"])
 async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_path):
     members = [*REGULATORS, MemberPlan(VENUE, ("venue",))]
-    cluster = Cluster([NODE], seed=7, members=members, processes=False, index=True, rules=rules)
+    cluster = Cluster(
+        [NODE], seed=7, members=members, processes=False, directory=tmp_path / "net", index=True, rules=rules
+    )
     async with cluster, trio.open_nursery() as nursery:
         key, account, admin = cluster.consortium.keypair, cluster.consortium.account, await cluster.ledger("CSRC")
         clerk, reader, new = (Keypair.from_seed(os.urandom(32)) for _ in range(3))
@@ -206,21 +209,29 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
         at.keeper_address = (await all_pools(admin.client))[1][asset_id(BOND)].address
         at.until_ms, folder = int(time.time() + 3_600) * 1_000, cluster.directory / "nodes" / NODE
         nursery.start_soon(serving.serve, folder, listener, str, trio.sleep_forever, Reach(members_only=True))
-        tenants, seen = [], {}
+        tenants, seen, errors = [], {}, {}
         for holder in (each for each in holders.values() if "fix" in each.before):
             KeyFile(holder.name, holder.key).save(path := tmp_path / f"{holder.name}.json")
             sessions = [session(age, {"own": holder.name}, ["drop_copy"]) for age in ("open", "new")]
             tenants.append(site.tenant(holder.name, *sessions, key=str(path)))
 
         async def use(way, interface, age):
-            with suppress(P2PLedgerError):
-                await getattr(at, interface)(holders[way], seen.setdefault((way, interface, age), {0}).add)
+            heights = seen[way, interface, age] = {0}
+            while True:
+                try:
+                    return await getattr(at, interface)(holders[way], heights.add)
+                except P2PLedgerError as error:  # A loaded machine may drop a handshake, which proves nothing.
+                    errors[way, interface, age] = str(error)
+                    if error.code in ("stranger", "not_entitled", "expelled") or max(heights):
+                        return None
+                await trio.sleep(1)
 
         async def play(number, age, expected):
             at.age, at.start = age, await admin.client.final_height() + 1
             for way, holder in holders.items():
                 for interface in holder.before - (holder.after & {"observer"} if age == "new" else set()):
                     users.start_soon(use, way, interface, age)  # A key has only one session as an observer.
+                    await trio.sleep(0.02)
             order = {"by": VENUE, "book": site.book, "side": "buy", "quantity": number, "price": "10"}
             news = [("enter_trading_order", {**order, "account": name}) for name in brokers]
             at.heights[number] = height = (await admin.all_of(news)).check().height
@@ -231,7 +242,8 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
                 while any(max(seen[each]) < height for each in wanted):  # noqa: ASYNC110
                     await trio.sleep(0.1)
             await trio.sleep(number - 1)
-            assert {each for each in seen if max(seen[each]) >= height} == wanted
+            wrong = {each for each in seen if max(seen[each]) >= height} ^ wanted
+            assert not wrong, "\n".join(f"{each} {seen[each]}: {errors.get(each)}" for each in sorted(wrong))
 
         async with site.gateway(*tenants), trio.open_nursery() as users:
             await play(1, "open", lambda holder: holder.before)
