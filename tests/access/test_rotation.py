@@ -13,10 +13,12 @@ from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, connect, sync
 from p2pledger.cluster import key_rotation
 from p2pledger.cluster.readers import decision
 from p2pledger.engine.signers.passphrases import PASSPHRASE_FILE_VARIABLE
+from p2pledger.services.fix.gateway.config import load_config
+from p2pledger.services.fix.gateway.tenant_runner import _connected
 from tests.client.confidential.desk import BOND, A, B, open_desk
 from tests.cluster.institutions.market import CASH as EUR
 from tests.cluster.institutions.market import KEEPER, issue_cash, market_in, ok, p2pledger, pay
-from tests.services.fix.gateway.market import CASH, VENUE, Site, opening, session
+from tests.services.fix.gateway.market import CASH, VENUE, Site, opening, session, write_config
 
 pytestmark = pytest.mark.slow
 
@@ -159,6 +161,20 @@ def read_with(market, key):
     place = {"host": "127.0.0.1", "port": market.set("A")["listen_port"], "genesis": market.home / "A" / "genesis.bin"}
     with sync.connect(keys=[key], **place) as ledger:
         return ledger.holdings("B")
+
+
+async def test_a_fix_tenant_with_a_clerks_key_does_not_read_with_its_institutions(market, tmp_path):
+    directory, clerk, own = market.home / "B", Keypair.from_seed(os.urandom(32)), key_of(market, "B")
+    tenant = {"party": "B", "comp_id": "B", "sessions": [session("DESK", {"own": "B"})]}
+    async with connect(directory) as ledger:
+        (await ledger.do("set_policy", account="B", policy=f"1 of {own}, {clerk.public_key.hex()}")).check()
+        async with _connected(load_config(write_config(tmp_path, directory, tenant)).ledger, "B", clerk) as client:
+            await client.assets()
+            (await ledger.do("set_policy", account="B", policy=f"1 of {own}")).check()
+            with trio.fail_after(60):
+                while await client.try_reconnect():  # noqa: ASYNC110
+                    await trio.sleep(0.2)
+            assert "belongs to no member" in client.unreachable_reason
 
 
 def test_an_encrypted_key_is_replaced_in_all_accounts_that_it_controls(market, tmp_path, monkeypatch):

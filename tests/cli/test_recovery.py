@@ -9,6 +9,7 @@ import pytest
 from p2pledger import sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.client import NodeRefused, RequestFailed
+from p2pledger.client.api.index import connect_index
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from tests.cli.commands import Command
 from tests.cli.market import BOND, CASH, alone
@@ -86,6 +87,8 @@ def test_the_past_is_read_by_the_keys_and_roles_of_today(cluster: sync.Cluster, 
         everybody.do(
             "register_party", sponsor="admin", party="audit", name="audit", country="CN", roles="investor"
         ).check()
-        assert past_views(old, "broker-3", height) == past_views(auditor, "audit", height) == ["not_entitled"] * 2
+        assert past_views(auditor, "audit", height) == ["not_entitled"] * 2
+        with pytest.raises(NodeRefused, match="no member"):
+            old.portal.call(connect_index, old.inner.client)
     with alone(cluster, "new") as owner:
         assert past_views(owner, "broker-3", height) == ["told"] * 2

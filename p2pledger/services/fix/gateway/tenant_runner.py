@@ -23,10 +23,13 @@ from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import HOST
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, NodeRefused
 from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.signing import policy_keys
+from p2pledger.engine.signers.retired import retired_path
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.face_values import load_face_values
 from p2pledger.services.fix.gateway.config import Config, LedgerConfig, TenantConfig
 from p2pledger.services.fix.gateway.executions import begin_window
@@ -107,6 +110,7 @@ class TenantRunner:
             try:
                 async with AsyncExitStack() as resources:
                     async with starting:
+                        self._take_rotated_key()
                         session = _connected(self._config.ledger, self.tenant.config.party, self.keypair)
                         market, accounts = await self._prepare(await resources.enter_async_context(session))
                     if self.failure is not None:
@@ -126,6 +130,13 @@ class TenantRunner:
             with suppress(BadConfiguration):  # The key may have been rotated while the tenant was away.
                 if (key := KeyFile.load(self.tenant.config.key).keypair).public_key != self.keypair.public_key:
                     self.keypair = key
+
+    def _take_rotated_key(self) -> None:
+        """Follow a rotation that happened without a client. Any other change of the file needs a reload."""
+        with suppress(BadConfiguration):
+            stored = KeyFile.load(path := self.tenant.config.key).keypair
+            if stored.public_key != self.keypair.public_key and retired_path(path, stored.public_key).exists():
+                self.keypair = stored
 
     async def _prepare(self, client: Client) -> tuple[Market, set[bytes]]:
         """Check the configuration against the ledger, and return the tenant's market and the accounts to follow.
@@ -210,7 +221,15 @@ async def _connected(ledger: LedgerConfig, party: str, keypair: Keypair) -> Asyn
             yield await _at_cluster(ledger.directory, party, keypair, resources.enter_async_context)
         return
     async with opening as opened:
-        yield opened.client
+        client = opened.client
+        client.key_replacements.spare_keys = tuple
+        # A tenant with a clerk's key reads with that key, so that it loses its access with it.
+        others = {each.keypair.public_key for each in client.failover_endpoints() if each.keypair} - {
+            keypair.public_key
+        }
+        if others and keypair.public_key in await policy_keys(client, genesis_account_id(party)):
+            await client.replace_key(others.pop(), keypair)
+        yield client
 
 
 async def _at_cluster(
