@@ -503,7 +503,7 @@ AFTER_REFUSAL: Final = {
     "stake_needed": (
         "First add a stake a tenth as large as this one on a running node ('p2pledger network stake add'), and wait"
     ),
-    "ambiguous_affirmation": "If it is that trade, correct your side or reject theirs. If not, give --separate",
+    "ambiguous_affirmation": "If it is that trade, correct your side or reject theirs. If not, give --separate on",
     "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
     "on_hold": (
         "'p2pledger instruction show' shows who put it on hold; 'p2pledger instruction hold --on off' releases it"
@@ -569,7 +569,7 @@ ABOUT_TASKS: Final = {
         "'p2pledger party parked WHO' lists the parked tasks, and 'p2pledger party retry-task' runs one again"
     ),
     "correct_instruction": "'p2pledger instruction breaks WHO' shows both sides; 'instruction correct' changes yours",
-    "compare": "For the same trade, use 'instruction correct' or 'cancel'; for another, 'affirm --separate'",
+    "compare": "For the same trade, use 'instruction correct' or 'cancel'; for another, 'affirm --separate on'",
     "affirm": "'p2pledger instruction show ID' shows the legs, and their digest for 'instruction affirm --legs'",
 }
 """The hint that is printed below a list of tasks, by the kind of task that it explains."""

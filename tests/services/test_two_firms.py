@@ -185,3 +185,21 @@ async def test_no_trade_settles_twice(cluster, tmp_path, p2pledger, seed):
         await trio.to_thread.run_sync(cluster.advance, timedelta(2))
         (await buyer.transfer(BUYER, SELLER, CASH, "0.01")).check()
         assert (await buyer.holdings(BUYER))[BOND] == expected
+
+
+@pytest.mark.slow
+def test_the_command_warns_of_a_rival_or_refuses(cluster, p2pledger):
+    def run(*words):
+        return p2pledger("instruction", *words, "--directory", cluster.directory)
+
+    for by, other, option, side in (
+        (BUYER, SELLER, "--own-reference", Side("B-1", 1, 10)),
+        (SELLER, BUYER, "--reference", Side("OLD", 2, 20)),
+        (SELLER, BUYER, "--own-reference", Side("NEW", 3, 30)),
+    ):
+        terms = f"--trade-day={TODAY}", "--settle-day=2099-01-05", "--legs", side.legs
+        assert run("enter", "--by", by, "--counterparty", other, option, side.reference, *terms).code == 0
+    for name, options, code in ("OLD", [], 0), ("NEW", [], 1), ("NEW", ["--separate", "on"], 0):
+        digest = run("show", name, "--json").values["digest"]
+        done = run("affirm", "--instruction", name, "--account", BUYER, "--legs", digest, *options)
+        assert (done.code, "the same trade as your B-1" in done.talk) == (code, not options), done.talk

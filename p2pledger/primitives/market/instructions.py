@@ -89,7 +89,11 @@ def own_reference_salt(reference: str) -> bytes:
     that normal form has the same salt.
     """
     key = reference.strip().upper()
-    return sha256(b"sese.023" + ((key.lstrip("0") or "0") if key.isdecimal() else key).encode()).digest()[:16]
+    return message_salt((key.lstrip("0") or "0") if key.isdecimal() else key)
+
+
+def message_salt(tx_id: str) -> bytes:
+    return sha256(b"sese.023" + tx_id.encode()).digest()[:16]
 
 
 def fit_own_reference(text: str) -> str:

@@ -15,7 +15,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from hashlib import sha256
 from typing import Final
 
 from p2pledger.client.access.remote import TableReader, table_rows
@@ -37,7 +36,15 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.fails import AllowPartial, part_id
-from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Origin, SetHold, fit_own_reference
+from p2pledger.primitives.market.instructions import (
+    Affirm,
+    Cancel,
+    Instruct,
+    Origin,
+    SetHold,
+    fit_own_reference,
+    message_salt,
+)
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
@@ -75,13 +82,9 @@ _CODES: Final[Mapping[int, str]] = {
 """Maps the ledger's refusals to ISO 20022 rejection reasons. All others become OTHR."""
 
 
-def _salt(tx_id: str) -> bytes:
-    return sha256(b"sese.023" + tx_id.encode()).digest()[:16]
-
-
 def instruction_id(account: bytes, tx_id: str) -> bytes:
     """Return the identifier of the instruction that an account's message with this TxId becomes."""
-    return object_id(Instruct.code, account, _salt(tx_id))
+    return object_id(Instruct.code, account, message_salt(tx_id))
 
 
 async def find_instruction(client: Queries, identifier: bytes) -> InstructionStatement | None:
@@ -327,7 +330,9 @@ class Gateway:
             raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
         terms = request.common_id, request.trade_day, request.settle_day, calendar
         own_reference = fit_own_reference(request.tx_id) * Gate.TRADES_SETTLE_ONCE.applies(self.rules_version)
-        return Instruct(own, _salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs, own_reference)
+        return Instruct(
+            own, message_salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs, own_reference
+        )
 
     async def _is_netted(self, calendar: str) -> bool:
         try:

@@ -74,9 +74,12 @@ from p2pledger.primitives.market.instructions import (
     Instruct,
     Origin,
     SetHold,
+    message_salt,
+    own_reference_salt,
     terms_digest,
 )
 from p2pledger.primitives.market.parties import Role
+from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
@@ -118,7 +121,8 @@ class InstructRule:
 def _require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -> None:
     """Refuse a side that an earlier block has under another salt, as when it comes through two interfaces.
 
-    The terms must be equal too, because a firm's systems may number their trades independently.
+    The terms must be equal too, because a firm's systems may number their trades independently. Two FIX
+    sessions never repeat each other, so one of the two salts must derive from the reference alone.
     """
     subject, digest = side_subject(operation), operation.digest
     for part in islice(key_parts(books.state, REFERENCES, subject, b""), MAX_SIMILAR):
@@ -126,8 +130,15 @@ def _require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -
         for key, row in islice(books.rows(InstructionRow, part), 2):
             is_same = (side_subject(row), row.counterparty) == (subject, operation.counterparty)
             is_same &= len({row.reference, operation.reference} - {""}) < 2
+            is_same &= _is_named_by_reference(key, row) or _is_named_by_reference(operation.id, operation)
             if is_same and digest in (row.legs_digest, row.first_digest):
                 raise Refused(Reason.IDENTIFIER_USED, f"it repeats instruction {key.hex()[:16]}")
+
+
+def _is_named_by_reference(identifier: bytes, side: Instruct | InstructionRow) -> bool:
+    text = side.own_reference  # Letter case beyond ASCII depends on the version of Python.
+    salts = [message_salt(text), *[own_reference_salt(text)] * text.isascii()]
+    return any(identifier == object_id(Instruct.code, side.by, salt) for salt in salts)
 
 
 def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
