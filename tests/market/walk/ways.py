@@ -47,6 +47,7 @@ from p2pledger.market.conditions.corporate_actions import (
     Entitled,
     OpenAction,
     actions_of,
+    payable,
     payment_for,
 )
 from p2pledger.market.conditions.custody import allocated
@@ -382,7 +383,11 @@ class _Walked:
         holders = [account for asset, account, _, _ in self.spots if asset == row.terms.asset]
         self.found.gains |= {(row.terms.money, account) for account in (*written, *holders)}
         if row.is_drawn or now.paid_in > row.paid_in or now.total:
-            self.found.set_aside(row.terms.money, row.terms.by, PAID_IN, max(0, now.due - row.paid_in), identifier)
+            due = now.due
+            if now.status is ActionStatus.RECORDING and self.rules_version >= 7:
+                # A junior payment funds it first, for all units, because its total is not known yet.
+                due = payable(row.terms, sum(units for spot, units in self.spots.items() if spot[0] == row.terms.asset))
+            self.found.set_aside(row.terms.money, row.terms.by, PAID_IN, max(0, due - row.paid_in), identifier)
         if now.total:
             self._owed_units_redeemed(row.terms.money, now.due - row.paid_in, row.terms.by, {*written, *holders})
         if row.terms.kind is actions.ActionKind.REDEMPTION:
