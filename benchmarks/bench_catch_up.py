@@ -90,7 +90,7 @@ def simulate(
 
 async def run_processes(plan: Plan, directory: Path) -> tuple[int, float]:
     """Like ``simulate``, on a local cluster."""
-    world = generated_world(BANK, BROKERS)
+    world = generated_world(BANK, BROKERS[:8])
     heights, took_s = deque[int](maxlen=_POLLS_PER_S + 1), inf
     async with Cluster(4, directory=directory, overrides=_PARAMETERS, index=False, ready_within_s=600) as cluster:
         *near, far = cluster.nodes

@@ -32,6 +32,7 @@ def doctor(
     It warns of a failed snapshot, a stopped export that holds back pruning, and an institution's stopped node.
     It fails for a safety stop, for damaged blocks, and for a running node that hangs, stalls or hears no quorum.
     It shows the peers' releases, and fails if a node's clock differs from theirs by more than max_drift_ms.
+    It shows recent latencies and the slowest peers, and warns of a slow disk or signer and of skipped validators.
     """
     import os
 

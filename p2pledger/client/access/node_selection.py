@@ -22,7 +22,7 @@ from p2pledger.client.access.rotated_keys import spare_keys
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.directory.config import load_config, load_keypair
-from p2pledger.engine.rpc.health import Health, PeerHealth
+from p2pledger.engine.rpc.health import Health, PeerHealth, PeerPerformance, StageLatency
 from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -39,8 +39,8 @@ async def health_of(own_node: Queries) -> Health:
     [text] = await own_node.query("health")
     told = parse_json(str(text))
     told["unheard"] = tuple(told["unheard"])
-    peers = told.get("connected", ())
-    told["connected"] = tuple(PeerHealth(*(peer[item.name] for item in fields(PeerHealth))) for peer in peers)
+    for name, kind in ("connected", PeerHealth), ("latencies", StageLatency), ("performance", PeerPerformance):
+        told[name] = tuple(kind(*(line[item.name] for item in fields(kind))) for line in told.get(name, ()))
     return Health(**{item.name: told[item.name] for item in fields(Health) if item.name in told})
 
 

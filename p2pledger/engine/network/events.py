@@ -164,5 +164,13 @@ class TimeSkipped:
     end_ms: int
 
 
-Setting = OperatorSettings | PortBound | InlineBudgetSet | TimeSkipped
+@dataclass(frozen=True, slots=True)
+class MetersSet:
+    """The shell's instruments, which become ``Node.observe_finality`` and ``Node.time_execution``."""
+
+    observe_finality: Callable[[float], None]
+    time_execution: Callable[[Callable[[], object]], Callable[[], object]]
+
+
+Setting = MetersSet | OperatorSettings | PortBound | InlineBudgetSet | TimeSkipped
 """An event for ``Peer.configure``. It has no effects, so it need not wait in a queue, and may precede ``Started``."""

@@ -60,6 +60,7 @@ from p2pledger.engine.network.effects import (
 )
 from p2pledger.engine.network.events import (
     InlineBudgetSet,
+    MetersSet,
     OperatorSettings,
     PortBound,
     Setting,
@@ -439,6 +440,8 @@ class Peer:
                 self.is_introduced = setting.is_introduced
                 self.shell_queries.update(setting.queries)
                 self.reports.sends_queries = True
+            case MetersSet():
+                self.node.observe_finality, self.node.time_execution = setting.observe_finality, setting.time_execution
             case PortBound(port):
                 if self._discovery is not None:
                     self._discovery.port = port

@@ -2,6 +2,8 @@
 
 A node asks when a session opens, and again with each heartbeat. Older releases refuse the query, and are recognised by
 their wire version. The reports are claims for operators to read: consensus and the ledger never use them.
+
+The exchange also measures the round trip. A freshness probe goes just before it, and reports a validator's height.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from p2pledger.primitives.responses.releases import RELEASE_QUERY, NodeRelease
 
 REQUEST_ID: Final = 2**62 - 1
 """The query's request number, between those of ``gaps.py`` and of ``freshness.py``."""
+_OVERDUE_MS: Final = 4_000
 
 
 class PeerReports(PeerProtocol):
@@ -38,7 +41,7 @@ class PeerReports(PeerProtocol):
         is_older = session.release is not None and session.release.time_ms is None
         if self.sends_queries and not is_older and REQUEST_ID not in session.questions:
             session.questions.add(REQUEST_ID)
-            session.release_asked_ms = self._host.now_ms
+            session.release_asked_ms, session.release_asked_height = self._host.now_ms, self._host.node.final_height
             self._host.send(session, Query(REQUEST_ID, RELEASE_QUERY, ()))
 
     def try_handle_answer(self, session: PeerSession, answer: Answer) -> bool:
@@ -57,7 +60,16 @@ class PeerReports(PeerProtocol):
         session.release = told
         if told.time_ms is not None:
             session.clock_offsets_ms = told.time_ms - self._host.now_ms, told.time_ms - session.release_asked_ms
+            lag_blocks = max(0, session.release_asked_height - session.final_height)
+            session.last_report = self._host.now_ms - session.release_asked_ms, lag_blocks
         return True
+
+    def round_trip_and_lag(self, session: PeerSession) -> tuple[int, int] | None:
+        """Return a peer's round trip in milliseconds and its lag in blocks. Both grow while its answer is overdue."""
+        waited_ms = self._host.now_ms - session.release_asked_ms
+        if REQUEST_ID in session.questions and waited_ms > _OVERDUE_MS:
+            return waited_ms, max(0, self._host.node.final_height - session.final_height)
+        return session.last_report
 
     def clock_offset_ms(self, session: PeerSession) -> int | None:
         """Return by how much a peer's clock is certainly ahead of this machine's; negative if it is behind.

@@ -59,6 +59,9 @@ class PeerSession:
     sender: bytes = b""
     """The member that the session submits for, from its first submission on (``node/fairness.py``)."""
     pacer: RequestPacer = field(default_factory=RequestPacer)
+    release_asked_height: int = 0
+    last_report: tuple[int, int] | None = None
+    """The round trip in milliseconds and the lag in blocks, at the last answer to ``release``."""
 
     @property
     def key(self) -> bytes:

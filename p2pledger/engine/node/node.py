@@ -123,6 +123,10 @@ class Node:
 
         Other jobs go to the shell as ``Compute``.
         """
+        self.observe_finality: Callable[[float], None] = lambda waited_s: None
+        """Gets the seconds for which the oldest batch of each final block was held."""
+        self.time_execution: Callable[[Callable[[], object]], Callable[[], object]] = lambda job: job
+        """Wraps the job that executes a block, so that the shell can time it."""
         self.transactions_final = 0
         self.faults_contained = 0
         self.is_read_only = False
@@ -642,7 +646,8 @@ class Node:
             self.out.trace_stage(Stage.EXECUTED, block.id, is_block=True)
             self._family.on_executed(entry)
 
-        self.out.schedule_inline_job(run, on_executed, cost_us=100 + sum(map(self.application.execution_us, columns)))
+        cost_us = 100 + sum(map(self.application.execution_us, columns))
+        self.out.schedule_inline_job(self.time_execution(run), on_executed, cost_us=cost_us)
 
     def _abandoned_head_state(self, parent: Entry) -> core.Version | None:
         """Return the state of an abandoned head in place of the parent's. Tests inject this fault on purpose."""
@@ -700,6 +705,8 @@ class Node:
         self.transactions_final += len(outcome)
         batches = [self.pool.open[digest].columns for digest in block.digests]
         self.recent_streams.on_finalised(block, self.certified[0].version, outcome, batches)
+        if held_since_ms := min((self.pool.open[digest].received_ms for digest in block.digests), default=0):
+            self.observe_finality((self.out.now_ms - held_since_ms) / 1_000)
         self._intake.on_finalised(entry)
         self._adopt_parameters()
         if self._has_seat and (

@@ -36,6 +36,33 @@ class PeerHealth:
 
 
 @dataclass(frozen=True, slots=True)
+class StageLatency:
+    """Recent durations of ``finality``, ``disk_sync``, ``signing`` or ``execution``: up to 512, within five minutes."""
+
+    stage: str
+    samples: int
+    median_us: int
+    p99_us: int
+
+
+@dataclass(frozen=True, slots=True)
+class PeerPerformance:
+    """A validator or a connected node, as the reporting node sees it. An unknown value is None.
+
+    ``round_trip_us`` includes the time that the peer takes to answer. ``lag_blocks`` counts the final blocks it lacks.
+    ``missed_turns`` counts its views without a block since the reporting node started. ``skipped_as`` is ``slow``,
+    ``lagging`` or ``not_voting`` while its turns are skipped, and empty otherwise.
+    """
+
+    name: str
+    key: str
+    round_trip_us: int | None
+    lag_blocks: int | None
+    missed_turns: int | None
+    skipped_as: str
+
+
+@dataclass(frozen=True, slots=True)
 class Health:
     """A node's health report. ``state`` is one of ``STATES``.
 
@@ -62,6 +89,8 @@ class Health:
     ledger_ahead_ms: int = 0
     clock_problem: str = ""
     connected: tuple[PeerHealth, ...] = ()
+    latencies: tuple[StageLatency, ...] = ()
+    performance: tuple[PeerPerformance, ...] = ()
 
     @property
     def is_healthy(self) -> bool:

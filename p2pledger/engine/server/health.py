@@ -15,7 +15,7 @@ from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.read_only import ReadOnlyPeer
 from p2pledger.engine.rpc.health import HEALTHY_STATES as HEALTHY_STATES
-from p2pledger.engine.rpc.health import SIGNER_UNAVAILABLE, STATES, Health, PeerHealth
+from p2pledger.engine.rpc.health import SIGNER_UNAVAILABLE, STATES, Health, PeerHealth, PeerPerformance, StageLatency
 from p2pledger.engine.server.heartbeat import Heartbeat, SilentPeers
 from p2pledger.engine.server.monitoring import Status
 from p2pledger.engine.server.readiness import QUORUM_ENGINES, has_enough_peers
@@ -51,10 +51,12 @@ class Monitor:
         least_height: int,
         knows_votes: bool = False,
         damage: Callable[[], Sequence[object]] = tuple,
+        latencies: Callable[[], tuple[StageLatency, ...]] = tuple,
     ) -> None:
         """Start monitoring a peer. ``damage`` returns the findings of the store's background integrity check."""
         self._peer = peer
         self._damage = damage
+        self._latencies = latencies
         self.heartbeat = Heartbeat(peer)
         self._config = config
         self._may_vote = may_vote
@@ -111,6 +113,8 @@ class Monitor:
             ledger_ahead_ms=ahead_ms,
             clock_problem=clock_problem,
             connected=self._connected_peers(),
+            latencies=self._latencies(),
+            performance=self._peer_performance(),
         )
 
     def _ledger_ahead_ms(self) -> int:
@@ -130,6 +134,18 @@ class Monitor:
             for key, each in peer.nodes.items()
             if (told := each.release) is not None
         ]
+        return tuple(sorted(lines, key=lambda line: (line.name, line.key)))
+
+    def _peer_performance(self) -> tuple[PeerPerformance, ...]:
+        """Return the validators, this node included, and the other connected nodes. Only validators report heights."""
+        peer, leaders, lines = self._peer, self._peer.node.leader_reports, []
+        seats = {seat.key: seat.name for seat in peer.node.validators.members}
+        is_probed = peer.genesis.engine in QUORUM_ENGINES
+        for key, name in ({key: each.identity.name for key, each in peer.nodes.items()} | seats).items():
+            report = peer.reports.round_trip_and_lag(peer.nodes[key]) if key in peer.nodes else None
+            lag_blocks = report[1] if report and is_probed and key in seats else None
+            turns = (leaders[key].missed_turns, leaders[key].reason) if key in leaders else (None, "")
+            lines.append(PeerPerformance(name, key.hex(), 1_000 * report[0] if report else None, lag_blocks, *turns))
         return tuple(sorted(lines, key=lambda line: (line.name, line.key)))
 
     def _determine_state(

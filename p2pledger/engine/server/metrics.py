@@ -12,6 +12,7 @@ from typing import Final
 import trio
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.consensus.simplex.leaders import SKIP_REASONS
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import TableSize
 from p2pledger.engine.ledger.tables import Table
@@ -86,6 +87,7 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
     add("peer_rules_version", "Newest rules version that each connected node can run.", rules)
     offsets = {label_set(**who): ms / 1_000 for who, peer in peers if (ms := peer.clock_offset_ms) is not None}
     add("peer_clock_offset_seconds", "Each connected node's clock minus this node's.", offsets)
+    _add_peer_performance(metrics, health)
     skew = {} if health.clock_skew_ms is None else {"": health.clock_skew_ms / 1_000}
     add("clock_skew_seconds", "This node's clock minus the median of the other validators' clocks.", skew)
     add("ledger_ahead_seconds", "Lead of the newest final block over its clock.", health.ledger_ahead_ms / 1_000)
@@ -143,6 +145,22 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
     with suppress(OSError):
         add("disk_free_bytes", "Free space on the disk of its directory.", shutil.disk_usage(sample.directory).free)
         add("chain_bytes", "Size of chain.db.", (sample.directory / "chain.db").stat().st_size)
+
+
+def _add_peer_performance(metrics: Metrics, health: Health) -> None:
+    peers = {label_set(peer=peer.name, key=peer.key[:16]): peer for peer in health.performance}
+    trips = {who: peer.round_trip_us / 1e6 for who, peer in peers.items() if peer.round_trip_us is not None}
+    metrics.add("peer_round_trip_seconds", "Time in which each connected node answers a query.", trips)
+    lags = {who: peer.lag_blocks for who, peer in peers.items() if peer.lag_blocks is not None}
+    metrics.add("peer_lag_blocks", "Final blocks of this node that each connected validator lacks.", lags)
+    missed = {who: peer.missed_turns for who, peer in peers.items() if peer.missed_turns is not None}
+    metrics.add("peer_missed_turns_total", "Views of each validator that ended without a block.", missed)
+    skipped = {
+        label_set(peer=peers[who].name, key=peers[who].key[:16], reason=reason): int(peers[who].skipped_as == reason)
+        for who in missed
+        for reason in SKIP_REASONS
+    }
+    metrics.add("peer_skipped", "1 while this node skips a validator's turns for this reason.", skipped)
 
 
 def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> str:

@@ -9,8 +9,9 @@ from __future__ import annotations
 import logging
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import field
+from itertools import accumulate
 from typing import Final
 
 import trio
@@ -83,6 +84,15 @@ class Metrics:
         name, rows = prefix + name, values if isinstance(values, Mapping) else {"": values}
         head = f"# HELP {name} {about}\n# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n"
         self._families[name] = head + "".join(f"{name}{labels} {value}\n" for labels, value in rows.items())
+
+    def add_histogram(
+        self, name: str, about: str, bounds: Sequence[float], counts: Sequence[int], total: float
+    ) -> None:
+        """Add a histogram. ``counts`` has the observations of each bucket, and then those above the last bound."""
+        name, buckets = f"p2pledger_{name}", zip((*bounds, "+Inf"), accumulate(counts), strict=True)
+        lines = [f"# HELP {name} {about}", f"# TYPE {name} histogram"]
+        lines += [f'{name}_bucket{{le="{bound}"}} {count}' for bound, count in buckets]
+        self._families[name] = "\n".join([*lines, f"{name}_sum {total}", f"{name}_count {sum(counts)}\n"])
 
     def add_process(self, is_healthy: bool, logged: Mapping[str, int], cpu_s: float, rss_mib: float) -> None:
         """Add the metrics that every process has."""

@@ -56,7 +56,13 @@ class NodeServer:
         self._operator_services = None
         if peer is not None:
             self._operator_services = OperatorServices(
-                peer, config, journal, node.store, scrubber=node.scrubber, now_ms=node.clock.unix_ms()
+                peer,
+                config,
+                journal,
+                node.store,
+                scrubber=node.scrubber,
+                now_ms=node.clock.unix_ms(),
+                latencies=node.latencies,
             )
             self._max_inline_us = peer.node.inline_us
             self._epoch = peer.node.validators.epoch
@@ -64,7 +70,7 @@ class NodeServer:
         self._driver = Driver(
             node.peer,
             clock=node.clock,
-            commit=node.store.append,
+            commit=node.latencies.disk_sync.timed(node.store.append),
             send=lambda effect: self._sessions.send(effect.session, effect.payload, bulk=effect.bulk),
             flush=lambda session: self._sessions.flush(session),
             dial=lambda effect: self._sessions.dial(effect.host, effect.port),

@@ -20,6 +20,7 @@ from p2pledger.engine.directory.restore_detection import (
 from p2pledger.engine.server.addresses import AddressBookFile
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.latencies import Latencies
 from p2pledger.engine.server.pruning import Pruner, run_in_background
 from p2pledger.engine.server.retention import RetainingArchive
 from p2pledger.engine.server.running import PeerInterface, as_standard_peer
@@ -60,6 +61,7 @@ class OpenNode:
     """The address book, if the node discovers its peers."""
     tracer: Tracer | None
     signer: WatchedSigner | None
+    latencies: Latencies
 
     def start_storage_tasks(self, nursery: trio.Nursery) -> None:
         """Start the tasks that need no sockets."""

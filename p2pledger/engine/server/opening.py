@@ -34,6 +34,7 @@ from p2pledger.engine.server.addresses import AddressBookFile
 from p2pledger.engine.server.archive import StoreArchive, load_recovery
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.latencies import Latencies, TimedKeypair
 from p2pledger.engine.server.opened_node import OpenNode
 from p2pledger.engine.server.pruning import Pruner, run_in_background
 from p2pledger.engine.server.repair_sources import RepairSources
@@ -115,11 +116,15 @@ async def _open_once(
         has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
         store = await opened.enter_async_context(_open_store(config, genesis, keypair, journal, has_peers))
         signer, unwatched = None, keypair  # Until the node runs, nothing would end an absence of a watched signer.
+        latencies = Latencies()
         if keypair.is_external:
             from p2pledger.engine.server.signer_watch import WatchedSigner  # Other starts do not need it.
 
             keypair = signer = WatchedSigner(keypair, config.directory, genesis.network_id, journal.write)
             await signer.start(needs_session=config.from_snapshot and not store.final_height)
+            signer.request = latencies.signing.timed(signer.request)
+        else:
+            keypair = TimedKeypair(keypair, latencies.signing)
         snapshots = Snapshots(config.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
         snapshots.anchor_height = store.anchor_height
         archive = RetainingArchive(store, snapshots)
@@ -207,6 +212,7 @@ async def _open_once(
             addresses=addresses,
             tracer=tracer,
             signer=signer,
+            latencies=latencies,
         )
 
 

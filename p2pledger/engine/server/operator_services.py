@@ -14,12 +14,14 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import table_sizes
 from p2pledger.engine.network.events import (
+    MetersSet,
     OperatorSettings,
 )
 from p2pledger.engine.network.read_only import ConfigurablePeer
 from p2pledger.engine.server.attendance import Attendance, attendance_of
 from p2pledger.engine.server.health import Monitor, node_status
 from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.latencies import Latencies
 from p2pledger.engine.server.monitoring import Metrics, Probe, Status
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.scrubbing import Scrubber
@@ -51,6 +53,7 @@ class OperatorServices:
         *,
         now_ms: int,
         scrubber: Scrubber | None = None,
+        latencies: Latencies | None = None,
     ) -> None:
         self._peer = peer
         self._config = config
@@ -60,6 +63,8 @@ class OperatorServices:
         self._scrubber = scrubber or Scrubber(peer.genesis, store)
         self._index_height: int | None = None
         self._export_height: int | None = None
+        self._latencies = latencies = latencies or Latencies()
+        peer.configure(MetersSet(latencies.finality.observe, latencies.execution.timed))
         self._monitor = Monitor(
             peer,
             config,
@@ -67,6 +72,7 @@ class OperatorServices:
             least_height=least_height,
             knows_votes=store.has_complete_vote_log,
             damage=lambda: self._scrubber.progress.findings,
+            latencies=latencies.recent,
         )
         journal.listeners.append(self._monitor.on_log_event)
         queries = {
@@ -144,6 +150,8 @@ class OperatorServices:
             batches_in_pieces=self._peer.dispersed_batches,
         )
         add_sample(metrics, sample)
+        for histogram in self._latencies.histograms:
+            histogram.add_to(metrics)
 
     async def _poll_follower_heights(self, task_status: trio.TaskStatus[None]) -> None:
         """Poll the heights of the index and the exports, so that a scrape does not block the node's loop on their

@@ -52,6 +52,8 @@ class WatchedSigner(Keypair):
         self._fault = "it has not answered yet"
         self._failed = trio.Event()
         self._renew_at_s = -inf
+        self.request: Callable[[Callable[[], bytes]], bytes] = _sign_with_timeout
+        """Runs one of the node's signatures. The server wraps it in a timer."""
 
     @property
     def is_external(self) -> bool:
@@ -74,7 +76,7 @@ class WatchedSigner(Keypair):
         if self.trouble:
             raise SignerFailed("the node's signer is unavailable", why=self.trouble, code="signer_away")
         try:
-            return _sign_with_timeout(sign)
+            return self.request(sign)
         except SignerFailed as error:
             if not (may_refuse and error.code == "signer_refused"):
                 self._record_failure(error)

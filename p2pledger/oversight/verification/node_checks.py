@@ -1,4 +1,4 @@
-"""The checks of ``node doctor`` on the nodes of a directory: safety stops, damage, snapshots, health and clocks."""
+"""The checks of ``node doctor`` on the nodes of a directory: stops, damage, snapshots, health, clocks and speed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import trio
 from p2pledger.client.access.directory import is_institution
 from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
 from p2pledger.engine.directory.config import INDEX_FOLDER, LOG_FILE, SNAPSHOTS_FOLDER, load_config
-from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Health
+from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Health, PeerPerformance
 from p2pledger.engine.server.journal import last_message, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.scrubbing import REPAIR_HINT, SCRUB_FILE, Progress
@@ -32,6 +32,15 @@ _KEPT_ADVICE: Final = "they may hold the last copy of something: 'p2pledger docs
 _STATES_ADVICE: Final = "'p2pledger docs monitoring' explains the states"
 _SIGNER_ADVICE: Final = "; check the signer and its device: the node uses it again by itself"
 _CLOCK_ADVICE: Final = "synchronise the clocks with NTP; a block with a wrong time cannot be taken back"
+_SLOW_STAGES: Final = {
+    "disk_sync": (50_000, "every vote waits for a sync: use a local SSD that nothing else keeps busy"),
+    "signing": (50_000, "every vote waits for a signature: check the signer and the line to it"),
+    "execution": (500_000, "check the processor's load; 'p2pledger docs capacity' explains the limits of a block"),
+}
+"""For each stage, the median in microseconds from which it is slow, and the advice."""
+_MIN_SAMPLES: Final = 16
+_NOTABLE_LAG_BLOCKS: Final = 64
+_PEERS_ADVICE: Final = "'node doctor' at that validator shows its disk, signer and execution; otherwise check the line"
 _NOTABLE_MS: Final = 500
 _QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow 'p2pledger docs disaster-recovery'"
 
@@ -101,7 +110,47 @@ def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
         return [_check("health", True, f"unknown: {error.what}", error.hint, warning=True)]
     answered = {name: health for name, health in healths.items() if health is not None}
     states = {name: state_of(health) for name, health in healths.items()}
-    return _state_check(directory, folders, states) + _skew_check(answered) + _release_check(answered)
+    return (
+        _state_check(directory, folders, states)
+        + _skew_check(answered)
+        + _release_check(answered)
+        + _latency_checks(answered)
+        + _peer_check(answered)
+    )
+
+
+def _latency_checks(healths: dict[str, Health]) -> list[dict[str, Any]]:
+    """Return one check for each stage that was timed recently, with the figures of the slowest node."""
+    checks, timed = [], [(name, each) for name, health in healths.items() for each in health.latencies]
+    slowest = {each.stage: (name, each) for name, each in sorted(timed, key=lambda pair: pair[1].median_us)}
+    for stage, (name, each) in sorted(slowest.items()):
+        limit_us, advice = _SLOW_STAGES.get(stage, (0, ""))
+        is_slow = 0 < limit_us <= each.median_us and each.samples >= _MIN_SAMPLES
+        found = f"median {each.median_us / 1_000:,.2f} ms, p99 {each.p99_us / 1_000:,.2f} ms at {name}"
+        checks.append(_check(f"{stage.replace('_', ' ')} time", True, found, advice * is_slow, warning=is_slow))
+    return checks
+
+
+def _peer_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
+    """Return the worst report on each peer, the slowest first. It warns of a skipped or lagging validator."""
+
+    def severity(peer: PeerPerformance) -> tuple[bool, int]:
+        is_slow = bool(peer.skipped_as) or (peer.lag_blocks or 0) >= _NOTABLE_LAG_BLOCKS
+        return is_slow, -1 if peer.round_trip_us is None else peer.round_trip_us
+
+    reports = [peer for health in healths.values() if len(health.performance) > 1 for peer in health.performance]
+    found: dict[str, str] = {}
+    for peer in sorted(reports, key=severity, reverse=True):
+        facts = (
+            peer.skipped_as and f"skipped as {peer.skipped_as.replace('_', ' ')}",
+            "" if peer.round_trip_us is None else f"round trip {peer.round_trip_us // 1_000:,} ms",
+            f"{peer.lag_blocks:,} blocks behind" if peer.lag_blocks else "",
+            f"{peer.missed_turns:,} missed turns" if peer.missed_turns else "",
+        )
+        if any(facts):
+            found.setdefault(peer.key, f"{peer.name}: {', '.join(filter(None, facts))}")
+    warns = any(severity(peer)[0] for peer in reports)
+    return [_check("peers", True, _joined(list(found.values())), _PEERS_ADVICE * warns, warning=warns)] if found else []
 
 
 def _skew_check(healths: dict[str, Health]) -> list[dict[str, Any]]:

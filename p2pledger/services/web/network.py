@@ -10,6 +10,7 @@ from p2pledger import __version__
 from p2pledger.client.access.directory import clocks_ahead_ms
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.tables import EvidenceRow, Register, ValidatorsRow
+from p2pledger.engine.rpc.health import PeerPerformance, StageLatency
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, do, read
@@ -148,12 +149,17 @@ class NodeHealth:
     ok: bool
     state: str
     unheard: tuple[str, ...]
+    latencies: tuple[StageLatency, ...] = ()
+    performance: tuple[PeerPerformance, ...] = ()
 
 
 async def node_health(errand: Errand) -> NodeHealth:
-    """The present health of this node, and the validators that it cannot hear."""
+    """The present health and latencies of this node, and the validators that are slow or unheard."""
     node = await errand.look(lambda look: look.node)
-    return NodeHealth(node, *await errand.desk.health(), errand.desk.unheard)
+    is_ok, state = await errand.desk.health()
+    if (report := errand.desk.last_report) is None:
+        return NodeHealth(node, is_ok, state, ())
+    return NodeHealth(node, is_ok, state, report.unheard, report.latencies, report.performance)
 
 
 _TAG: Final = "Network"

@@ -22,6 +22,7 @@ from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.cluster.index_folder import places_of
 from p2pledger.cluster.node_health import NO_ANSWER
 from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
+from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Transaction
@@ -65,6 +66,8 @@ class Desk:
         self._health, self._health_s = (False, NO_ANSWER), float("-inf")
         self.unheard: tuple[str, ...] = ()
         """The validators that the node could not hear at the last call of ``health``."""
+        self.last_report: Health | None = None
+        """The node's report at the last call of ``health``, if it answered."""
         self._tried = trio.Event()
         self.long_work = trio.CapacityLimiter(2)
         """Limits the concurrent requests that need many queries to the node."""
@@ -133,9 +136,9 @@ class Desk:
         asked_s = trio.current_time()
         async with self._asking_health:
             if self._health_s < asked_s - _HEALTH_S:
-                self._health, self.unheard = (False, NO_ANSWER), ()
+                self._health, self.unheard, self.last_report = (False, NO_ANSWER), (), None
                 with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
-                    health = await health_of(await self.client())
+                    health = self.last_report = await health_of(await self.client())
                     self._health, self.unheard = (health.is_healthy, health.state), health.unheard
                 self._health_s = trio.current_time()
             return self._health

@@ -66,7 +66,7 @@ CONTENTS = (
     (f"?instrument={BOND}", ["Interest", "100.00 CNY@ICBC per 100 × 3%"]),
     ("?contracts=broker-2", ["Active", "broker-1 · broker-2"]),
     ("?orders", ["Freeze", "broker-4", "CSRC", "in force"]),
-    ("?network", ["Votes and delays", " ms", "Simplex BFT", "CCDC", "Exchange market depository"]),
+    ("?network", ["Votes and delays", "Missed turns", " ms", "Simplex BFT", "CCDC", "Exchange market depository"]),
 )
 
 

@@ -1,5 +1,6 @@
 // The network: who keeps the ledger, since which epoch, and by which constants.
 
+import { at } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { account, text } from "../links.js";
@@ -11,6 +12,7 @@ export default async function ({ signal }) {
   const [status, network] = await Promise.all([get("status"), get("network")]);
   const validators = await section(t("validators"), () => get("validators"), sets, { wide: true });
   const nodes = await section(t("activity"), () => get("validators/activity"), activity, { wide: true, live: signal });
+  const present = !at() && await section(t("speed"), () => get("validators/health"), speed, { wide: true, live: signal });
   return {
     title: t("menu.network"),
     body: [
@@ -22,6 +24,7 @@ export default async function ({ signal }) {
       ]),
       h("div", { class: "sections" },
         nodes,
+        present,
         validators,
         block(t("registers"), table({
           caption: t("registers"),
@@ -63,6 +66,39 @@ function activity({ node, blocks, finalisations, lines }) {
         ],
       }))),
     h("p", { class: "why" }, t("activity.note", { count: number(blocks), node }), " ", finalisations > 0 && t("votes.note")),
+  ];
+}
+
+function speed({ node, unheard, latencies, performance }) {
+  const micros = (value) => (value < 10_000 ? t("duration.ms", { count: +(value / 1000).toFixed(2) }) : duration(value / 1000));
+  const column = (head, field, show) => ({ head, cell: (line) => (line[field] == null ? "–" : show(line[field])), number: true });
+  const state = (line) => {
+    if (unheard.includes(line.name)) return mark("bad", t("speed.unheard"));
+    if (line.skipped_as) return mark("warn", said("skipped", line.skipped_as));
+    return line.missed_turns == null ? "–" : mark("good", t("speed.leading"));
+  };
+  return [
+    table({
+      caption: t("speed"),
+      rows: performance,
+      columns: [
+        { head: t("name"), cell: (line) => text(line.name) },
+        column(t("speed.round_trip"), "round_trip_us", micros),
+        column(t("speed.lag"), "lag_blocks", number),
+        column(t("speed.missed"), "missed_turns", number),
+        { head: t("state"), cell: state },
+      ],
+    }),
+    latencies.length > 0 && table({
+      caption: t("speed.stage"),
+      rows: latencies,
+      columns: [
+        { head: t("speed.stage"), cell: (line) => said("latency", line.stage) },
+        column(t("speed.median"), "median_us", micros),
+        column(t("speed.p99"), "p99_us", micros),
+      ],
+    }),
+    h("p", { class: "why" }, t("speed.note", { node })),
   ];
 }
 
