@@ -78,7 +78,7 @@ def init(
         name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ())
     )
     place = token_of(module, token, {"--encrypt": encrypt}) if token or not member_token else None
-    excluded = {"--encrypt": encrypt, "--member-key": member_key}
+    excluded: dict[str, object] = {"--encrypt": encrypt, "--member-key": member_key}
     made = Institution.make(
         directory,
         card,

@@ -24,7 +24,6 @@ from p2pledger.client.access.remote import HOST
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, NodeRefused
 from p2pledger.client.api.index import connect_index
 from p2pledger.client.api.signing import policy_keys
-from p2pledger.engine.signers.retired import retired_path
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
@@ -110,7 +109,6 @@ class TenantRunner:
             try:
                 async with AsyncExitStack() as resources:
                     async with starting:
-                        self._take_rotated_key()
                         session = _connected(self._config.ledger, self.tenant.config.party, self.keypair)
                         market, accounts = await self._prepare(await resources.enter_async_context(session))
                     if self.failure is not None:
@@ -130,13 +128,6 @@ class TenantRunner:
             with suppress(BadConfiguration):  # The key may have been rotated while the tenant was away.
                 if (key := KeyFile.load(self.tenant.config.key).keypair).public_key != self.keypair.public_key:
                     self.keypair = key
-
-    def _take_rotated_key(self) -> None:
-        """Follow a rotation that happened without a client. Any other change of the file needs a reload."""
-        with suppress(BadConfiguration):
-            stored = KeyFile.load(path := self.tenant.config.key).keypair
-            if stored.public_key != self.keypair.public_key and retired_path(path, stored.public_key).exists():
-                self.keypair = stored
 
     async def _prepare(self, client: Client) -> tuple[Market, set[bytes]]:
         """Check the configuration against the ledger, and return the tenant's market and the accounts to follow.
