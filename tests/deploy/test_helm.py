@@ -230,8 +230,10 @@ def test_an_institution_founds_a_network_and_runs_every_service(plane: ControlPl
         pod.start("node")
         pod.await_probes("node")
         assert [pod.run("ls keys", name) for name in ("node", "web", "admin")] == ["", "", "Alpha.json\n"]
-        seen = pod.run("cat keys/* nodes/*/node.key; env | grep ^P2PLEDGER_P || true; ls -R /run", "export")
-        assert [seen.lower().count(word) for word in ("public_key", "seed", "encrypted", "passphrase")] == [2, 0, 0, 0]
+        for name, files in (("export", 2), ("web", 1), ("mintette", 1)):
+            seen = pod.run("grep -rh . keys nodes/*/node.key; env | grep ^P2PLEDGER_P || true; ls -R /run", name)
+            counts = [seen.lower().count(word) for word in ("public_key", "seed", "encrypted", "passphrase")]
+            assert counts == [files, 0, 0, 0]
         pod.run("p2pledger market define --asset EUR@CSD --kind money --decimals 2 --issuer Alpha --name Euro")
         other.healthy("Alpha")
         pod.start(*SERVICES)

@@ -21,7 +21,7 @@ from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.engine.directory.config import CONFIG_FILE, KEY_FILE, load_config, write_keypair
 from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
-from p2pledger.engine.signers.external import ExternalSigner
+from p2pledger.engine.server.reading_key import write_public_key, write_reading_key
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
@@ -132,25 +132,27 @@ def configure(listen: str, announced: dict[str, Any]) -> None:
 
 
 def write_public_keys(folder: Path) -> None:
-    """Write key files that cannot sign. The export sees them in place of the real ones."""
+    """Write key files that cannot sign. Services that only read see them in place of the real ones."""
     (folder / "keys").mkdir(exist_ok=True)
     places = {path: folder / "keys" / path.name for path in DIRECTORY.glob("keys/*.json")}
     for source, target in (places | {Institution.load(DIRECTORY).node_folder / KEY_FILE: folder / KEY_FILE}).items():
         key = KeyFile.load(source)
-        target.unlink(missing_ok=True)
-        KeyFile(key.name, ExternalSigner(command=["false"], public_key=key.keypair.public_key)).save(target)
+        write_public_key(target, key.name, key.keypair.public_key)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--listen", required=True)
     parser.add_argument("--pod", required=True)
+    parser.add_argument("--session-key", action="store_true")
     options = parser.parse_args()
     if "test_network" in PLAN:
         announced = {"address": prepare_test_member(int(options.pod.rpartition("-")[2]), has_node=True).address}
     else:
         announced = prepare_institution()
     configure(options.listen, announced)
+    if options.session_key:  # The services start together with the node.
+        write_reading_key(Institution.load(DIRECTORY).node_folder)
     if (MOUNTS / "public").exists():
         write_public_keys(MOUNTS / "public")
 

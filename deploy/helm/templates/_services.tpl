@@ -21,7 +21,7 @@ node:
   command:
     - sh
     - -c
-    - p2pledger node report-stop & trap 'kill $!; wait; exit' TERM; wait $! && exec p2pledger node run "$@"
+    - p2pledger node report-stop & trap 'kill $!; wait; exit' TERM; wait $! && exec p2pledger node run{{ if or $values.web.enabled $values.mintette.enabled }} --session-key{{ end }} "$@"
     - sh
   port: 7400
   metrics: 7401
@@ -45,7 +45,7 @@ web:
     {{- end }}
   port: 8080
   metrics: 7402
-  mounts: [hide-keys, web]
+  mounts: [hide-keys, public-node-key, web]
 {{- end }}
 {{- if $values.fix.enabled }}
 {{- $_ := required "fix.secret is required" $values.fix.secret }}
@@ -97,7 +97,7 @@ mintette:
     - --port=7501
   port: 7501
   metrics: 7406
-  mounts: [mintette, pin]
+  mounts: [hide-keys, public-node-key, mintette]
 {{- end }}
 {{- if $values.export.enabled }}
 {{- $out := print "--out=" (required "export.out is required" $values.export.out) }}

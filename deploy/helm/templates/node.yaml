@@ -29,9 +29,9 @@ spec:
       initContainers:
         - name: prepare
           {{- include "p2pledger.container" . | nindent 10 }}
-          command: [python3, /run/p2pledger/chart/prepare.py, "--listen=[::]:7400", "--pod=$(POD_NAME)"]
+          command: [python3, /run/p2pledger/chart/prepare.py, "--listen=[::]:7400", "--pod=$(POD_NAME)"{{ if and $isRunning (pick $services "web" "mintette") }}, --session-key{{ end }}]
           resources: {{ toJson $small }}
-          {{- $mounts := concat (list "chart" "ledgers") (ternary (list "public") list (hasKey $services "export")) }}
+          {{- $mounts := concat (list "chart" "ledgers") (ternary list (list "public") (empty (pick $services "web" "mintette" "export"))) }}
           {{- range $name, $_ := omit (include "p2pledger.secrets" . | fromYaml) "fix" "web" }}{{ $mounts = append $mounts $name }}{{ end }}
           {{- $pod := dict "name" "POD_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name")) }}
           {{- include "p2pledger.environment" (list . "prepare" $mounts (list $pod)) | nindent 10 }}

@@ -161,8 +161,9 @@ def join(
     for one in institution.contacts():
         if all(validators.signer_index(one.key) is None for validators in named):
             say(f"only this file says that {one.name!r} at {one.address} is a validator; the genesis does not name it")
+    own = {bytes.fromhex(card.member_key), *institution.retired_keys()}
     for founder in network.genesis.members:
-        if founder.name == card.name and card.member_key not in [key.hex() for key, _ in founder.policy.keys]:
+        if founder.name == card.name and own.isdisjoint(dict(founder.policy.keys)):
             say(f"warning: a founder with another key is called {card.name}; if that is not you, choose another name")
     _show("join", institution, as_json, genesis_hash=found.hex(), proposal=proposal and str(proposal))
     if not genesis_hash:
@@ -176,6 +177,9 @@ def run(
     verify: Annotated[bool, typer.Option("--verify", help="First check all stored blocks, as 'verify' does.")] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     metrics: MetricsOption = "",
+    session_key: Annotated[
+        bool, typer.Option("--session-key", help="Keep a session key, so that services can read without the node key.")
+    ] = False,
 ) -> None:
     """Run the node until Ctrl-C or SIGTERM. It reports its progress, and anything that it is waiting for."""
     from dataclasses import replace
@@ -198,7 +202,7 @@ def run(
     config = load_config(folder)
     for sentence in config.unused_setting_warnings():
         warn(f"config.json: {sentence}")
-    run_in_foreground(replace(config, metrics=metrics or config.metrics), say)
+    run_in_foreground(replace(config, metrics=metrics or config.metrics), say, keeps_session_key=session_key)
 
 
 @app.command()

@@ -13,7 +13,7 @@ import typer
 
 from p2pledger.cli.marks import note, stale_field
 from p2pledger.cli.output import say
-from p2pledger.cli.shared.local_node import check_current, ends_earlier
+from p2pledger.cli.shared.local_node import check_current, ends_earlier, reader_key
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -72,7 +72,6 @@ def selected(
     With ``is_followed`` the caller keeps reading new blocks, so the node need not be current now.
     """
     from p2pledger.client.access.consortium import load_genesis
-    from p2pledger.client.access.remote import load_consortium
     from p2pledger.cluster.index_folder import folder_of
     from p2pledger.engine.ledger.books import Books
     from p2pledger.market.index.past import Past
@@ -82,7 +81,6 @@ def selected(
 
     load_genesis(directory)  # It says best that there is no cluster.
     folder = folder_of(directory, node)
-    key = load_consortium(directory).keypair(reader).public_key if reader else b""
     with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
         is_of_the_present = not is_followed and not ends_earlier(past, last)
         if is_of_the_present:
@@ -96,7 +94,7 @@ def selected(
             say(f"{behind}; it catches up while its node runs")
             if is_of_the_present:
                 note(Staleness(folder.name, "index_behind", newest))
-        books = Books(past.index.at(newest))
+        books, key = Books(past.index.at(newest)), reader_key(directory, past, reader) if reader else b""
         named = _asset(books, asset) if asset else b""
         account = find_party(books, party) if party else b""
         end = _last(past, last, named[12:], final) if last else newest

@@ -1,4 +1,4 @@
-"""Asks a node on this machine whether it is current, for the commands that read its files."""
+"""For the commands that read a node's files: whether the node is current, and whose rights apply."""
 
 from __future__ import annotations
 
@@ -7,11 +7,33 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from p2pledger.cli.marks import note
+from p2pledger.cli.output import say
 
 if TYPE_CHECKING:
     from p2pledger.market.index.past import Past
 
 _WRITTEN_WITHIN_S: Final = 2.0
+
+
+def reader_key(directory: Path, past: Past, reader: str) -> bytes:
+    """Return the public key whose rights ``--as`` applies.
+
+    The institution's card counts too, since a service's sandbox hides the key files, or shows copies from its start.
+    """
+    from p2pledger.client.access.directory import is_institution
+    from p2pledger.client.access.institution import Institution
+    from p2pledger.client.access.remote import load_consortium
+
+    consortium = load_consortium(directory)
+    card = Institution.load(directory).card if is_institution(directory) else None
+    keys = [bytes.fromhex(card.member_key)] if card and card.name == reader and card.member_key else []
+    if not keys or reader in consortium.member_keys:
+        keys.insert(0, consortium.keypair(reader).public_key)
+    for key in keys:
+        if not past.reader(key, reader).is_withdrawn:
+            return key
+    say(f"warning: the key of {reader} here does not sign for it, and lacks its rights")
+    return keys[0]
 
 
 def ends_earlier(past: Past, last: str) -> bool:

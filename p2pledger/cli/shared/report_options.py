@@ -17,7 +17,7 @@ import typer
 from p2pledger.cli.marks import stale_field
 from p2pledger.cli.options import CsvOption, JsonOption, Target
 from p2pledger.cli.output import one_format, print_csv, say, table
-from p2pledger.cli.shared.local_node import check_current, ends_earlier
+from p2pledger.cli.shared.local_node import check_current, ends_earlier, reader_key
 from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -78,15 +78,12 @@ class Source:
 def opened(directory: Path, node: str, member: str, first: str, last: str) -> Iterator[Source]:
     """Open the files of a node with an index, running or not, with a member's or the operator's read access."""
     from p2pledger.client.access.consortium import load_genesis
-    from p2pledger.client.access.remote import load_consortium
     from p2pledger.cluster.index_folder import folder_of
-    from p2pledger.engine.directory.config import load_keypair
     from p2pledger.market.index.past import Past
     from p2pledger.oversight.reports.period import period_of, reading_at
 
     load_genesis(directory)  # Its error says that there is no cluster.
     folder = folder_of(directory, node)
-    keypair = load_consortium(directory).keypair(member) if member else load_keypair(folder)
     with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
         if not ends_earlier(past, last):
             check_current(folder, past)
@@ -98,7 +95,8 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
             raise P2PLedgerError(
                 what, hint="Let its node run and ask again, or give an earlier --at", code="index_behind"
             )
-        read = reading_at(past, height, past.reader(keypair.public_key, member))
+        key = reader_key(directory, past, member) if member else past.node_key
+        read = reading_at(past, height, past.reader(key, member))
         since = f"after height {after}, " if first else ""
         whose = "" if read.scope.reads_all else f"; only what {member} may read"
         say(f"{since}up to height {height}, {time_text(read.place.time_ms)}{whose}")

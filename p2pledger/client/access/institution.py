@@ -42,6 +42,7 @@ from p2pledger.engine.directory.restore_detection import mark_original
 from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.connection import Endpoint
 from p2pledger.engine.signers.passphrases import passphrase_for_new_key
+from p2pledger.engine.signers.retired import current_path
 from p2pledger.engine.storage.files import sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.genesis import Genesis
@@ -162,10 +163,20 @@ class Institution:
         return self.directory / "keys" / f"{self.card.name}.json"
 
     def import_member_key(self, path: Path) -> None:
-        """Copy a key file unchanged, encrypted or not. Raises InvalidInput if the key belongs to another member."""
-        if (owner := KeyFile.load(path).name) != self.card.name:
-            raise InvalidInput(f"this is the key of {owner}, not of {self.card.name}", where=str(path))
-        write_durably(self.member_key_file, path.read_bytes(), mode=0o600)
+        """Copy a key file unchanged, encrypted or not. Raises InvalidInput if the key belongs to another member.
+
+        A key that was rotated here is not copied: it would overwrite its successor, which may have no other copy.
+        """
+        if (key := KeyFile.load(path)).name != self.card.name:
+            raise InvalidInput(f"this is the key of {key.name}, not of {self.card.name}", where=str(path))
+        if key.keypair.public_key not in self.retired_keys():
+            write_durably(self.member_key_file, path.read_bytes(), mode=0o600)
+
+    def retired_keys(self) -> set[bytes]:
+        """Return the public member keys that ``keys rotate`` has replaced here."""
+        own = self.member_key_file
+        paths = (each for each in own.parent.glob("*.json") if each != own == current_path(each))
+        return {KeyFile.load(each).keypair.public_key for each in paths}
 
     def keypairs(self) -> list[Keypair]:
         """Return the institution's member key and node key, if it has them."""

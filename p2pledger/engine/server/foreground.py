@@ -32,7 +32,7 @@ _PRINTED_EVENT_PREFIXES: Final = (
 """The prefixes of the events that are printed, besides health, warnings and errors. The log has all events."""
 
 
-def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
+def run_in_foreground(config: ServerConfig, say: Callable[[str], None], *, keeps_session_key: bool = False) -> None:
     """Run a node until SIGTERM or SIGINT. Raises the errors of ``serve``, in a group."""
     compared: set[object] = set()
 
@@ -61,13 +61,17 @@ def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
     async def run() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(warnings.run)
-            await run_node()
+            await run_node(nursery)
             nursery.cancel_scope.cancel()
 
-    async def run_node() -> None:
+    async def run_node(background: trio.Nursery) -> None:
         async with trio.open_nursery() as nursery:
             server = await nursery.start(partial(serve, config, echo=echo, probe=runner.probe))
             runner.on_stop = server.stop
+            if keeps_session_key:
+                from p2pledger.engine.server.reading_key import renew_reading_key  # Other starts do not need it.
+
+                await background.start(renew_reading_key, config.directory, print_line)
             runner.notify_started()
 
     runner = Runner("node")  # `serve` opens the monitoring address, also for nodes that have no runner.

@@ -282,6 +282,11 @@ class Reader:
         """Return the party accounts that match the session's name and that the session's key can sign for."""
         return list(filter(self._signs_for, dict.fromkeys(self._named())))
 
+    @property
+    def is_withdrawn(self) -> bool:
+        """Whether the session's name is a party's, and its key does not sign for that party."""
+        return not self.parties() and any(self._books.account(each) is not None for each in self._named())
+
     def _all_because(self, state: Readable) -> str:
         if not is_closed(self._books):
             return "this network is open"

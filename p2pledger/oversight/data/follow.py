@@ -79,7 +79,7 @@ def follow(
     ``file_bytes``. With ``hold`` the node prunes nothing that the data set lacks, even after the export has ended.
     ``take_over`` replaces the writer of another node.
 
-    Raises InvalidInput ``other_export``, ``other_writer``, ``pruned`` or ``usage``. P2PLedgerError
+    Raises InvalidInput ``other_export``, ``other_writer``, ``no_key``, ``pruned`` or ``usage``. P2PLedgerError
     ``store_unavailable`` is raised only at the start; later the export yields ``Waiting`` and tries again.
     """
     if not (every_s >= _POLL_S and file_bytes > 0 and (first or 0) >= 0):

@@ -203,7 +203,11 @@ class Rounds:
         return self._description.height_of(table.name)
 
     def _source(self, first: int, last: int) -> Source:
-        return Source(self._past, replace(self._filters, first=first, last=last))
+        source = Source(self._past, replace(self._filters, first=first, last=last))
+        if source.scope and source.scope.is_withdrawn:  # The data set would lack these heights' rows for good.
+            what, hint = f"the export's key does not sign for {self._filters.reader}", "Start it with the current key"
+            raise InvalidInput(what, hint=hint, code="no_key")
+        return source
 
     def _day(self, height: int) -> int:
         height = max(height, 1)  # The time of a genesis may be years before the first block.

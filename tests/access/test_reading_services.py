@@ -1,0 +1,121 @@
+"""Services that only read, under the mounts of their systemd units, and across a rotation of the member's key."""
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import pytest
+import trio
+
+from p2pledger import KeyFile, sync
+from p2pledger.client.access.institution import Institution
+from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.server.reading_key import renew_reading_key
+from p2pledger.engine.signers import session_keys
+from tests.cli.commands import environment
+from tests.cluster.institutions.alerts import DEPLOY
+from tests.cluster.institutions.market import KEEPER, PATIENCE_S, eventually, issue_cash, market_in, pay
+from tests.cluster.institutions.test_services import INSTALLED, get
+
+pytestmark = pytest.mark.slow
+
+
+@contextmanager
+def unit(market, file, *options, command=""):
+    """Run a unit's commands in a mount namespace with its bound and inaccessible paths."""
+    text = (DEPLOY / f"{file}.service").read_text().replace("/var/lib/p2pledger", str(market.home / "A"))
+    text = re.sub(r"--metrics \S+", "", text.replace(INSTALLED, f"{sys.executable} -m p2pledger"))
+
+    def values(name):
+        return re.findall(f"^{name}=-?(.*)", text, re.MULTILINE)
+
+    steps = [f"mount -t tmpfs none {path}" for path in values("InaccessiblePaths")]
+    steps += [f"mount --bind {paths.replace(':', ' ')}" for paths in values("BindReadOnlyPaths")]
+    steps += [*values("ExecStartPre"), f"exec {command or values('ExecStart')[0]} {shlex.join(map(str, options))}"]
+    words = ["unshare", "--map-root-user", "--mount", "sh", "-ec", "\n".join(steps)]
+    with (
+        (market.home / f"{file}.out").open("wb") as log,
+        subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment()) as process,
+    ):
+        try:
+            yield process
+        finally:
+            process.terminate()
+
+
+@pytest.fixture(scope="module")
+def market(tmp_path_factory):
+    if subprocess.run(["sh", "-c", "unshare --map-root-user --mount true"], check=False).returncode:
+        assert os.environ.get("CI") != "true", "CI needs user namespaces"
+        pytest.skip("no user namespaces here")
+    with market_in(tmp_path_factory.mktemp("reading")) as market:
+        market.init("A", *KEEPER, "--index")
+        market.init("B", "--kind", "client", "--role", "broker")
+        market.found(["A", "B"])
+        with unit(market, "p2pledger"):
+            market.healthy("A")
+            issue_cash(market)
+            yield market
+
+
+@pytest.mark.parametrize("file", ["p2pledger-web", "p2pledger-export"])
+def test_a_reading_service_sees_no_key_that_transacts(market, file):
+    seeds = [each.seed.hex() for each in Institution.load(market.home / "A").keypairs()]
+    with unit(market, file, "-e", seeds[0], "-e", seeds[1], market.home / "A", command="grep -rl") as search:
+        assert (search.wait(PATIENCE_S), market.said(file)) == (1, "")
+
+
+def test_the_web_process_reaches_its_node_with_the_session_key(market):
+    address = market.address()
+    with unit(market, "p2pledger-web", "--port", 0, "--metrics", address):
+        eventually(lambda: get(address, "/ready")[0] == 200)
+
+
+async def test_the_session_key_is_renewed(market, monkeypatch, autojump_clock):
+    async def run_at_once(work, folder, **options):
+        work(folder)
+
+    folder, start_ms = market.home / "A/nodes/A", session_keys._now_ms()
+    monkeypatch.setattr(session_keys, "_now_ms", lambda: start_ms + int(1_000 * trio.current_time()))
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_at_once)  # The clock would jump while a thread works.
+    with trio.move_on_after(8 * 86_400):
+        await renew_reading_key(folder, pytest.fail)
+    assert session_keys.load(folder / "session.key", load_keypair(folder).public_key)
+
+
+def test_a_members_followed_export_loses_no_row_at_a_rotation(market):
+    parquet = pytest.importorskip("pyarrow.parquet")
+    options = "movements", "--as", "A", "--out", market.home / "lake"
+
+    def amounts():
+        files = (market.home / "lake").glob("movements/**/*.parquet")
+        return {abs(row["amount"]) for file in files for row in parquet.read_table(file).to_pylist()}
+
+    with sync.connect(market.home / "A") as ledger:
+        ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True).check()
+        ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
+    pay(market, "A", "A", "B", 3)
+    with unit(market, "p2pledger-export", *options, "--every", 1) as export:
+        eventually(lambda: 3 in amounts() or export.poll())
+        assert export.poll() is None, market.said("p2pledger-export")
+        market.at("A", "keys", "rotate", "--overlap", 0)
+        pay(market, "A", "A", "B", 5)
+        assert export.wait(PATIENCE_S) not in (0, 3)  # So systemd restarts it.
+        assert "does not sign for A" in market.said("p2pledger-export")
+    with unit(market, "p2pledger-export", *options, "--once") as export:
+        assert export.wait(PATIENCE_S) == 0, market.said("p2pledger-export")
+    assert {3, 5} <= amounts()
+
+
+def test_the_start_of_a_pod_keeps_a_rotated_key(market, tmp_path):
+    """The chart imports a relay's Secret, and joins its network again, at each start."""
+    file = Institution.load(market.home / "B").member_key_file
+    (secret := tmp_path / "member.json").write_bytes(file.read_bytes())
+    new = market.at("B", "keys", "rotate", "--overlap", 0)["public_key"]
+    Institution.load(market.home / "B").import_member_key(secret)
+    assert KeyFile.load(file).keypair.public_key.hex() == new
+    joined = market.tried("B", "node", "join", market.network)
+    assert (joined.code, "another key" in joined.talk) == (0, False)
