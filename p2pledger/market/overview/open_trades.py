@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.approvals.views import requests_of
 from p2pledger.market.features.settlement.breaks import Breaks, terms_of
@@ -70,7 +71,9 @@ class _Queue:
             return None
         own = {account: said for account, said in participants_of(read.books, key) if account in accounts}
         rival = self._breaks.rival(key, row) if row.counterparty in accounts else b""
-        actions = tuple([TradeAction(name, by) for by in own for name in _actions(row, by, own[by], rival)])
+        actions = tuple(
+            TradeAction(name, by, signer_of(read.books, by)) for by in own for name in _actions(row, by, own[by], rival)
+        )
         requests = tuple(sorted({each for side in (key, row.pair) for each in self._requests.get(side, ())}))
         is_in = {
             "breaks": near and is_ours,

@@ -14,10 +14,14 @@ QUEUES: Final = ("breaks", "affirm", "unmatched", "fails", "held", "cancellation
 
 @dataclass(frozen=True, slots=True)
 class TradeAction:
-    """A possible action of one of the party's accounts: affirm, affirm_separate, correct, hold, release or cancel."""
+    """A possible action of one of the party's accounts: affirm, affirm_separate, correct, hold, release or cancel.
+
+    ``signer`` is that account, or the broker of a customer's sub-account.
+    """
 
     action: str
     account: bytes
+    signer: bytes
 
 
 @dataclass(frozen=True, slots=True)

@@ -235,3 +235,24 @@ def test_clerks_pay_fees_and_approve_only_what_fits_the_hash(office, monkeypatch
                 clerk.picture("desk-approve")
                 assert clerk.sign().startswith(result)
         assert set(ledger.approval(request.id).line.signed) == set(KEYS.values())
+
+
+def test_clerks_act_for_a_customer_and_see_the_ledgers_terms(closed, office):
+    ledger, hers = closed.ledger(US), f"{US}/broker-3"
+    ledger.do("register_account", account=US, owner=US, custodian="CSDC", tier="broker", kind="omnibus").check()
+    ledger.do("open_sub_account", account=US, customer="broker-3").check()
+    sale = side(US, "A-1", 0, 0)[1] | {"by": hers, "leg_count": 1, "legs": [f"{hers},{THEM},{BOND},900"]}
+    made = ledger.do("instruct", **sale).check().made
+    repeat = "instruct", sale | {"legs": [f"{hers},{THEM},{BOND},2"]}
+    ledger.request_approval([repeat, ("cancel", {"instruction": made, "by": hers})])
+    with office(closed, []) as desk:
+        assert f"900 {BOND}" in desk.ann.queue("approvals", 1)
+        desk.ann.review("reject")
+        desk.ann.sign()
+        desk.ann.queue("open", 1)
+        assert f"900 {BOND}" in desk.ann.review("hold")
+        desk.ann.sign()
+        desk.ben.queue("approvals", 1)
+        desk.ben.review("approve")
+        assert desk.ben.sign() == "Executed: 1"
+        desk.ben.queue("held", 1)

@@ -32,13 +32,13 @@ const OPERATIONS = {
   cancel: ({ id }, by) => encodeOperation("cancel", { instruction: id, by }),
 };
 
-const actorsOf = (row, action) => row.actions.filter((each) => each.action === action).map((each) => each.account);
+const actorsOf = (row, action) => row.actions.filter((each) => each.action === action);
 
 async function act(action, rows) {
   if (!OPERATIONS[action]) return review(action, rows);
   const edited = action === "correct" ? await editTerms(rows.map((row) => row.terms)) : [];
   if (!edited) return false;
-  const steps = rows.flatMap((row, place) => actorsOf(row, action).map((by) => ({ by, operations: [OPERATIONS[action](row, by, edited[place])] })));
+  const steps = rows.flatMap((row, place) => actorsOf(row, action).map((each) => ({ by: each.signer, operations: [OPERATIONS[action](row, each.account, edited[place])] })));
   return review(action, [...Map.groupBy(steps, (step) => step.by)].map(([by, own]) => ({ by, steps: own.map((step, place) => ({ ...step, number: place + 1 })) })));
 }
 
@@ -51,7 +51,7 @@ async function readTrades(party, queue) {
     const { line, terms, theirs, actions } = trade;
     const accepting = theirs && theirs.legs.length === theirs.leg_count ? actorsOf(trade, "correct") : [];
     const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, ...terms.legs.flatMap((leg) => [leg.asset, leg.giver_name ?? leg.giver_owner, leg.taker_name ?? leg.taker_owner])];
-    return { ...trade, id: line.id, words: words.join(" "), actions: [...actions, ...accepting.map((each) => ({ action: "accept", account: each }))] };
+    return { ...trade, id: line.id, words: words.join(" "), actions: [...actions, ...accepting.map((each) => ({ ...each, action: "accept" }))] };
   });
   return { rows: sortedBy(rows, (row) => `${row.line.settle_day} ${nameOf(row.terms)}`), hasAllQueues: !all.more, isCut: Boolean(found.more) };
 }

@@ -61,10 +61,10 @@ export class Description {
       }
     }
     const created = new Map(all().filter((each) => each.name === "instruct").map(({ schema, fields }) => [taggedHash("ob1", [schema.code], bytesOf(fields.by + fields.salt)), fields]));
-    const known = await lookUp("instructions", all().map((each) => each.fields.instruction).filter((id) => !created.has(id)));
+    const known = await lookUp("instructions", all().map((each) => each.fields.instruction));
     for (const each of all()) {
       const { instruction, legs } = each.fields;
-      each.terms = created.get(instruction) ?? (known.has(instruction) ? termsOf(known.get(instruction)) : null);
+      each.terms = known.has(instruction) ? termsOf(known.get(instruction)) : created.get(instruction); // A repeated identifier is refused.
       if (each.name === "affirm" && (!each.terms || legsDigest(each.terms) !== legs)) Object.assign(each, { terms: null, problem: "unverified" });
       if (GOVERNANCE.includes(each.name)) each.problem = "governance";
     }
