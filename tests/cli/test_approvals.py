@@ -11,6 +11,7 @@ from p2pledger import sync
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.api.approvals import ApprovalQueue
 from p2pledger.client.api.client import Refused, TimedOut
+from p2pledger.client.api.drafts import Draft
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.approvals import AddApprovalStep
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
@@ -278,3 +279,45 @@ def test_an_approval_outlasts_a_file_draft_on_a_busy_network(tmp_path):
             while ledger.transfer("broker-2", "broker-3", CASH, 1).check().height <= expiry + 20:
                 pass
             assert ben.approve(ben.approval(request.id)).status == "executed"
+
+
+def test_a_step_is_described_by_the_terms_that_it_signs(cluster, tmp_path):
+    def legs(quantity):
+        return [f"{SELLER},{BUYER},{BOND},{quantity}"]
+
+    ledger, terms = cluster.ledger(), {"by": BUYER, "counterparty": SELLER, "own_reference": "B"}
+    terms |= {"trade_day": "2026-01-05", "settle_day": "2099-01-05", "origin": "party", "tolerance": 0, "leg_count": 1}
+    theirs = ledger.do("instruct", **terms, legs=legs(900)).check().made
+    affirm = (
+        "affirm",
+        {
+            "instruction": theirs,
+            "account": SELLER,
+            "legs": ledger.client.instruction(bytes.fromhex(theirs)).statement.digest.hex(),
+        },
+    )
+    with sync.connect(tmp_path / "ann") as ann, sync.connect(tmp_path / "ben") as ben:
+        repeat = ann.draft_of([payment(1), ("instruct", {**terms, "legs": legs(2)})])
+        assert f"delivers 900 {BOND}" in ann.request_approval([repeat, affirm]).descriptions[1]
+
+        request = ann.request_approval([affirm])
+        ledger.do("correct_instruction", instruction=theirs, by=BUYER, legs=legs(9)).check()
+        changed = ben.approval(request.id)
+        assert (changed.totals, "delivers" in changed.text()) == ((), False)
+        with pytest.raises(InvalidInput, match="step 1 "):
+            ben.approve(changed)
+
+
+def test_a_draft_is_queued_once_and_a_secret_never(cluster, clerks, tmp_path):
+    (ann, ben), file = clerks, tmp_path / "rent.draft"
+    ann("tx", "transfer", SELLER, BUYER, CASH, 1, "--draft", file)
+    request = ann("account", "approval", "prepare", file)["id"]
+    ben("account", "approval", "approve", request)
+    assert ben("account", "approval", "prepare", file)["id"] == request
+    assert ann("draft", "post", file, "--by", SELLER, "--for-approval")["id"] == request
+    with sync.connect(tmp_path / "ann") as ledger:
+        assert ledger.request_approval([Draft.load(file)]).id.hex() == request
+        with pytest.raises(InvalidInput, match="twice"):
+            ledger.request_approval([ledger.draft_of([payment(1)])] * 2)
+        with pytest.raises(InvalidInput, match="secret"):
+            ledger.request_approval([("fulfil_escrow", {"escrow": "11" * 32, "signers": [SELLER], "preimage": "22"})])

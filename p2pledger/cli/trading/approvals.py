@@ -144,11 +144,14 @@ def prepare(
     Example: p2pledger account approval prepare rent.draft fees.draft --note "month end" --deadline 8h
     """
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.approvals import unsigned_operations
+    from p2pledger.client.api.approvals import idempotency_key, unsigned_operations
     from p2pledger.client.api.drafts import Draft
 
+    drafts = [Draft.load(file) for file in files]
+    once = idempotency_key(drafts, once)
+
     async def build(client: Client) -> list[Sequence[Operation]]:
-        return [unsigned_operations(Draft.load(file), client) for file in files]
+        return [unsigned_operations(draft, client) for draft in drafts]
 
     remote, terms = RemoteNetwork(sending.directory), {"deadline": deadline, "note": note, "once": once}
     request_approval(remote, build, sending.node, sending.timeout, sending.as_json, **terms)

@@ -58,7 +58,7 @@ def post(
     import time
 
     from p2pledger.client.access.directory import ClusterState
-    from p2pledger.client.api.approvals import unsigned_operations
+    from p2pledger.client.api.approvals import idempotency_key, unsigned_operations
     from p2pledger.client.api.drafts import Draft
 
     draft, cluster = Draft.load(file), ClusterState.load(sending.directory)
@@ -67,7 +67,8 @@ def post(
         return unsigned_operations(draft, drafts.client)
 
     if for_approval:
-        _request(step, by, sending, sending.timeout, has_other_signers=bool(key or unsigned), deadline=deadline)
+        terms = {"deadline": deadline, "once": idempotency_key([draft])}
+        _request(step, by, sending, sending.timeout, has_other_signers=bool(key or unsigned), **terms)
         return
 
     async def run(drafts: PostedDrafts) -> PostedDraft:

@@ -1,6 +1,7 @@
 """Describes the steps of an approval request in business terms, for the library, the commands and the explorer.
 
-The words come from the operations. Only the terms of an instruction that a step refers to are the node's word.
+The words come from the operations. Only the terms of an instruction that a step refers to are the node's word,
+and those that it affirms are checked against its digest.
 """
 
 from __future__ import annotations
@@ -8,17 +9,18 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
+from itertools import chain
 
 from p2pledger.client.api.drafts import operation_rows
-from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import Operation, Transfer, decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, legs_digest, terms_digest
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalStepLine
-from p2pledger.primitives.responses.views import InstructionStatement, LegLine
+from p2pledger.primitives.responses.matching import InstructionTerms
+from p2pledger.primitives.responses.views import LegLine
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -44,10 +46,9 @@ class StepDescriber:
     """Describes steps. The caller first fills ``drafts`` and ``instructions`` with the ``referenced`` records."""
 
     def __init__(self, steps: Iterable[ApprovalStepLine]) -> None:
-        self._steps = {step: tuple(with_drafts_expanded(operations_of(step))) for step in steps}
+        self._steps = {step: operations_of(step) for step in steps}
         self.drafts: dict[bytes, Sequence[Operation]] = {}
-        self.instructions: dict[bytes, InstructionStatement] = {}
-        self.own_references: dict[bytes, str] = {}
+        self.instructions: dict[bytes, InstructionTerms] = {}
 
     def pending_operations(self) -> list[Operation]:
         """Return the operations of the pending steps, with those of the drafts that they post or sign."""
@@ -55,9 +56,15 @@ class StepDescriber:
 
     def referenced(self, field: str) -> set[bytes]:
         """Return the records that pending steps name in the field ``draft`` or ``instruction``, and do not create."""
-        operations = self.pending_operations()
-        created = {each.id for each in operations if isinstance(each, Instruct | PostDraft)}
-        return {getattr(each, field, b"") for each in operations} - created - {b""}
+        return {getattr(each, field, b"") for step in self._steps for each in self._on_existing(step)} - {b""}
+
+    def unverified(self) -> Iterator[int]:
+        """Yield the numbers of the pending steps that sign a draft or affirm terms which cannot be shown."""
+        for step in self._steps:
+            for each in self._on_existing(step):
+                is_unseen = hasattr(each, "draft") and not self.drafts.get(each.draft)
+                if is_unseen or (isinstance(each, Affirm) and not self._terms(each)):
+                    yield step.number
 
     def texts(self, names: Names) -> tuple[str, ...]:
         """Return each step in words."""
@@ -71,15 +78,40 @@ class StepDescriber:
         """Return the sums that the pending steps transfer, instruct or affirm."""
         amounts: dict[tuple[bytes, bytes, bytes], list[int]] = {}
         for operation in self.pending_operations():
-            affirmed = self.instructions.get(operation.instruction) if isinstance(operation, Affirm) else None
+            affirmed = self._terms(operation) if isinstance(operation, Affirm) else None
             for leg in affirmed.legs if affirmed else _legs_of(operation):
                 amounts.setdefault((leg.asset, leg.giver, leg.taker), []).append(leg.amount)
         return tuple([_total(Leg(a, b, asset, sum(x)), len(x), names) for (asset, a, b), x in sorted(amounts.items())])
 
-    def _operations(self, step: ApprovalStepLine) -> Iterator[Operation]:
+    def _transactions(self, step: ApprovalStepLine) -> Iterator[Sequence[Operation]]:
+        """Yield a step's own operations, and then those of each draft that it posts or signs."""
+        yield self._steps[step]
         for operation in self._steps[step]:
-            yield operation
-            yield from self.drafts.get(operation.draft, ()) if isinstance(operation, SignDraft) else ()
+            if isinstance(operation, PostDraft):
+                yield [*map(decode_operation, operation.operations)]
+            elif isinstance(operation, SignDraft):
+                yield self.drafts.get(operation.draft, ())
+
+    def _operations(self, step: ApprovalStepLine) -> Iterator[Operation]:
+        return chain.from_iterable(self._transactions(step))
+
+    def _on_existing(self, step: ApprovalStepLine) -> Iterator[Operation]:
+        """Yield a pending step's operations, except those about a record that their own transaction creates.
+
+        Another transaction may be refused because a record with its identifier, but with other terms, exists.
+        """
+        for operations in self._transactions(step) if step.status == "pending" else ():
+            created = {each.id for each in operations if isinstance(each, Instruct | PostDraft)}
+            yield from (x for x in operations if getattr(x, "instruction", getattr(x, "draft", b"")) not in created)
+
+    def _terms(self, operation: Operation) -> InstructionTerms | None:
+        """Return the terms of the instruction that an operation names, unless it affirms other ones."""
+        found = self.instructions.get(getattr(operation, "instruction", b""))
+        if found and isinstance(operation, Affirm):
+            legs = (Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in found.legs)
+            if legs_digest(legs, terms_digest(found.trade_day, found.settle_day, found.calendar)) != operation.legs:
+                return None
+        return found
 
     def _describe(self, operation: Operation, names: Names) -> str:
         name = operation_name(type(operation))
@@ -92,10 +124,12 @@ class StepDescriber:
         if isinstance(operation, Instruct):
             name = f"{name} {escape_invisible(operation.own_reference)}".strip()
             omitted |= _implied_fields(operation)
-        if found := self.instructions.get(getattr(operation, "instruction", b"")):
+        if found := self._terms(operation):
             legs = ", ".join(_leg_text(leg, names) for leg in found.legs)
-            name = f"{name} {escape_invisible(self.own_references.get(found.line.id) or found.line.reference)}".strip()
-            terms.append(f"{'so far ' * bool(terms)}({legs}, on {day_text(found.line.settle_day)})")
+            name = f"{name} {escape_invisible(found.own_reference or found.reference)}".strip()
+            terms.append(f"{'so far ' * bool(terms)}({legs}, on {day_text(found.settle_day)})")
+        elif isinstance(operation, Affirm) and operation.instruction in self.instructions:
+            terms.append("THE TERMS HAVE CHANGED")
         rows = [] if isinstance(operation, Transfer) else operation_rows([operation], names)[1:]
         terms += [f"{label.strip()} {value}" for label, value in rows if label.split()[0] not in omitted]
         return f"{name}: {', '.join(terms)}"

@@ -29,6 +29,7 @@ from p2pledger.client.api.references import resolve_identifier
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
+from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -47,6 +48,7 @@ from p2pledger.primitives.market.approvals import (
     to_bitmap,
 )
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
@@ -152,9 +154,7 @@ class ApprovalQueue:
                     if kind == "draft":
                         describer.drafts[each] = (await drafts.get(each)).operations
                     else:
-                        describer.instructions[each] = (await self.client.instruction(each)).statement
-                        terms = (await self.client.instruction_terms(each)).statement
-                        describer.own_references[each] = terms.own_reference
+                        describer.instructions[each] = (await self.client.instruction_terms(each)).statement
                 except RequestFailed as error:
                     if error.code not in (f"unknown_{kind}", "retired", "not_entitled"):
                         raise
@@ -175,6 +175,9 @@ class ApprovalQueue:
         ``content`` identifies the call for ``once``. The default is a digest of the operations. ``who`` names the
         only signer to consider.
         """
+        if any(isinstance(x, FulfilEscrow) and x.preimage for each in transactions for x in with_drafts_expanded(each)):
+            what = "a request would publish the hash lock's secret before it claims the escrow"
+            raise InvalidInput(what, hint="Have your colleagues sign a draft file", code="usage")
         signers = [
             (await self._read(partial(self.client.signers, encode_operations(each)))).statement.accounts
             for each in transactions
@@ -245,8 +248,8 @@ class ApprovalQueue:
             raise InvalidInput(f"the request is {line.status}", why=escape_invisible(line.reason), code=code)
         if line.status == "waiting":
             describer = await self._read(partial(self._look_up, pending))
-            if not all(map(describer.drafts.get, describer.referenced("draft"))):
-                what = "a step answers a draft that has ended or cannot be read"
+            if number := next(describer.unverified(), 0):
+                what = f"step {number} answers a draft or trade that has ended, has changed or cannot be read"
                 raise InvalidInput(what, hint="Reject that step first", code="unseen_draft")
             await self._read(partial(self.confirm, self.client, describer.pending_operations()))
             decision = DecideApproval(line.id, line.by, True, _bitmap(step.number for step in pending))
@@ -331,6 +334,14 @@ def unsigned_operations(draft: Draft, client: Client) -> Sequence[Operation]:
     return draft.transaction.operations
 
 
+def idempotency_key(steps: Sequence[object], once: str = "") -> str:
+    """Return a request's key. A draft settles at most once, so a request of drafts has a key by default."""
+    drafts = [each.id for each in steps if isinstance(each, Draft)]
+    if len(set(drafts)) < len(drafts):
+        raise InvalidInput("a draft is given twice", code="usage")
+    return once or (b"".join(sorted(drafts)).hex() if len(drafts) == len(steps) else "")
+
+
 class ApprovalCalls(LedgerBase):
     """The methods of ``Ledger`` for four-eyes approval."""
 
@@ -347,7 +358,7 @@ class ApprovalCalls(LedgerBase):
         """Prepare and sign steps with one of an account's keys, for its other keys to approve.
 
         A step is the name and the fields that ``do`` takes, or an unsigned draft. Repeating the call with the same
-        ``once`` returns the first request. Raises ``Refused``.
+        ``once``, or else with the same drafts, returns the first request. Raises ``Refused``.
         """
         transactions, content = [], sha256()
         for step in steps:
@@ -358,8 +369,9 @@ class ApprovalCalls(LedgerBase):
                 build = partial(self._build_operations, self._normalise_operations([step]))
                 transactions.append(await self._read_with_retry(build))
                 content.update(request_digest([step]))
-        queue = await self._approval_queue(timeout_s)
-        return await queue.prepare(transactions, self._now_ms, deadline, note, once, content.digest())
+        queue, once = await self._approval_queue(timeout_s), idempotency_key(steps, once)
+        digest = b"" if all(isinstance(step, Draft) for step in steps) else content.digest()
+        return await queue.prepare(transactions, self._now_ms, deadline, note, once, digest)
 
     @checks_arguments
     async def approvals(self, who: str, *, ended: bool = False) -> list[ApprovalRequest]:

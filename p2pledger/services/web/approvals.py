@@ -90,7 +90,7 @@ def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDe
             describer.drafts[each] = operations_of(look.view("posted_draft", each))
     for each in describer.referenced("instruction"):
         with suppress(InvalidInput):
-            describer.instructions[each] = look.view("instruction", each)
+            describer.instructions[each] = look.view("instruction_terms", each)
     return describer
 
 
