@@ -84,7 +84,7 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
         assert programs() == runs
         first, *others = cluster.nodes
         steps = [(first, REPOSITORY), (first, earlier), (first, REPOSITORY), *((name, REPOSITORY) for name in others)]
-        market = Market(cluster, (len(steps) + 4) * TRADES_A_STEP)
+        market = Market(cluster, (len(steps) + 5) * TRADES_A_STEP)
         await open_world(cluster, market.world, timeout_s=PATIENCE_S)
         await wait_for_snapshots(market)
 
@@ -100,6 +100,11 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
 
             await market.settle(TRADES_A_STEP, replace_program)
             assert programs() == runs
+            if name == others[0] and commit == "c7905d87":  # Two nodes skip a slow leader, and a third waits for it.
+                for other in cluster.nodes[:-1]:
+                    cluster.delay(others[-1], other, 250)
+                await market.settle(TRADES_A_STEP)
+                cluster.heal()
             if name == first:
                 await check_warning(cluster, commit, [name for name in runs if runs[name] == earlier])
         await market.settle(TRADES_A_STEP)

@@ -69,11 +69,13 @@ class Cut:
 
     side: frozenset[str]
     direction: str = "both"
+    only: str = ""
+    """If set, the only endpoint from which ``side`` is cut off."""
 
     def stops(self, source: str, target: str) -> bool:
         """Return whether a frame from source to target is held back."""
         leaves = source in self.side
-        if leaves == (target in self.side):
+        if leaves == (target in self.side) or self.only not in ("", source, target):
             return False
         return self.direction == "both" or (self.direction == "out") == leaves
 
@@ -105,6 +107,8 @@ class Weather:
     places: Mapping[str, str] = field(default_factory=dict)
     """The manifest's name for each simulated node that the manifest covers."""
     _uplinks: dict[str, Uplink] = field(default_factory=dict)
+    line_delays_us: dict[str, int] = field(default_factory=dict)
+    """By name: the time added to each frame from or to that node."""
 
     def lane(self, source: str, target: str) -> Lane:
         """Create one direction of a new session, shaped by the manifest if it covers both nodes."""
@@ -116,11 +120,12 @@ class Weather:
 
     def arrival_us(self, lane: Lane, source: str, target: str, now_us: int, size_bytes: int) -> int:
         """Queue a frame in a lane, and return its arrival time."""
+        line_us = self.line_delays_us.get(source, 0) + self.line_delays_us.get(target, 0)
         if lane.link is None:
             sending_us, travel_us = self.sending_us(source, target, size_bytes), self.travel_us(source, target)
-            return lane.schedule(now_us, size_bytes, sending_us, travel_us)
+            return lane.schedule(now_us, size_bytes, sending_us, travel_us + line_us)
         passage = lane.link.send(now_us, size_bytes)
-        more_us = (self.stretch - 1) * lane.link.shape.latency_us
+        more_us = line_us + (self.stretch - 1) * lane.link.shape.latency_us
         rates = [self.slow[place] for place in (source, target) if place in self.slow]
         if rates:
             more_us += size_bytes * 1_000 // min(rates)
@@ -143,7 +148,9 @@ class Weather:
 
     def is_across(self, cut: Cut, one: str, other: str) -> bool:
         """Return whether a partition separates two endpoints, in either direction."""
-        return (one in cut.side) != (other in cut.side) and one not in self.bridges and other not in self.bridges
+        return (
+            (cut.stops(one, other) or cut.stops(other, one)) and one not in self.bridges and other not in self.bridges
+        )
 
     def latency(self, one: str, other: str) -> int:
         """Return the mean one-way delay between two endpoints, in microseconds."""

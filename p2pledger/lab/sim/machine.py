@@ -53,12 +53,14 @@ from p2pledger.engine.network.effects import (
     TimerFired,
     TraceMark,
 )
+from p2pledger.engine.network.events import SignerAvailable
 from p2pledger.engine.network.tracing import TraceEvent
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.evidence import ClockReading, Evidence, FinalClaim, RootClaim, VoteSent
 from p2pledger.lab.sim.links import Lane
 from p2pledger.lab.sim.random_streams import stream
+from p2pledger.lab.sim.signer import SimulatedSigner
 from p2pledger.lab.sim.trace import Trace
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import (
@@ -220,6 +222,9 @@ class Machine:
     _clock_error_ms: int = 0
     _told_error_ms: int = 0
     """The error of the Unix clock at the peer's last reading of it, in milliseconds."""
+    job_delay_us: int = 0
+    """The time added to every job, so that the machine lags behind."""
+    signer: SimulatedSigner = field(default_factory=SimulatedSigner)
 
     def __post_init__(self) -> None:
         self._chance = stream(self.world.seed, "machine", self.name)
@@ -252,6 +257,11 @@ class Machine:
         self._clock_error_ms = error_ms
         self._happen(ClockSet(error_ms))
 
+    def set_signer(self, *, is_away: bool) -> None:
+        self.signer.is_away = is_away
+        if not is_away:
+            self._happen(SignerAvailable())
+
     def refusal_of(self, stranger: Identity) -> tuple[str, str] | None:
         assert self.peer is not None, "a machine that is down was asked"
         return self.peer.admit(stranger)
@@ -265,7 +275,7 @@ class Machine:
             return
         self.incarnation += 1
         try:
-            self.peer = self.world.build(self.name, self.keypair, self.disk, self.disk.recovery())
+            self.peer = self.world.build(self.name, self.signer.wrap(self.keypair), self.disk, self.disk.recovery())
         except Exception as error:
             self._fail(error)
             return
@@ -570,6 +580,9 @@ class Machine:
         return count
 
     def _compute_inline(self, effect: Compute) -> None:
+        if self.job_delay_us:
+            self._compute(effect)
+            return
         try:
             self._inbox.append(Computed(effect.job, effect.run()))
         except Exception as error:
@@ -605,7 +618,7 @@ class Machine:
 
         if self._chance.randrange(2):
             world.at(start_us, lambda: void(run()))
-        world.at(start_us + cost_us, finish)
+        world.at(start_us + cost_us + self.job_delay_us, finish)
 
     def _search(self, effect: Compute, hashes: Callable[[Any], int]) -> None:
         """Run a proof-of-work search at once, and deliver its result when this machine would have finished it."""

@@ -315,6 +315,14 @@ class Run:
                     machines[0].pause(fault.end_us - fault.begin_us)
                 case "slow disk":
                     machines[0].sync_us = fault.amount
+                case "slow line":
+                    weather.line_delays_us[fault.places[0]] = fault.amount
+                case "cut link":
+                    world.cut(number, Cut(frozenset(fault.places[:1]), only=fault.places[1]), reset=fault.amount == 1)
+                case "lagging":
+                    machines[0].job_delay_us = fault.amount
+                case "no signer":
+                    machines[0].set_signer(is_away=True)
                 case "late":
                     pass
                 case _:
@@ -337,8 +345,14 @@ class Run:
                     for machine in machines:
                         machine.spare()
                         machine.start()
-                case "partition" | "one-way" | "flapping":
+                case "partition" | "one-way" | "flapping" | "cut link":
                     world.heal(number)
+                case "slow line":
+                    weather.line_delays_us.pop(fault.places[0], None)
+                case "lagging":
+                    machines[0].job_delay_us = 0
+                case "no signer":
+                    machines[0].set_signer(is_away=False)
                 case "storm":
                     weather.loss_per_million = weather.reset_per_million = 0
                 case "surge":
@@ -443,6 +457,7 @@ class Run:
             if not self.world.run_until(min(time_us, self.world.now_us + _SLICE_US), most_events=_MOST_EVENTS):
                 return False
             self._look_at_bounds()
+            self._record_skipped_leaders()
         return True
 
     @staticmethod
@@ -473,6 +488,18 @@ class Run:
         if self.evidence.is_modelled and machine.peer is not None and machine.peer.final_version.count(Table.DUE):
             return False
         return block is None or not msgpack.unpackb(block)[1]
+
+    def _record_skipped_leaders(self) -> None:
+        """Count the reasons for which leaders are skipped, and check that they hold less than a third of the weight."""
+        for machine in self.honest:
+            if isinstance(machine.peer, Peer):
+                node = machine.peer.node
+                skipped = {key: each for key, each in node.leader_reports.items() if each.is_skipped}
+                skipped.pop(machine.keypair.public_key, None)
+                self.evidence.reached.update(f"skipped leader: {each.reason}" for each in skipped.values())
+                weight = sum(member.weight for member in node.validators.members if member.key in skipped)
+                if weight and 3 * weight >= node.validators.total_weight:
+                    self.evidence.breaches.append(("progress", machine.name, "it skips a third of the weight"))
 
     def _look_at_bounds(self) -> None:
         for machine in self.honest:

@@ -47,6 +47,15 @@ FAULTS: Final = (
     "late",
     "leave",
 )
+DEGRADATIONS: Final = {
+    "slow line": (50_000, 400_000),
+    "slow disk": (100_000, 500_000),
+    "cut link": (0, 1),
+    "lagging": (100_000, 300_000),
+    "no signer": (0,),
+}
+"""The faults of a half-working validator, with their amounts (``Scenario.with_degradations``)."""
+_DEGRADED_US: Final = 15_000_000
 LOSES_SEAT: Final = ("wipe", "leave", *LOSES_VOTES)
 """The faults after which a validator never votes again."""
 ROUTINGS: Final = {"by distance": None, "wire version 1": None, **{routing.value: routing for routing in Routing}}
@@ -86,6 +95,8 @@ class Fault:
     all delays are ``amount`` times as long. duplicates: ``amount`` frames in a million come twice. slow: ``amount``
     bytes per millisecond.
     pause: the process stands still. slow disk: a sync takes ``amount`` microseconds.
+    slow line: each frame takes ``amount`` microseconds longer; lagging: each job does. cut link: as partition, between
+    two nodes only. no signer: nothing can be signed.
     ``lab.sim.storage_faults`` has the further kinds of real storage.
     """
 
@@ -177,6 +188,22 @@ class Scenario:
         """The names of all nodes, including twins."""
         twins = tuple(twin_of(name) for name, kind in self.villains if kind == TWINS)
         return (*(f"node-{index}" for index in range(self.validators)), *twins)
+
+    def with_degradations(self) -> Scenario:
+        """Add one or two half-working validators, for long enough that they are skipped. Simplex only."""
+        chance, names = stream(self.seed, "degradations"), self.names[: self.validators]
+        honest = [name for name in names if name not in dict(self.villains)]
+        if len(honest) < 2:
+            return self
+        longer = replace(self, duration_us=max(self.duration_us, _DEGRADED_US))
+        # A node on real storage reads its key from a file.
+        kinds = [kind for kind in DEGRADATIONS if kind != "no signer" or not self.real_storage]
+        added = []
+        for kind in chance.sample(kinds, chance.choice((1, 1, 2))):
+            begin_us, end_us = chance.randrange(1_000_000), chance.randrange(longer.healed_us // 2, longer.healed_us)
+            places = tuple(chance.sample(honest, 2 if kind == "cut link" else 1))
+            added.append(Fault(kind, begin_us, end_us, places, chance.choice(DEGRADATIONS[kind])))
+        return replace(longer, faults=(*self.faults, *added))
 
     @classmethod
     def draw(

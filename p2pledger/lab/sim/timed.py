@@ -9,7 +9,7 @@ A turn or a job takes the processor time that the real code has just used, so no
 or their costs. Sockets and the disk are not real: ``Costs`` has their prices. Because the charges are measured, two
 runs differ slightly, unlike those of the seeded world.
 
-Nothing fails, unless a validator is given a filter for what it sends (``TimedValidator.tamper``).
+Nothing fails, unless a validator is given a fault (``set_fault``) or a filter for what it sends (``tamper``).
 """
 
 from __future__ import annotations
@@ -17,10 +17,11 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.network.effects import (
     CLIENT,
     VALIDATOR,
@@ -40,6 +41,7 @@ from p2pledger.engine.network.effects import (
     Started,
     TimerFired,
 )
+from p2pledger.engine.network.events import SignerAvailable
 from p2pledger.engine.network.frames import HEADER_BYTES
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.peer import Peer
@@ -49,6 +51,7 @@ from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.machine import INLINE_US
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.schedule import Schedule
+from p2pledger.lab.sim.signer import SimulatedSigner
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Settled, Submit, Submitted, decode_message
 from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, BatchRecord, Record, must_be_durable
@@ -185,7 +188,10 @@ class TimedValidator:
         self._cores = cores
         self._chance = stream(network.seed, "disk", name)
         self._disk = Disk()
-        self.peer = Peer(network.genesis, keypair, name=name, archive=self._disk)
+        self._signer = SimulatedSigner()
+        self._slow_sync_us = self._slow_execution_us = self._slow_line_us = 0
+        self._is_hung = False
+        self.peer = Peer(network.genesis, self._signer.wrap(keypair), name=name, archive=self._disk)
         self._routes: dict[int, _Route] = {}
         self._closed: set[int] = set()
         self._inbox: deque[Event] = deque([Started()])
@@ -208,6 +214,58 @@ class TimedValidator:
         self._closed.discard(session)
         self._inbox.append(SessionOpened(session, identity, is_dialled))
         self._network.after(0, self._wake)
+
+    def set_fault(self, kind: str, delay_ms: int = 0, *, is_active: bool = True) -> None:
+        """Begin or end a fault. Raises ValueError for an unknown kind.
+
+        ``dead`` closes all sessions with validators, and ``cut`` the first. ``hung`` handles no events, ``observing``
+        casts no votes, and ``no-signer`` cannot sign. ``delay_ms`` applies to each sync (``disk``), signature
+        (``signer``), executed block (``lagging``) or message in either direction (``line``).
+        """
+        network, delay_us = self._network, 1_000 * delay_ms * is_active
+        ends = [
+            (end, session, route, route.peer)
+            for end in network.validators
+            for session, route in end._routes.items()
+            if route.peer is not None and self in (end, route.peer)
+        ]
+        match kind:
+            case "dead" | "cut":
+                first = next(each for each in network.validators if each is not self)
+                for end, session, route, other in ends:
+                    if kind == "cut" and first not in (end, other):
+                        continue
+                    if is_active:
+                        end._inbox.append(SessionClosed(session))
+                        network.after(0, end._wake)
+                    else:
+                        end.open(session, other.identity, route, is_dialled=end is self)
+            case "line":
+                more_us, self._slow_line_us = delay_us - self._slow_line_us, delay_us
+                for _, _, route, _ in ends:
+                    if (link := route.link) is None:
+                        raise ValueError("a slow line needs a topology with latency")
+                    link.shape = replace(link.shape, latency_us=link.shape.latency_us + more_us)
+            case "hung":
+                self._is_hung = is_active
+            case "disk":
+                self._slow_sync_us = delay_us
+            case "lagging":
+                self._slow_execution_us = delay_us
+            case "signer":
+                self._signer.delay_us = delay_us
+            case "no-signer":
+                self._signer.is_away = is_active
+                if not is_active:
+                    self._inbox.append(SignerAvailable())
+            case "observing" if is_active:
+                self.peer.node.withhold_votes()
+            case "observing":
+                self.peer.apply_effects(self.peer.node.release_votes(self.peer.now_ms))
+                self._inbox.append(TimerFired())
+            case _:
+                raise ValueError(f"no fault is called {kind!r}")
+        network.after(0, self._wake)
 
     def disconnect(self, duration_us: int) -> None:
         """Close the sessions with all other validators for a time."""
@@ -236,7 +294,7 @@ class TimedValidator:
 
     @property
     def _has_work(self) -> bool:
-        return bool(self._inbox or self._delayed) or self._is_commit_due
+        return not self._is_hung and (bool(self._inbox or self._delayed) or self._is_commit_due)
 
     @property
     def _is_commit_due(self) -> bool:
@@ -251,6 +309,9 @@ class TimedValidator:
                 self._network.after(0, self._delayed.popleft())
             if self._inbox:
                 yield from self._work(self._turn())
+            if self._signer.waited_us:
+                yield partial(self._network.after, self._signer.waited_us)
+                self._signer.waited_us = 0
             while self._jobs and self._workers < _WORKERS:
                 self._workers += 1
                 resume(self._worker_thread(self._jobs.popleft()))
@@ -274,6 +335,8 @@ class TimedValidator:
         yield from self._cores.spend(used_us)
         self._cores.release()
         self._workers -= 1
+        if self._slow_execution_us and isinstance(result, Outcome):
+            yield partial(self._network.after, self._slow_execution_us)
         self._inbox.append(Computed(job.job, result))
         self._wake()
 
@@ -328,7 +391,7 @@ class TimedValidator:
                         network.at(self._commit_by_us, self._wake)
                     self._records += records
                     self._has_vote |= must_be_durable(records)
-                case Compute() if effect.cost_us < INLINE_US:
+                case Compute() if effect.cost_us < INLINE_US and not self._slow_execution_us:
                     self._inbox.append(Computed(effect.job, effect.run()))
                 case Compute():
                     self._jobs.append(effect)
@@ -364,7 +427,7 @@ class TimedValidator:
         self._to_transfer_us += costs.transfer_us + size_bytes * costs.transfer_byte_ns / 1_000
         yield from self._work(costs.commit_us + size_bytes * costs.commit_byte_ns / 1_000)
         self._cores.release()
-        wait_us = self._chance.choice(costs.sync_waits_us)
+        wait_us = self._slow_sync_us or self._chance.choice(costs.sync_waits_us)
         self.usage.commits_us += costs.commit_us + costs.transfer_us + wait_us
         wait_us += round(size_bytes * costs.sync_byte_ns / 1_000)
         self.usage.sync_us += wait_us

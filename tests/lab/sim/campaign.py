@@ -16,7 +16,7 @@ from textwrap import fill
 
 from p2pledger.lab.sim.campaign import Orders, Progress, campaign
 from p2pledger.lab.sim.evidence import Violation
-from p2pledger.lab.sim.scenario import FAULTS
+from p2pledger.lab.sim.scenario import DEGRADATIONS, FAULTS
 from p2pledger.lab.sim.storage_faults import EXPECTED, USUAL
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.schema.forms import operation_name
@@ -34,7 +34,8 @@ _PROGRESS_S = 30
 def expected(seeds: int) -> tuple[list[str], int]:
     """Return the names that so many seeds must reach, and the number of different operations that they must apply."""
     if seeds >= LONG:
-        return [*_CHANGES, *(f"fault: {kind}" for kind in FAULTS), *EXPECTED, "check: idle"], 170
+        faults = [f"fault: {kind}" for kind in (*FAULTS, *DEGRADATIONS)]
+        return [*_CHANGES, *faults, "skipped leader: slow", "skipped leader: not_voting", *EXPECTED, "check: idle"], 170
     return ([_UPGRADE, *USUAL], 100) if seeds >= SHORT else ([], 0)
 
 

@@ -62,6 +62,8 @@ def draw_scenario(seed: int) -> Scenario:
     """Return the network and the faults of a seed. A third of the seeds begin before the newest gates."""
     rules = max(gate.since for gate in Gate) - 1 if seed % 3 == 1 else NEWEST_RULES
     drawn = Scenario.draw(seed, business=False, real_storage=seed % REAL_STORAGE_EVERY == 0, rules=rules)
+    if seed % 4 >= 2:
+        drawn = drawn.with_degradations()
     return replace(drawn, orders=0, offers=0, idle_s=300, bound_s=5 * drawn.bound_s)
 
 

@@ -1,0 +1,156 @@
+"""Whole nodes in the timed simulator skip a half-working validator, serve its clients and take it back."""
+
+import pytest
+
+from p2pledger.engine.network import routes
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.predict.placement import names_of
+from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
+from p2pledger.lab.sim.timed import Costs
+from p2pledger.primitives.chain.messages import VoteMessage, decode_message
+from p2pledger.primitives.chain.votes import Vote, VoteKind
+from tests.sizes import sized
+
+pytestmark = pytest.mark.slow
+RATE = sized(3, full=50)
+LAN = "[network]\nlatency_ms = 0.5\n"
+
+
+def start(links=LAN, **parameters):
+    setup = Setup(4, Topology.parse(links), {"block_interval_ms": 20, **parameters})
+    trial = Trial(setup, Costs(sync_waits_us=(1_000,)), Silent(), meter_ns=lambda: 0)
+    trial.network.run_until(trial.network.now_us + 3_000_000)
+    return trial, trial.network.validators
+
+
+def trade(trial, seconds, rate=RATE, origins=3):
+    """Return the longest latency."""
+    return trial.offer(rate, seconds, 0, origins=origins, limit_s=30).latencies_ms[-1]
+
+
+def reports(validators, subject):
+    return [each.peer.node.leader_reports[subject.identity.node_key] for each in validators if each is not subject]
+
+
+def keeps_turns(trial, subject, seconds=2):
+    counts = trial.network.validators[0].peer.node.proposal_counts.by_key
+    before = counts.get(subject.identity.node_key, {}).copy()
+    trade(trial, seconds)
+    changed = {name for name, count in counts[subject.identity.node_key].items() if count != before.get(name, 0)}
+    return changed == {"proposed"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "delay_ms", "reason"),
+    [
+        ("dead", 0, "not_voting"),
+        ("hung", 0, "not_voting"),
+        ("observing", 0, "not_voting"),
+        ("no-signer", 0, "not_voting"),
+        ("disk", 100, "slow"),
+        ("line", 400, "slow"),
+        ("signer", 100, "slow"),
+        ("lagging", 1_500, "lagging"),
+    ],
+)
+def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason):
+    trial, validators = start()
+    faulty = validators[3]
+    faulty.set_fault(kind, delay_ms)
+    trade(trial, 8)
+    assert trade(trial, 2) < 120
+    assert [(each.is_skipped, each.reason) for each in reports(validators, faulty)] == [(True, reason)] * 3
+    assert all(each.missed_turns for each in reports(validators, faulty))
+    faulty.set_fault(kind, is_active=False)
+    trade(trial, 30, rate=0.25)
+    assert not any(each.is_skipped for each in reports(validators, faulty))
+    assert keeps_turns(trial, faulty)
+
+
+@pytest.mark.parametrize(("kind", "delay_ms"), [("line", 400), ("disk", 100), ("observing", 0)])
+def test_a_skipped_validators_clients_are_served_in_later_epochs_too(kind, delay_ms):
+    trial, validators = start(epoch_blocks=10)
+    validators[3].set_fault(kind, delay_ms)
+    trade(trial, 8)
+    trial.network.clients.reverse()
+    assert trade(trial, 2, origins=1) < 4 * delay_ms + 120
+    assert all(each.is_skipped for each in reports(validators, validators[3]))
+
+
+def test_a_slow_collector_is_skipped_when_views_overlap(monkeypatch):
+    """Its proposal then arrives together with the certificate that opens its view."""
+    monkeypatch.setattr(routes, "MANY_VALIDATORS", 4)
+    trial, validators = start()
+    validators[3].set_fault("line", 220)
+    trade(trial, 3, rate=30)
+    assert trade(trial, 0.5, rate=30) < 120
+
+
+def test_a_cut_link_costs_no_timeout_and_no_turn():
+    trial, validators = start(epoch_blocks=10)
+    validators[3].set_fault("cut")
+    trade(trial, 0.5, rate=50)
+    assert trade(trial, 3, origins=4) < 120
+    assert keeps_turns(trial, validators[3])
+
+
+def test_a_healthy_distant_validator_keeps_its_turns():
+    *near, far = names_of(4)
+    trial, validators = start(f"[regions.frankfurt]\nnodes = {near}\n[regions.tokyo]\nnodes = {[far]}\n")
+    assert trade(trial, 4, rate=10) > 150
+    assert {(each.missed_turns, each.is_skipped) for each in reports(validators, validators[3])} == {(0, False)}
+
+
+def test_a_validator_whose_route_became_longer_regains_its_turns():
+    trial, validators = start()
+    validators[3].set_fault("line", 80)
+    trade(trial, 2, rate=10)
+    assert all(each.is_skipped for each in reports(validators, validators[3]))
+    trade(trial, 20, rate=1)
+    assert keeps_turns(trial, validators[3])
+
+
+@pytest.mark.parametrize(("kind", "delay_ms"), [("line", 150), ("disk", 200)])
+def test_a_network_that_is_slow_everywhere_skips_nobody_for_good(kind, delay_ms):
+    trial, validators = start()
+    for each in validators:
+        each.set_fault(kind, delay_ms)
+    trade(trial, 20, rate=2)
+    node = validators[0].peer.node
+    lost_views = node.final_block.header.view - node.final_height
+    trade(trial, 8, rate=2)
+    assert node.final_block.header.view - node.final_height == lost_views
+    assert not any(each.is_skipped for subject in validators for each in reports(validators, subject))
+
+
+@pytest.mark.parametrize("has_byzantine", [False, True])
+@pytest.mark.parametrize("suspects", [(1, 2, 0), (2, 2, 0)])
+def test_validators_that_disagree_settle_and_come_to_agree(suspects, has_byzantine):
+    """A Byzantine fourth casts only nullify votes, so that one honest suspicion keeps a block from finality."""
+
+    def only_nullify(payload):
+        message = decode_message(payload)
+        is_dropped = isinstance(message, VoteMessage) and Vote.decode(message.vote).kind is not VoteKind.NULLIFY
+        return None if is_dropped else payload
+
+    trial, validators = start()
+    honest = validators[:3]
+    for each, suspect in zip(honest, suspects, strict=True):
+        engine = each.peer.node.simplex
+        signer = engine.validators.signer_index(validators[suspect].identity.node_key)
+        engine.leaders.on_turn_ended(signer, 1_000, 0, engine.final.time_ms, is_nullified=True, was_idle=False)
+        assert engine.leaders.skipped == {signer}
+    validators[3].tamper = only_nullify if has_byzantine else None
+    assert trade(trial, 3) < 1_000
+    assert not any(each.is_skipped for subject in honest for each in reports(honest, subject))
+
+
+def test_a_skipped_validator_gets_its_turns_back_when_the_quorum_needs_it():
+    trial, validators = start()
+    validators[3].set_fault("line", 300)
+    trade(trial, 6)
+    assert all(each.is_skipped for each in reports(validators, validators[3]))
+    validators[2].set_fault("dead")
+    assert trade(trial, 30, rate=1, origins=2) < 10_000
+    assert all(each.is_skipped for each in reports(validators[:2], validators[2]))
+    assert not any(each.is_skipped for each in reports(validators[:2], validators[3]))
