@@ -42,6 +42,7 @@ from p2pledger.market.features.settlement import match_index, matching
 from p2pledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.market.features.settlement.credit.usage import free_credit, use_commitments, use_limits
 from p2pledger.market.features.settlement.fails.outages import extended, note_delay
+from p2pledger.market.features.settlement.fails.parts import PartialConsent, pass_consent
 from p2pledger.market.features.settlement.fails.waiting import forget_blocked
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.match_index import Search
@@ -354,16 +355,26 @@ def match_affirmed(
     stop_waiting(books, identifier, row)
     if place.has(Gate.TRADES_SETTLE_ONCE):
         statement = statement_of(books, identifier, row)
-        own = None if is_separate else find_own_side(books, place, row, statement)
+        own = None if is_separate else find_own_side(books, place, identifier, row, statement)
         if own and set(differing_fields(statement, own[1])) - {"reference"}:
-            close(books, own[0], require_instruction(books, own[0]), Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
+            row = _supersede(books, identifier, row, own[0])
         elif own:
             match_index.remove(books, *own)
             _join(books, place, identifier, row, own[0])
             return
-        else:
-            record_affirmed(books, identifier, row, statement)
+        record_affirmed(books, identifier, row, statement)
     match_instruction(books, place, identifier, row)
+
+
+def _supersede(books: Books, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
+    """Cancel the counterparty's own side. Return the affirmed row, which takes over its holds and choices of parts."""
+    own_row = require_instruction(books, own)
+    for account in (row.by, row.counterparty):
+        row = _carry(books, identifier, row, account, require_participant(books, own, account))
+        if books.row(PartialConsent, PartialConsent.key(account, identifier)) is None:
+            pass_consent(books, own, own_row, account, identifier, account)
+    close(books, own, own_row, Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
+    return row
 
 
 def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:

@@ -33,7 +33,8 @@ from p2pledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.market.features.settlement.fees import digest_for
 from p2pledger.market.features.settlement.indexes import REFERENCES, side_subject
 from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
-from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_earlier_attempt
+from p2pledger.market.features.settlement.near_matches import has_terms
+from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_earlier_attempt, with_held_attempt
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
     SUPERSEDED,
@@ -131,7 +132,9 @@ def _require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -
             is_same = (side_subject(row), row.counterparty) == (subject, operation.counterparty)
             is_same &= len({row.reference, operation.reference} - {""}) < 2
             is_same &= _is_named_by_reference(key, row) or _is_named_by_reference(operation.id, operation)
-            if is_same and digest in (row.legs_digest, row.first_digest):
+            if is_same and (
+                digest in (row.legs_digest, row.first_digest) or has_terms(books, key, row, operation, operation.legs)
+            ):
                 raise Refused(Reason.IDENTIFIER_USED, f"it repeats instruction {key.hex()[:16]}")
 
 
@@ -349,7 +352,7 @@ class SetHoldRule:
         row = replace(row, holds=row.holds + (1 if operation.on else -1))
         if row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.PREA):
             row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, place.time_ms))
-        put_instruction(books, identifier, row)
+        put_instruction(books, identifier, with_held_attempt(books, place, identifier, row))
         if not operation.on and row.settlement is Settlement.FAILING:
             retry_released(books, place, identifier, row)
         retry_in_real_time(books, place, identifier, row)

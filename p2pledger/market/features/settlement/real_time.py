@@ -9,7 +9,7 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.conditions.markets import gross_attempt_ms
+from p2pledger.market.conditions.markets import LAST_ATTEMPT_MS, gross_attempt_ms
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, put_instruction, with_due
 from p2pledger.market.holdings.due import DueKind
 
@@ -23,6 +23,22 @@ def with_earlier_attempt(books: Books, place: BlockContext, identifier: bytes, r
     if due_ms is None or due_ms >= row.due_ms:
         return row
     return with_due(books, identifier, row, DueKind(row.due_kind), due_ms)
+
+
+def with_held_attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Put off a held real-time trade's first attempt to a gross market's time. Return its row.
+
+    The time is limited, so that renewed holds cannot push the attempt past the cut-off and avoid a penalty.
+    """
+    if not row.holds or row.due_kind != DueKind.SETTLE:
+        return row
+    if not (calendar := require_calendar(books, row.calendar)).real_time:
+        return row
+    day = calendar.day_of(row.due_ms)
+    due_ms = calendar.settlement_ms(day)
+    if due_ms < place.time_ms:
+        due_ms = calendar.cut_off_ms(day) - LAST_ATTEMPT_MS
+    return with_due(books, identifier, row, DueKind.SETTLE, due_ms) if due_ms > row.due_ms else row
 
 
 def retry_in_real_time(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, AffirmedSides
 from p2pledger.market.features.settlement.rows import Matched
+from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import (
     Cancel,
     CorrectInstruction,
@@ -236,3 +237,59 @@ def test_outdated_task_lists_affirm_no_trade_twice(seed):
             key, who = generator.choice(asked)
             world.judged(affirm(made[key], who), who)
     assert len({who for _, who in asked}) == 1
+
+
+def test_a_replaced_side_passes_on_its_hold_and_its_refusal_of_parts():
+    world = founded()
+    sale, purchase = enter(world, "alice", "A", 2_000, reference="T"), enter(world, "bob", "B", 2_001, reference="T")
+    world.do([AllowPartial(sale.by, True), AllowPartial(purchase.by, True)], "alice", "bob")
+    world.do([SetHold(purchase.id, purchase.by, True), AllowPartial(purchase.by, False, purchase.id)], "bob")
+    world.do(affirm(sale, "bob"), "bob")
+    assert state(world, sale.id).holds == 1
+    world.do(SetHold(sale.id, purchase.by, False), "bob")
+    assert delivered(world) == 0
+
+
+def test_a_replaced_side_that_is_sent_again_cannot_be_affirmed():
+    world = founded()
+    sale, _ = enter(world, "alice", "A", reference="T"), enter(world, "bob", "B", 9, reference="T")
+    world.do(affirm(sale, "bob"), "bob")
+    again = enter(world, "bob", "B2", reference="T")
+    assert ("affirm", again.id) not in tasks(world, "alice")
+    world.refuse("ambiguous_affirmation", affirm(again, "alice"), "alice")
+    assert delivered(world) == 7
+
+
+def settle_three(world, sale):
+    consents = [AllowPartial(by, True) for by in (sale.by, sale.counterparty)]
+    world.do([*consents, SettlePart(instruction=sale.id, by=sale.by, asset=BOND, quantity=3)], "alice", "bob")
+
+
+@pytest.mark.parametrize("by", ["alice", "bob"])
+def test_a_repeat_is_refused_after_a_partial_settlement(by):
+    world = founded()
+    sale = enter(world, "alice", "R")
+    world.do(correction(enter(world, "bob", "R", 8), sale), "bob")
+    settle_three(world, sale)
+    world.refuse("identifier_used", replace(side(by, "R"), salt=bytes(16)), by)
+    world.do(replace(side(by, "R", 8, 800), salt=bytes(16)), by)
+
+
+def test_a_repeat_is_refused_with_its_legs_in_another_order():
+    first = enter(world := founded(), "alice", "A")
+    world.refuse("identifier_used", replace(first, salt=bytes(16), legs=first.legs[::-1]), "alice")
+
+
+@pytest.mark.parametrize(("own", "change"), [("", "order"), ("", "part"), ("B", "part and cancellation")])
+def test_an_affirmed_trade_is_recognised_in_another_form(own, change):
+    world, late = founded(), side("bob", own)
+    world.do(affirm(sale := enter(world, "alice", ""), "bob"), "bob")
+    if change == "order":
+        late = replace(late, legs=late.legs[::-1])
+    else:
+        settle_three(world, sale)
+    if "cancellation" in change:
+        world.do([Cancel(sale.id, sale.by), Cancel(sale.id, late.by)], "alice", "bob")
+    world.do(late, "bob")
+    assert ("affirm", late.id) not in tasks(world, "alice")
+    world.refuse("ambiguous_affirmation", affirm(late, "alice"), "alice")

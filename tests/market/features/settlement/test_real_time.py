@@ -11,7 +11,7 @@ from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
-from p2pledger.primitives.market.fails import AllowPartial
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
@@ -209,3 +209,30 @@ def test_a_late_match_is_tried_before_the_cut_off(is_locked, rules_version, name
     world.pass_days(2)
     assert state(world, made.id).final.time_ms == settled_ms
     world.refuse("instruction_closed", settle(made.id, "bob"), "bob")
+
+
+def test_a_second_side_that_enters_on_hold_can_be_allocated():
+    world, purchase = opened(), instruct("bob", dvp(), "alice", calendar="TARGET")
+    world.do(sale := instruct("alice", dvp(), "bob", calendar="TARGET"), "alice")
+    world.do([purchase, SetHold(purchase.id, BOB, True)], "bob")
+    idle(world, 600)
+    shares = (Allocation(BOB, 4), Allocation(BOB, 6))
+    step = AllocateBlock(instruction=sale.id, account=BOB, asset=BOND, allocations=shares, agreed_by=(ALICE,))
+    world.do(step, "bob", "alice")
+    world.do(SetHold(part_id(sale.id, 1), BOB, False), "bob")
+    idle(world)
+    assert world.free("bob", BOND) == 1_004
+
+
+def test_renewed_holds_do_not_put_off_a_fail():
+    world = opened()
+    trade = matched(world, calendar="TARGET", settle_day=TODAY + 1)
+    for time in (7, 0), (13, 59), (14, 1):
+        run(world, at(TODAY + 1, *time))
+        world.do([SetHold(trade, BOB, False), SetHold(trade, BOB, True)], "bob")
+        assert (state(world, trade).settlement is Settlement.FAILING) == (time > (14, 0))
+    made = instruct("alice", dvp(), "bob", calendar="TARGET", settle_day=TODAY + 1)
+    world.do([made, affirm(made, "bob"), SetHold(made.id, BOB, True)], "alice", "bob")
+    world.do([SetHold(made.id, BOB, False), SetHold(made.id, BOB, True)], "bob", at_ms=at(TODAY + 1, 15, 44))
+    run(world, at(TODAY + 1, 15, 46))
+    assert state(world, made.id).settlement is Settlement.FAILING
