@@ -228,7 +228,8 @@ class Search:
                 if line.id not in found and not (self._options.is_daily and line.settle_day < trade.trade_day):
                     found[line.id] = asked, await _instruction(asked, line.id)
         if self._options.is_daily:
-            found = {key: each for key, each in found.items() if each[1].trade_day == trade.trade_day}
+            own = trade.by and trade.id  # Its date may have been corrected.
+            found = {key: each for key, each in found.items() if each[1].trade_day == trade.trade_day or key == own}
         if await self._decide(row, trade, list(found.values())) or not is_retired:
             return None
         if trade.action:

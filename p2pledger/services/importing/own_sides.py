@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.client.api.queries import Queries
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, side_key
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, Search
 from p2pledger.services.importing.staging import Row
+from p2pledger.services.importing.vocabulary import AMEND
 
 
 class OwnSideSearch(Search):
@@ -31,6 +32,8 @@ class OwnSideSearch(Search):
             line = each.line
             if line.id == trade.id or self._options.salt(line.reference, each.trade_day) != both.salt:
                 own += [(asked, each)] * (line.by == trade.by)
+            elif line.by == trade.by and (name := await self._own_reference(asked, line.id)):
+                own += [(asked, each)] * (self._options.salt(name, each.trade_day) == both.salt)
             elif not each.pair or line.by == trade.by:
                 agreed += [(asked, each)] * any(x.account == trade.by and x.affirmed for x in each.participants)
         if own:
@@ -43,22 +46,28 @@ class OwnSideSearch(Search):
             self._staging.set_data(row, tuple(trade))
         return False
 
+    async def _own_reference(self, asked: Queries, identifier: bytes) -> str:
+        return (await asked.instruction_terms(identifier)).statement.own_reference
+
     async def _compare(self, row: Row, trade: Trade, asked: Queries, found: InstructionStatement) -> None:
         booking, line = await self._booking(trade, asked, found, 0), found.line
         column, was, status = booking.column, booking.was, booking.status
         is_unmatched = status == PENDING and line.matching != "matched"
         if not was and is_unmatched and line.reference != trade.common_reference:
             column, was = "common_reference", f"the common reference {line.reference or 'none'}"
-        if was and asked is self._market.client and not (is_unmatched and self._options.correct):
-            # A correction on the ledger is newer than the row that it corrected.
-            if (await asked.instruction_terms(line.id)).statement.first_digest == trade.instruct().digest:
-                column = was = ""
+        is_original = False
+        if was and not (is_unmatched and self._options.correct):
+            is_original = (await asked.instruction_terms(line.id)).statement.first_digest == trade.instruct().digest
+        if is_original and trade.action != AMEND:  # A correction on the ledger is newer than the row that it corrected.
+            column = was = ""
         has_cancelled = any(each.account == trade.by and each.wants_to_cancel for each in found.participants)
         is_done = has_cancelled or booking.is_undone if trade.is_cancellation else not was
-        if is_done:
+        if is_done and not (trade.is_cancellation and line.rule == SUPERSEDED):
             return self._present(row, status, booking.changes)
         if not self._may_plan:
             cause = "It has changed during this import. Run the import again"
+        elif line.rule == SUPERSEDED:
+            cause = "You affirmed the counterparty's instruction instead. Remove the row, and act on that instruction"
         elif trade.action != REPLACE and trade.is_cancellation and was:
             cause = "A cancellation repeats its terms"
         elif status == CANCELLED:
@@ -72,7 +81,8 @@ class OwnSideSearch(Search):
         elif not trade.action and trade.trade_day != found.trade_day and self._options.references != "unique":
             cause = 'If references restart each day, set references = "daily" in a mapping; to correct it, "unique"'
         else:
-            cause = "" if trade.action or self._options.correct else "To correct it, give --correct"
+            is_meant = self._options.correct or (trade.action and not is_original)
+            cause = "" if is_meant else "To correct it, give --correct"
         if cause:
             there = f"trade {trade.reference} is on the ledger{f' with {was}' * bool(was)}"
             return self._staging.fail(row, column, f"{there}. {cause}")

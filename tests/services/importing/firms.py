@@ -12,16 +12,14 @@ HEADER += "reference,quantity,amount,action,replaces,common_reference"
 
 
 class Firms:
-    def __init__(self, cluster, folder):
-        self.cluster, self.folder = cluster, folder
+    def __init__(self, cluster, folder, days=2):
+        self.cluster, self.folder, self.due = cluster, folder, TODAY + timedelta(days)
         self.homes = {name: directory_of(cluster, folder / name, name) for name in (SELLER, BUYER)}
         self.opening = cluster.ledger().holdings(BUYER)[BOND]
 
     def file(self, party, *rows):
         sides = f"{SELLER},{BUYER},sell" if party == SELLER else f"{BUYER},{SELLER},buy"
-        lines = [
-            f"{sides},{TODAY},{TODAY + timedelta(2)},{BOND},CNY@ICBC,{row}{',' * (5 - row.count(','))}" for row in rows
-        ]
+        lines = [f"{sides},{TODAY},{self.due},{BOND},CNY@ICBC,{row}{',' * (5 - row.count(','))}" for row in rows]
         (path := self.folder / f"{party}.csv").write_text("\n".join([HEADER, *lines]))
         return path
 

@@ -123,3 +123,42 @@ def test_an_operator_loads_two_files_of_sellers_and_buyers(tmp_path, p2pledger):
             done = p2pledger(*words, "--own-side", "--party", party, "--json")
             assert (done.code, done.values["tables"]["trades"]["new"]) == (0, warns), done
         assert firms.delivered() == 7
+
+
+def test_rows_are_not_mistaken_for_other_versions_or_trades(firms):
+    firms.load(SELLER, "1,1,10,,,2", "A,4,45", "C,8,96,,,T").check()
+    assert entered(firms.load(SELLER, "2,1,10,,,3")) == 1  # Its own reference is the common one of another trade.
+
+    firms.load(SELLER, "A,4,44,amend").check()
+    assert "give --correct" in firms.load(SELLER, "A,4,45,amend").problems[0].cause
+    firms.load(SELLER, "A,4,45,amend", correct=True).check()
+
+    firms.load(BUYER, "X,1,10", "Y,1,10", "B,4,45", "D,9,96,,,T").check()
+    with sync.connect(firms.homes[BUYER]) as ledger:
+        [line] = ledger.trade_breaks(BUYER)
+        digest = ledger.portal.call(ledger.inner.client.instruction, line.theirs.id).statement.digest
+        ledger.market.affirm(instruction=line.theirs.id, account=BUYER, legs=digest).check()
+    assert "Remove the row" in firms.load(BUYER, "D,8,96,,,T").problems[0].cause
+    assert "Remove the row" in firms.load(BUYER, "D,9,96,cancel,,T").problems[0].cause
+    assert firms.delivered() == 1 + 1 + 4 + 8
+
+
+@pytest.mark.parametrize("event", ["retirement", "split", "date"])
+def test_a_file_loads_again_after_its_side_has_changed(tmp_path, event):
+    overrides = {"retention_days": 1, "duplicate_window_days": 30} if event == "retirement" else {}
+    with started(tmp_path, index=bool(overrides), overrides=overrides) as cluster:
+        firms, ledger = Firms(cluster, tmp_path, 3), cluster.ledger()
+        path, format = firms.file(SELLER, "A,4,45", "C,1,10"), Format(own_side=True, references="daily")
+        import_market_sync(path, firms.homes[SELLER], format=format).check()
+        firms.load(BUYER, "B,4,44", "D,1,10").check()
+        if event == "date":
+            ledger.market.correct_instruction(instruction="A", by=SELLER, trade_day=str(TODAY - timedelta(1))).check()
+        else:
+            ledger.accept_break(*ledger.trade_breaks(SELLER)).check()
+        if event == "split":
+            terms = {"kind": "split", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{BOND},2,1"}
+            ledger.do("announce_reorganisation", by="CCDC", **terms).check()
+        for days in (2, 1, 3, 3):
+            firms.delivered(days)
+        assert entered(import_market_sync(path, firms.homes[SELLER], format=format)) == 0
+        assert firms.delivered() == {"retirement": 5, "split": 10 + firms.opening, "date": 1}[event]

@@ -250,7 +250,7 @@ class InstructionRow(TableRow):
     """
     own_reference: Annotated[str, since(7)] = ""
     first_digest: Annotated[bytes, since(7)] = b""
-    """The ``legs_digest`` before the first correction, by which a repeat of the uncorrected terms is recognised."""
+    """The ``legs_digest`` before the first correction or transformation, by which a repeat is recognised."""
 
     @property
     def name(self) -> str:

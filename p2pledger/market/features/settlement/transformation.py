@@ -91,7 +91,9 @@ def transform(
     for key, half in halves.items():
         for at in range(len(successors), half.leg_count):
             books.put(LegRow, leg_key(key, at), None)
-        write_legs(books, key, replace(half, transformed_ms=record_ms, rule=rule), [leg for _, leg in successors])
+        first_digest = half.first_digest or (half.legs_digest if half.own_reference else b"")
+        transformed = replace(half, transformed_ms=record_ms, rule=rule, first_digest=first_digest)
+        write_legs(books, key, transformed, [leg for _, leg in successors])
     return require_instruction(books, identifier)
 
 
