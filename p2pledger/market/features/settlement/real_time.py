@@ -9,9 +9,10 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.conditions.markets import LAST_ATTEMPT_MS, gross_attempt_ms
+from p2pledger.market.conditions.markets import LAST_ATTEMPT_MS, gross_attempt_ms, is_netted
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, put_instruction, with_due
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.primitives.chain.versions import Gate
 
 
 def with_earlier_attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
@@ -48,6 +49,15 @@ def retry_in_real_time(books: Books, place: BlockContext, identifier: bytes, row
             put_instruction(books, identifier, earlier)
 
 
-def has_settled_in_real_time(books: Books, row: InstructionRow) -> bool:
-    """Return whether a request to lock or settle has nothing left to do. Its sender cannot outrun the ledger."""
-    return row.settlement is Settlement.SETTLED and require_calendar(books, row.calendar).real_time
+def has_settled_early(books: Books, place: BlockContext, row: InstructionRow) -> bool:
+    """Return whether a request to lock or settle has nothing left to do. Its sender cannot outrun the ledger.
+
+    Released programs expect a late match to stay open until the next settlement time, so that case counts too.
+    """
+    if row.settlement is not Settlement.SETTLED or not place.has(Gate.REAL_TIME_SETTLEMENT):
+        return False
+    calendar, final_ms = require_calendar(books, row.calendar), row.final.time_ms
+    if calendar.real_time:
+        return True
+    is_late = final_ms >= calendar.cut_off_ms(calendar.day_of(final_ms)) - LAST_ATTEMPT_MS
+    return is_late and place.time_ms < calendar.next_settlement_ms(0, final_ms) and not is_netted(books, row.calendar)

@@ -65,7 +65,7 @@ from p2pledger.market.features.settlement.fails.settings import next_attempt_ms,
 from p2pledger.market.features.settlement.fails.waiting import note_blocked, wait_for_units
 from p2pledger.market.features.settlement.former_legs import agreed_legs, outturn_assets
 from p2pledger.market.features.settlement.market_claims import note_claims
-from p2pledger.market.features.settlement.real_time import has_settled_in_real_time
+from p2pledger.market.features.settlement.real_time import has_settled_early
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     RULES_VERSION,
@@ -383,7 +383,7 @@ class LockInstructionRule:
         permissions.require(books, place, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         _require_part(books, identifier, operation.by)
-        if has_settled_in_real_time(books, row):
+        if has_settled_early(books, place, row):
             return
         if row.is_open and row.is_locked:
             raise Refused(Reason.IRREVOCABLE)
@@ -413,7 +413,7 @@ class SettleRule:
         _require_part(books, identifier, operation.by)
         if place.effort.is_still_simple:
             place.effort.is_unusual = is_unusual_settlement(books, identifier, row)
-        if has_settled_in_real_time(books, row):
+        if has_settled_early(books, place, row):
             return
         charge_legs(place.effort, row)
         settle_instruction(books, place, identifier, row, operation.code)

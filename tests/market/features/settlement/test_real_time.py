@@ -206,8 +206,12 @@ def test_a_late_match_is_tried_before_the_cut_off(is_locked, rules_version, name
     world, made = opened(real_time=False, rules_version=rules_version), instruct("alice", dvp(), "bob", calendar=name)
     world.do(calendar("HALF", half_days=[HalfDay(TODAY, 930)]), "operator")
     world.do([made, affirm(made, "bob"), *[lock(made.id, "bob")] * is_locked], "alice", "bob", at_ms=matched_ms)
+    if rules_version == 7:  # A released program finds the trade settled.
+        run(world, settled_ms + 1)
+        for step in lock, settle:
+            world.do(step(made.id, "bob"), "bob")
     world.pass_days(2)
-    assert state(world, made.id).final.time_ms == settled_ms
+    assert (state(world, made.id).final.time_ms, world.free("bob", BOND)) == (settled_ms, 1_010)
     world.refuse("instruction_closed", settle(made.id, "bob"), "bob")
 
 
