@@ -50,7 +50,7 @@ _TIMEOUT_S: Final = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Rotation:
-    """A finished rotation. The accounts in ``unchanged`` still have the old key.
+    """A finished rotation. The accounts in ``unchanged`` still have the old key, or an earlier one.
 
     ``has_searched_all`` is False if a closed network showed only the party's accounts that have holdings.
     """
@@ -76,7 +76,8 @@ def rotate_key(
 ) -> Rotation:
     """Rotate a party's key file, or finish its rotation. ``source`` generates the new key, or is its file.
 
-    ``accounts`` are searched for the key in addition to those that the ledger shows. Raises InvalidInput.
+    ``accounts`` are searched for the key in addition to those that the ledger shows. They also lose the keys that
+    earlier rotations of this file left in them. Raises InvalidInput.
     """
     remote = RemoteNetwork(directory)
     if not (member := member or (remote.institution.card.name if remote.institution else "")):
@@ -109,10 +110,13 @@ class _Rotator:
         self, remote: RemoteNetwork, member: str, accounts: list[bytes], path: Path, report: Callable[[str], None]
     ) -> None:
         self._remote, self._member, self._path, self._report = remote, member, path, report
-        self._account, self._known = accounts[0], accounts
+        self._account, self._named, self._known = accounts[0], accounts[1:], accounts
         self._next = path.with_name(f"{path.name}.next")
         self._current = KeyFile.load(path)
         self._keys = {each.public_key: each for each in remote.consortium.member_keys.values()}
+        retired = (each for each in path.parent.iterdir() if each != path == current_path(each))
+        self._retired = {key.public_key: key for key in (KeyFile.load(each).keypair for each in retired)}
+        self._keys = self._retired | self._keys
         self._has_searched_all = True
 
     async def run(self, source: Pkcs11Token | Path | None, overlap_s: float) -> Rotation:
@@ -121,9 +125,14 @@ class _Rotator:
         async with self._remote.connect(
             "" if institution is None or institution.card.has_node else self._member
         ) as client:
+            for account in self._named:
+                keys = dict(Policy.decode((await client.party(account)).policy).keys)
+                if keys.keys().isdisjoint({self._current.keypair.public_key, *self._retired}):
+                    what = f"account {account.hex()} has neither this key nor an earlier one"
+                    raise InvalidInput(what, where=str(self._path), code="no_key")
             policy = Policy.decode((await client.party(self._account)).policy)
             old, new = self._load_keys(policy, source)
-            self._report(f"the new key is {new.public_key.hex()}. If this is interrupted, run it again")
+            self._report(f"the new key is {new.public_key.hex()}. If this is interrupted, repeat the same command")
             await self._change_policies(client, old.public_key, new.public_key, keeps_old=True)
             self._report("both keys are valid")
             retired = self._replace_file(old, new)
@@ -133,7 +142,8 @@ class _Rotator:
             policies = await self._change_policies(client, old.public_key, new.public_key, keeps_old=False)
             self._report("the old key is withdrawn")
         remove_durably(self._next)
-        unchanged = tuple(account for account, each in policies.items() if old.public_key in dict(each.keys))
+        former = {old.public_key, *self._retired}
+        unchanged = tuple(account for account, each in policies.items() if former & dict(each.keys).keys())
         changed = tuple(sorted(policies.keys() - unchanged))
         return Rotation(self._path, retired, old.public_key, new.public_key, changed, unchanged, self._has_searched_all)
 
@@ -191,16 +201,17 @@ class _Rotator:
         return retired
 
     async def _change_policies(self, client: Client, old: bytes, new: bytes, *, keeps_old: bool) -> dict[bytes, Policy]:
-        """Give the new key the old one's weight wherever possible, and return the policies that have either.
+        """Give the new key the old one's weight wherever possible, and return the policies with any key of the file.
 
         Anybody can put a key into a policy, so only a failure for the party's own account is an error.
         """
-        outcome = None
+        outcome, former = None, {old, *self._retired}
         for attempt in range(_ATTEMPTS + 1):
-            policies = await read_with_retry([client], partial(self._find_policies, client, {old, new}), _TIMEOUT_S)
+            policies = await read_with_retry([client], partial(self._find_policies, client, {*former, new}), _TIMEOUT_S)
             intents = {}
             for account, policy in policies.items():
-                if (keys := _rotated_keys(policy, old, new, keeps_old)) and policy.satisfied_by(self._keys):
+                replaced = former if account in self._named else {old}  # A retired key may no longer be able to sign.
+                if (keys := _rotated_keys(policy, replaced, new, keeps_old)) and policy.satisfied_by(self._keys):
                     change = SetPolicy(account, Policy(policy.threshold, keys, policy.version + 1))
                     intents[account] = TransactionIntent([change], self._account, self._signers(policies, account))
             if not intents or attempt == _ATTEMPTS:
@@ -235,10 +246,10 @@ class _Rotator:
         return {account: policy for account, policy in found.items() if keys & dict(policy.keys).keys()}
 
 
-def _rotated_keys(policy: Policy, old: bytes, new: bytes, keeps_old: bool) -> tuple[tuple[bytes, int], ...]:
+def _rotated_keys(policy: Policy, old: set[bytes], new: bytes, keeps_old: bool) -> tuple[tuple[bytes, int], ...]:
     """Return a policy's keys after a step; empty if the step does not change them."""
     weights = dict(policy.keys)
-    if old in weights:
-        weights[new] = weights[old] if keeps_old else weights.pop(old)
+    if found := old & weights.keys():
+        weights[new] = max(weights[key] if keeps_old else weights.pop(key) for key in found)
     is_valid = len(weights) <= MAX_POLICY_KEYS and sum(weights.values()) >= policy.threshold
     return tuple(sorted(weights.items())) if is_valid and weights != dict(policy.keys) else ()

@@ -201,6 +201,17 @@ def test_a_key_that_was_set_by_hand_opens_sessions_and_is_rotated_in_a_closed_ne
     with sync.connect(market.home / "A") as ledger:
         ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True).check()
         ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
+    with sync.connect(market.home / "D") as ledger:
+        missed = ledger.do("open", opener="D", policy=f"1 of {clerk['public_key']}").check().made
     done = market.at("D", "keys", "rotate", "--new-key", new["path"], "--overlap", 0)
     assert (done["path"], done["public_key"], done["searched_all"]) == (clerk["path"], new["public_key"], False)
+    assert (missed in done["accounts"], code_of("--account", "A")) == (False, "no_key")
+    done = market.at("D", "keys", "rotate", "--account", missed, "--overlap", 0)
+    assert (missed in done["accounts"], done["unchanged"]) == (True, [])
     pay(market, "D", "D", "A", 1)
+
+
+def test_a_member_without_a_node_is_told_how_to_create_a_token(market):
+    command = ("node", "web", "token", "--as", "B")
+    assert "--node NAME" in p2pledger(*command, "-d", market.home / "B", "--json").values["hint"]
+    assert market.at("B", *command, "--node", "A")["node"] == "A"

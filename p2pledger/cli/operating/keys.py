@@ -200,9 +200,10 @@ def rotate(
         directory, member, path=key, source=source, accounts=accounts or (), overlap_s=overlap, report=say
     )
     for account in done.unchanged:
-        warn(f"account {account.hex()} still has the old key: change it with 'p2pledger account set-policy'")
+        warn(f"account {account.hex()} still has an old key: change it with 'p2pledger account set-policy'")
     if not done.has_searched_all:
         warn("the network is closed, so only the party's accounts with holdings, and --account, were searched")
+        say("any other account still has the old key: rotate again, and name it with --account")
     if as_json:
         values = {
             "public_key": done.new_key.hex(),
@@ -216,7 +217,7 @@ def rotate(
         emit("p2pledger.keys.rotate/1", values)
     else:
         print(f"{done.new_key.hex()} signs for {counted(len(done.accounts), 'account')}")
-    say(f"back up the new key. Keep {done.retired} while it has confidential or RSCoin notes")
+    say(f"back up the new key. Keep {done.retired} while it has accounts, or confidential or RSCoin notes")
 
 
 @app.command()

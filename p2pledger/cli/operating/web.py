@@ -145,12 +145,17 @@ def token(
 
     from p2pledger.client.access.remote import load_consortium
     from p2pledger.cluster.index_folder import folder_of
+    from p2pledger.primitives.errors import P2PLedgerError
     from p2pledger.services.web.tokens import Token
 
     consortium = load_consortium(common.directory)
     keypair, name = consortium.keypair(who), consortium.session_name(who)
     until_ms = time.time_ns() // 1_000_000 + 60_000 * minutes
-    asked = common.node or folder_of(common.directory).name
+    try:
+        asked = common.node or folder_of(common.directory).name
+    except P2PLedgerError as error:
+        error.hint = "Name the node whose HTTP API you use, with --node NAME"
+        raise
     made = Token(consortium.genesis.network_id, keypair.public_key, name, asked, until_ms)
     text = made.signed(keypair)
     if common.as_json:
