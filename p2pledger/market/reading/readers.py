@@ -269,6 +269,10 @@ class Reader:
 
     def refusal(self, what: str) -> NotEntitled:
         """Return the NotEntitled error for data that the reader may not read, for the caller to raise."""
+        if not any(self.key):
+            return NotEntitled(f"an anonymous reader may not read {what} in this closed network")
+        if self.is_withdrawn:
+            return NotEntitled(f"{self.name} may not read {what} with this key, which is not one of its current keys")
         keepers = ", ".join(map(self._called, keepers_of(self._books)))
         sentence = (
             f"{self.name or self.key.hex()[:16]} may not read {what}. In this closed network members read only their "

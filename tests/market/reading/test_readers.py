@@ -58,6 +58,12 @@ def closed() -> World:
     return world
 
 
+def test_a_refusal_names_a_missing_or_replaced_key(closed: World) -> None:
+    for public_key, name, cause in (bytes(32), "", "anonymous"), (key("bob").public_key, "alice", "current keys"):
+        with pytest.raises(NotEntitled, match=cause):
+            Reader(closed.version, public_key, name).require("the positions of", [ALICE])
+
+
 def test_whoever_adds_a_query_or_a_table_says_of_whom_it_tells() -> None:
     assert set(QUERIES) == set(KINDS), "give each query its line in reading/readers.py"
     assert set(TABLES) == set(Table), "give each table its line in reading/readers.py"
