@@ -28,6 +28,7 @@ secrets:
   memberKey: "" # Key 'member.json': a member key to use instead of a new one.
   passphrase: "" # Key 'passphrase': encrypts the new keys, and opens them.
   pin: "" # Key 'pin': the PIN of a hardware module.
+  tokenPins: "" # One key for each token's label. It replaces 'pin' in the containers that have the member key.
 
 # The node and each service also take 'env', a list of variables, and all services take 'args', a list of options.
 # Each 'service' also takes labels, port, nodePort, and these fields of a Service: clusterIP, externalIPs,

@@ -77,6 +77,8 @@ def test_the_namespace_refuses_a_pod_of_root(plane: ControlPlane) -> None:
         ("web.enabled=true,node.settings.index=false", "web needs node.settings.index"),
         (r"podLabels.app\.kubernetes\.io/name=x", "is set by the chart"),
         ("institution.name=,testNetwork.enabled=true,persistence.existingClaim=a", "needs its own volume"),
+        ("podLabels.centre=12345678", "centre"),
+        ("node.service.labels.tier=1", "tier"),
         ("fix.enabled=true", "fix.secret is required"),
         ("network.file=network.json", "pass --set-file"),
         ("testNetwork.enabled=true", "makes its own members"),
@@ -109,6 +111,7 @@ def test_a_companys_settings_reach_the_pod_and_its_services(plane: ControlPlane)
         "serviceAccount": {"create": True, "annotations": {"example.com/role": "export"}},
         "podLabels": {"cost-centre": "4711"},
         "priorityClassName": "ledger",
+        "secrets": {"pin": "node-pin", "tokenPins": "both-pins"},
         "persistence": {"existingClaim": "kept"},
         "node": {"service": balancer | {"port": 443, "nodePort": 30_400, "labels": {"zone": "outer"}}},
         "web": {"enabled": True, "tlsSecret": "certificate"},
@@ -131,6 +134,13 @@ def test_a_companys_settings_reach_the_pod_and_its_services(plane: ControlPlane)
     assert (pod["metadata"]["labels"]["cost-centre"], service["metadata"]["labels"]["zone"]) == ("4711", "outer")
     assert {"name": "data", "persistentVolumeClaim": {"claimName": "kept"}} in spec["volumes"]
     assert [x["name"] for x in spec["containers"] if any(y["name"] == "web" for y in x["volumeMounts"])] == ["web"]
+    pins = {
+        each["name"]: [x["mountPath"] for x in each["volumeMounts"] if "pin" in x["name"]]
+        + [x["value"] for x in each["env"] if x["name"] == "P2PLEDGER_PIN_FILE"]
+        for each in spec["containers"]
+    }
+    both = ["/run/p2pledger/token-pins"] * 2
+    assert pins == {"node": ["/run/p2pledger/pin", "/run/p2pledger/pin/pin"], "web": [], "fix": both, "admin": both}
     assert balancer.items() <= service["spec"].items()
     assert [service["spec"]["ports"][0][name] for name in ("port", "targetPort", "nodePort")] == [443, 7400, 30_400]
 

@@ -51,7 +51,8 @@ def prepare_institution() -> dict[str, Any]:
                 "the volume has no keys. If it was lost, set maintenance=true and run 'p2pledger node restore'. "
                 "A new institution is first installed without network.file"
             )
-        if (MOUNTS / "pin").exists():  # Restarts of this container would use up the attempts at a wrong PIN.
+        if (MOUNTS / "pin").exists() or (MOUNTS / "token-pins").exists():
+            # Restarts of this container would use up the attempts at a wrong PIN.
             sys.exit("set maintenance=true, and create the keys with 'p2pledger node init --module --token'")
         options = [f"--{name}={own[name]}" for name in ("kind", "address", "region")]
         options += [f"--role={role}" for role in own["roles"]] + [f"--register={code}" for code in own["registers"]]

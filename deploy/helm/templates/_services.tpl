@@ -128,7 +128,7 @@ chart: {name: chart, mountPath: /run/p2pledger/chart, readOnly: true}
 {{/* The Secrets in use, by the names of their volumes. */}}
 {{- define "p2pledger.secrets" -}}
 {{- $values := .Values }}
-{{- $secrets := dict "member" $values.secrets.memberKey "passphrase" $values.secrets.passphrase "pin" $values.secrets.pin }}
+{{- $secrets := dict "member" $values.secrets.memberKey "passphrase" $values.secrets.passphrase "pin" $values.secrets.pin "token-pins" $values.secrets.tokenPins }}
 {{- if $values.testNetwork.enabled }}
 {{- if or $values.institution.name $values.network.file (compact (values $secrets)) }}
 {{- fail "a test network makes its own members and keys: unset institution, network and secrets" }}
@@ -152,6 +152,9 @@ chart: {name: chart, mountPath: /run/p2pledger/chart, readOnly: true}
 {{- $root := index . 0 }}
 {{- $known := include "p2pledger.mounts" $root | fromYaml }}
 {{- $mounts := concat (list "data" "passphrase") (index . 2) | uniq }}
+{{- if and (hasKey $known "token-pins") (has "pin" $mounts) (not (has "hide-keys" $mounts)) }}
+{{- $mounts = append (without $mounts "pin") "token-pins" | uniq }}
+{{- end }}
 {{- if has "public-node-key" $mounts }}{{ $mounts = without $mounts "passphrase" }}{{ end -}}
 env:
   - {name: P2PLEDGER_DIRECTORY, value: /var/lib/p2pledger}
@@ -159,6 +162,9 @@ env:
   {{- if and (has $secret $mounts) (hasKey $known $secret) }}
   - {name: P2PLEDGER_{{ upper $secret }}_FILE, value: /run/p2pledger/{{ $secret }}/{{ $secret }}}
   {{- end }}
+  {{- end }}
+  {{- if has "token-pins" $mounts }}
+  - {name: P2PLEDGER_PIN_FILE, value: /run/p2pledger/token-pins}
   {{- end }}
   {{- range concat $root.Values.extraEnv (index . 3 | default list) }}
   - {{ toJson . }}
