@@ -26,7 +26,9 @@ LAYERS = {
     " < sweep overview < agenda < execution history < serving proofs < index < application",
     "client": "programs < api < light < confidential replica < access",
     "oversight": "reports < data pfmi < verification",
-    "services": "face_values tls trade_amounts < importing fix iso20022 relay rscoin keeper < ocf venues wrappers < web",
+    "services": (
+        "face_values tls trade_amounts < importing fix iso20022 relay rscoin keeper < ocf venues wrappers < web"
+    ),
     "lab": "load sandbox sim scenarios < demo bench < book_replay",
 }
 """Package -> its parts, the lowest first. A part imports only from those before the ``<`` to its left."""
