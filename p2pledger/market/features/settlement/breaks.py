@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from operator import attrgetter
 from typing import Any, Final
 
 from p2pledger.engine.ledger.rule import require_asset
@@ -18,7 +19,7 @@ from p2pledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.market.features.settlement.match_index import waiting_counterparts
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
 from p2pledger.market.features.settlement.near_matches import Side, affirmed_rivals, distance, rival_group
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing, legs_of, require_instruction
 from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import page_of
@@ -39,6 +40,7 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 
 _NEIGHBOURS: Final = 2
+_FIGURES: Final = attrgetter("quantities", "amounts", "trade_day", "settle_day", "calendar")
 _ORDERS: Final[tuple[Callable[[Statement], Any], ...]] = (
     lambda side: (side.reference, side.securities, side.trade_day),
     lambda side: (side.securities, side.trade_day, side.quantities, side.amounts),
@@ -87,6 +89,14 @@ def _split_chance_pairs(
             spare = [next((x for far, x in candidates[end] if far <= apart and x not in pairs), b"") for end in ends]
             for one, other in zip(ends, spare, strict=True) if all(spare) else ():
                 pairs[one], pairs[other] = (other, sides[other]), (one, sides[one])
+
+
+def _nearest_in_quantity(sides: Sequence[Side], rivals: Sequence[Side]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield each side with the rival that a clerk should compare first."""
+    ordered = sorted((sum(side.quantities or side.amounts), key) for key, side in rivals)
+    for key, side in sides:
+        at = bisect_left(ordered, (quantity := sum(side.quantities or side.amounts), b""))
+        yield key, min((abs(other - quantity), rival) for other, rival in ordered[max(0, at - 1) : at + 1])[1]
 
 
 class Breaks:
@@ -138,12 +148,34 @@ class Breaks:
             groups.setdefault(rival_group(side[1]), []).append(side)
         for sides in groups.values():
             affirmed = affirmed_rivals(books, sides[0][1])
-            if rivals := [*dict(groups.get(rival_group(sides[0][1], reverse=True), ())), *affirmed]:
-                self._rivals |= dict.fromkeys(dict(sides), rivals[0])
+            if waiting := groups.get(rival_group(sides[0][1], reverse=True)):
+                self._rivals |= _nearest_in_quantity(sides, [x for x in waiting if x[0] not in pairs] or waiting)
+            elif affirmed:
+                self._rivals |= dict.fromkeys(dict(sides), next(iter(affirmed)))
             for day in {row.trade_day for row in affirmed.values() if row}:
                 if rest := [side for side in sides if side[0] not in pairs and side[1].trade_day == day]:
                     rows = [(key, row) for key, row in affirmed.items() if row and row.trade_day == day]
                     pairs |= _pair(rest, [(key, statement_of(books, key, row)) for key, row in rows])
+        return pairs | self._pair_reversed(*([x for x in each if x[0] not in pairs] for each in (left, right)))
+
+    def _pair_reversed(self, left: Sequence[Side], right: Sequence[Side]) -> dict[bytes, Side]:
+        """Pair the sides that differ only in direction: both firms buy, or both sell.
+
+        Sides without own references are left out, since released programs affirm a sale and its repurchase.
+        """
+        books, pairs, waiting = self._read.books, dict[bytes, Side](), dict[object, list[Side]]()
+        shared = {_FIGURES(side) for _, side in left} & {_FIGURES(side) for _, side in right}
+        for sides, ends in (left, attrgetter("giver", "taker")), (right, attrgetter("taker", "giver")):
+            for key, side in sides:
+                if _FIGURES(side) not in shared or not require_instruction(books, key).own_reference:
+                    continue
+                legs = sorted((ends(leg), leg.asset, leg.amount) for leg in legs_of(books, key))
+                others = waiting.setdefault((_FIGURES(side), *legs), [])
+                if sides is left:
+                    others.append((key, side))
+                elif others and side.agrees(others[-1][1], "reference"):
+                    other = others.pop()
+                    pairs[key], pairs[other[0]] = other, (key, side)
         return pairs
 
     def _text(self, terms: InstructionTerms, field: str) -> str:

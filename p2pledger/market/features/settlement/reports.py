@@ -129,8 +129,8 @@ def _instruction_tasks(
 
 def _difference(read: Reading, identifier: bytes, row: InstructionRow, account: bytes) -> str:
     """Describe how an instruction differs from the counterparty's own instruction, if that exists."""
-    if account != row.counterparty or row.matched is Matched.MATCHED:
-        return ""
+    if account != row.counterparty or row.matched is Matched.MATCHED or row.own_reference:
+        return ""  # With an own reference, a related instruction would be a break or a rival.
     standing = Standing(read, identifier, row)
     return "" if standing.code(row.by) == IsoReason.CMIS else f"; compared with yours, {standing.sentence}"
 

@@ -1,6 +1,7 @@
 """Own references, affirmations of a trade that one has also instructed, and corrections."""
 
 import random
+import re
 from dataclasses import replace
 
 import pytest
@@ -147,6 +148,28 @@ def test_affirming_replaces_the_own_instruction_with_the_common_reference():
 
 def tasks(world, by):
     return [(line.what, line.reference) for line in seen(world, Tasks, "tasks", account(by)).lines]
+
+
+@pytest.mark.parametrize(("own", "task"), [("R", "correct_instruction"), ("", "affirm")])
+def test_two_sales_of_one_trade_are_a_break(own, task):
+    world = founded()
+    sale, wrong = enter(world, "alice", own), replace(side("bob", own), legs=tuple(dvp("bob", "alice", 7, 700)))
+    world.do(wrong, "bob")
+    assert [what for by in ("alice", "bob") for what, _ in tasks(world, by)] == [task, task]
+    world.do(correction(wrong, sale), "bob")
+    assert delivered(world) == 7
+
+
+def test_a_task_names_the_nearest_rival_and_no_unrelated_trade():
+    world = founded()
+    for quantity in (10, 20, 30):
+        enter(world, "alice", f"A{quantity}", quantity, 100 * quantity)
+        enter(world, "bob", f"B{quantity}", quantity + 1, 77 * quantity)
+    world.do(replace(side("bob", "OTHER"), legs=tuple(dvp("bob", "alice", 3, 5))), "bob")
+    text = str(seen(world, Tasks, "tasks", account("alice")).lines)
+    assert re.findall(r"B(\d+) of", text) == re.findall(r"your A(\d+)", text) != []
+    assert "OTHER" in text
+    assert "compared with yours" not in text
 
 
 @pytest.mark.parametrize("own", ["", "R"])
