@@ -71,7 +71,9 @@ _FORMATS: Final = {
 """The explanation of each placeholder. A command's help lists those that it uses, below its options."""
 
 _PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "the number of legs given"}
-"""The defaults of the command for ``instruct``, whose schema has none for these fields."""
+"""The defaults of ``instruct`` as its help states them. Its schema has none for these fields."""
+_ALSO_BY: Final = {("affirm", "account"), ("set_hold", "party")}
+"""The fields that also take ``--by``, which names the acting firm when it enters, corrects or cancels."""
 
 ZoneOption: Final = typer.Option(
     "--zone",
@@ -171,7 +173,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
         if keeps_terms:
             explained = explained.replace("Default:", "Kept if omitted; at first:")
-        option = typer.Option(_flag(item.name), metavar=placeholder(item), help=explained, show_default=False)
+        flags = [_flag(item.name), *["--by"] * ((operation, item.name) in _ALSO_BY)]
+        option = typer.Option(*flags, metavar=placeholder(item), help=explained, show_default=False)
         taken: Any = list[str] if item.name in lists else str
         parameters.append(
             inspect.Parameter(
@@ -264,10 +267,10 @@ def send_operation(
     from p2pledger.client.api.expiry import with_expiry
     from p2pledger.client.api.idempotency import content_digest, request_digest
     from p2pledger.client.api.outcomes import created_record_id
-    from p2pledger.client.api.own_sides import lacks_calendar, with_default_calendar
+    from p2pledger.client.api.own_sides import lacks_calendar, parse_with_defaults, with_default_calendar
     from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.client.api.zones import with_offsets
-    from p2pledger.primitives.market.instructions import Affirm, Instruct
+    from p2pledger.primitives.market.instructions import Affirm
     from p2pledger.primitives.notation.operations import parse_operation
 
     cluster = ClusterState.load(directory)
@@ -281,12 +284,8 @@ def send_operation(
 
     async def asked_for(client: Client) -> tuple[Operation, Names]:
         given, names = await expand_references(client, await known_names(client, remote, name, texts), name, texts)
-        given = {**_PLAIN_TRADE, "leg_count": "1", **given} if name == "instruct" else given
-        operation = parse_operation(name, given, replace(names, whole_units=whole_units), os.urandom(16))
-        if isinstance(operation, Instruct) and "leg_count" not in texts:
-            if not operation.legs:
-                raise InvalidInput("the instruction has no legs", hint="Give --legs, or --leg-count", code="usage")
-            operation = replace(operation, leg_count=len(operation.legs))
+        units, salt = replace(names, whole_units=whole_units), os.urandom(16)
+        operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
         if lacks_calendar(texts):
             operation = await with_default_calendar(client, operation, {})
         if isinstance(operation, Affirm) and not operation.separate:

@@ -22,7 +22,7 @@ from p2pledger.client.api.idempotency import content_digest, find_first_of_call,
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
-from p2pledger.client.api.own_sides import lacks_calendar, with_default_calendar
+from p2pledger.client.api.own_sides import lacks_calendar, parse_with_defaults, with_default_calendar
 from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
 from p2pledger.client.api.references import (
     TYPED_ARGUMENTS,
@@ -411,8 +411,8 @@ class LedgerBase:
         operation = try_parse_operation(name, plain, names, say, salt) if plan.is_self_contained else None
         if operation is None:
             plain, names = await expand_references(self.client, names, name, plain)
-            operation = try_parse_operation(name, plain, names, say, salt) or parse_operation(
-                name, plain, replace(names, say=say), salt
+            operation = try_parse_operation(name, plain, names, say, salt) or parse_with_defaults(
+                name, plain, lambda fields: parse_operation(name, fields, replace(names, say=say), salt)
             )
         if lacks_calendar(plain):
             return await with_default_calendar(self.client, operation, {})

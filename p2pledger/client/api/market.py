@@ -28,6 +28,7 @@ IMPLIED_FIELDS: Final = {
     "correct_instruction": ("", "trade_day settle_day legs"),
     "enter_trading_order": ("replaces", "by book side quantity price"),
     "halt_book": ("", "by"),
+    "instruct": ("", "origin tolerance leg_count"),
     "set_book_phase": ("", "by"),
     "set_calendar": ("zone", "utc_offset"),
 }

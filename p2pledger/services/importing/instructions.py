@@ -295,8 +295,10 @@ class Search:
                 cause = f"trade {trade.reference} is on the ledger with {booking.was}. A cancellation repeats its terms"
                 self._staging.fail(row, booking.column, cause)
         elif cause := self._obstacle(trade, booking, len(live), is_repeated=is_repeated):
-            there = f"trade {booking.found.line.reference} is on the ledger"
-            self._staging.fail(row, booking.column, f"{there}{f' with {booking.was}' * bool(booking.was)}. {cause}")
+            reference = booking.found.line.reference
+            column, was = (booking.column, booking.was) if reference else ("reference", "")
+            there = f"trade {reference or trade.reference} is on the ledger"
+            self._staging.fail(row, column, f"{there}{f' with {was}' * bool(was)}. {cause}")
         else:
             await self._plan(row, trade, booking, (max(each or 0 for each in versions.values()) | 1) + 1)
         return True

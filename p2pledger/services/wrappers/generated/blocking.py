@@ -103,6 +103,7 @@ class WrappedClient:
         genesis = cast("Client", None).genesis
         has_outbox_file = cast("Client", None).has_outbox_file
         is_closed = cast("Client", None).is_closed
+        key_replacements = cast("Client", None).key_replacements
         max_cached_outcomes = cast("Client", None).max_cached_outcomes
         node = cast("Client", None).node
         seen_height = cast("Client", None).seen_height
@@ -121,6 +122,7 @@ class WrappedClient:
         genesis = forward("genesis")
         has_outbox_file = forward("has_outbox_file")
         is_closed = forward("is_closed")
+        key_replacements = forward("key_replacements")
         max_cached_outcomes = forward("max_cached_outcomes")
         node = forward("node")
         seen_height = forward("seen_height")
@@ -140,6 +142,7 @@ class WrappedClient:
     query_connected_node = blocking(Client.query_connected_node)
     standing = blocking(Client.standing)
     fail_over_if_needed = blocking(Client.fail_over_if_needed)
+    replace_key = blocking(Client.replace_key)
     query = blocking(Client.query)
     status = blocking(Client.status)
     final_height = blocking(Client.final_height)
@@ -267,6 +270,7 @@ class WrappedEarlier:
         failover_endpoints = cast("Earlier", None).failover_endpoints
         genesis = cast("Earlier", None).genesis
         is_closed = cast("Earlier", None).is_closed
+        key_replacements = cast("Earlier", None).key_replacements
         node = cast("Earlier", None).node
         of = cast("Earlier", None).of
         seen_height = cast("Earlier", None).seen_height
@@ -281,6 +285,7 @@ class WrappedEarlier:
         failover_endpoints = forward("failover_endpoints")
         genesis = forward("genesis")
         is_closed = forward("is_closed")
+        key_replacements = forward("key_replacements")
         node = forward("node")
         of = forward("of")
         seen_height = forward("seen_height")
@@ -298,6 +303,7 @@ class WrappedEarlier:
     query_connected_node = blocking(Earlier.query_connected_node)
     standing = blocking(Earlier.standing)
     fail_over_if_needed = blocking(Earlier.fail_over_if_needed)
+    replace_key = blocking(Earlier.replace_key)
     query = blocking(Earlier.query)
     status = blocking(Earlier.status)
     final_height = blocking(Earlier.final_height)
