@@ -41,7 +41,9 @@ async def with_default_calendar(
     from p2pledger.primitives.market.instructions import Instruct
     from p2pledger.primitives.responses.matching import DefaultCalendar
 
-    for leg in operation.legs if isinstance(operation, Instruct) else ():
+    if not isinstance(operation, Instruct):
+        return operation
+    for leg in operation.legs:
         if leg.asset not in cache:
             cache[leg.asset] = (await client.view(DefaultCalendar, "default_calendar", leg.asset)).statement
         if cache[leg.asset].is_security:
