@@ -9,7 +9,7 @@ from itertools import count
 import pytest
 import trio
 
-from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, connect, sync
+from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, connect, linked_clusters, sync
 from p2pledger.cluster import key_rotation
 from p2pledger.cluster.readers import decision
 from p2pledger.engine.signers.passphrases import PASSPHRASE_FILE_VARIABLE
@@ -19,6 +19,7 @@ from tests.client.confidential.desk import BOND, A, B, open_desk
 from tests.cluster.institutions.market import CASH as EUR
 from tests.cluster.institutions.market import KEEPER, issue_cash, market_in, ok, p2pledger, pay
 from tests.services.fix.gateway.market import CASH, VENUE, Site, opening, session, write_config
+from tests.services.relay.test_linked import SALE, SMALL, earmarked, relaying
 
 pytestmark = pytest.mark.slow
 
@@ -111,6 +112,12 @@ async def test_notes_and_a_running_keeper_outlast_rotations():
         async with connect(directory, member=A) as ledger:
             (await ledger.leave_pool(A, BOND, 30)).check()
             assert await ledger.holdings(A, confidential=True) == {BOND: 70}
+
+
+async def test_a_running_relayer_changes_over():
+    async with linked_clusters(relay=False, **SMALL) as pair, relaying(linked := pair.ledgers, "broker-8"):
+        await rotate(pair.clusters["cash"].directory, "broker-8", linked["cash"].client)
+        assert (await linked.wait(await earmarked(linked, *SALE))).status == "settled"
 
 
 @pytest.fixture(scope="module")

@@ -5,10 +5,18 @@ import json
 import signal
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
+import trio
 
+from p2pledger import KeyFile
+from p2pledger.client.access.consortium import load_genesis
 from p2pledger.engine.server.children import module_command
+from p2pledger.primitives.market.rscoin import MintetteAddress, scheme_id
+from p2pledger.primitives.names import asset_id
+from p2pledger.services.rscoin.committee import committee_of
+from p2pledger.services.rscoin.protocol import Refusal, Request, Verb
 from tests.cli.conftest import running_cluster
 from tests.cluster.institutions.market import eventually
 from tests.cluster.nodes import sized_nodes
@@ -25,6 +33,14 @@ async def fatal(*arguments, **more):
 setattr(Committee, name, fatal)
 runpy.run_module("p2pledger", run_name="__main__")
 """
+
+
+async def refusal_of_seal(directory, mintette, key_file):
+    """Ask to seal a period that does not exist. Only the bank learns that."""
+    address = MintetteAddress(bytes.fromhex(mintette["key"]), "127.0.0.1", mintette["port"])
+    period = SimpleNamespace(scheme=scheme_id(load_genesis(directory).network_id, asset_id(MONEY)), mintettes=[address])
+    async with committee_of(period, KeyFile.load(key_file).keypair) as committee:
+        return (await committee.ask(address, Request(Verb.SEAL, bytes(32)))).refusal
 
 
 @pytest.mark.slow
@@ -74,9 +90,11 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         assert run("collect", "broker-2", MONEY)["amount"] == "100.00"
         assert run("balance", "broker-1", MONEY)["spendable"] == "300.00"
         rotating = "keys", "rotate", "--overlap", 0, "--json", "-d", directory
-        _, retired = (json.loads(p2pledger(*rotating, name).data)["retired"] for name in ("PBOC", "broker-1"))
+        former, retired = (json.loads(p2pledger(*rotating, name).data)["retired"] for name in ("PBOC", "broker-1"))
         receipt = run("pay", "broker-1", "broker-1", MONEY, "300", "--key", retired)["receipt"]
         assert run("receive", "broker-1", MONEY, receipt)["amount"] == "300.00"
         eventually(lambda: len(run("resume", "PBOC", MONEY)["unreached"]) == 1)  # They obey the bank's new key.
+        eventually(lambda: trio.run(refusal_of_seal, directory, mintette, former) is Refusal.NOT_THE_BANK)
+        assert trio.run(refusal_of_seal, directory, mintette, directory / "keys/PBOC.json") is Refusal.WRONG_PERIOD
         assert run("end", "PBOC", MONEY)["ends_ms"] == run("balance", "broker-1", MONEY)["ends_ms"] > 0
         assert p2pledger("money", "rscoin", "show", MONEY, "-d", directory).data.count("conflicting_votes") == 3

@@ -13,10 +13,13 @@ import trio
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import table_sizes
+from p2pledger.engine.network.admission import Admission
+from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.network.events import (
     MetersSet,
     OperatorSettings,
 )
+from p2pledger.engine.network.queries import session_access
 from p2pledger.engine.network.read_only import ConfigurablePeer
 from p2pledger.engine.server.attendance import Attendance, attendance_of
 from p2pledger.engine.server.health import Monitor, node_status
@@ -34,6 +37,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 
 __all__: list[str] = []
 
+_MAX_NAME_LENGTH: Final = 1_024
 _HEALTH_POLL_INTERVAL_S: Final = 1.0
 _FOLLOWER_POLL_INTERVAL_S: Final = 10.0
 
@@ -41,7 +45,7 @@ _FOLLOWER_POLL_INTERVAL_S: Final = 10.0
 class OperatorServices:
     """Applies a node's configured limits to its peer, and answers its operator's queries.
 
-    The queries are ``contacts``, ``health``, ``has_called`` and ``attendance``.
+    The queries are ``contacts``, ``health``, ``has_called``, ``access`` and ``attendance``.
     """
 
     def __init__(
@@ -75,7 +79,17 @@ class OperatorServices:
             latencies=latencies.recent,
         )
         journal.listeners.append(self._monitor.on_log_event)
+        node = peer.node
+        self._admission = Admission(  # The peer's own would count a refusal as a call.
+            peer.genesis,
+            node.keypair.public_key,
+            node.is_validator,
+            lambda: peer.final_version,
+            serves_parties=config.serves_parties,
+            application=node.application,
+        )
         queries = {
+            "access": self._answer_access,
             "contacts": self._contact_exchange.answer,
             "health": self._answer_health,
             "has_called": self._answer_has_called,
@@ -98,6 +112,14 @@ class OperatorServices:
     def _answer_has_called(self, query: Query) -> Answer:
         known = [isinstance(key, bytes) and self._peer.has_tried_to_connect(key) for key in query.arguments]
         return Answer(query.request, "", tuple(map(int, known)))
+
+    def _answer_access(self, query: Query) -> Answer:
+        match query.arguments:
+            case (bytes(key), str(name)) if len(key) == 32 and len(name) <= _MAX_NAME_LENGTH:
+                is_admitted = self._admission.check_identity(Identity(key, CLIENT, name)) is None
+                reads_all = session_access(self._peer.node, key, name).reads_all
+                return Answer(query.request, "", (int(is_admitted), int(reads_all)))
+        return Answer(query.request, "bad_arguments", ("access takes a public key and a session name",))
 
     def _answer_health(self, query: Query) -> Answer:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))

@@ -29,10 +29,13 @@ from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import OBSERVER
 from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Sessions
+from p2pledger.engine.network.transport.listening import local_host
+from p2pledger.engine.rpc.failover import Failover
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
+from p2pledger.market.index.node_access import NodeAccess
 from p2pledger.market.index.pruning import prune_step, waiting_for
 from p2pledger.market.index.service import Service
 from p2pledger.market.index.store import INDEX_FILE, Index, set_index_aside
@@ -142,6 +145,21 @@ async def _run(directory: Path) -> None:
         finals = FinalBlockReader(directory, genesis.network_id, keypair.public_key)
         index = Index(directory / INDEX_FOLDER, genesis.network_id)
         follower = await trio.to_thread.run_sync(Follower, config, genesis, finals, index)
+        node: Failover | None = None
+        connecting = trio.Lock()
+
+        async def keep_session(task_status: trio.TaskStatus[Failover]) -> None:
+            host, key = local_host(config.listen_host), keypair.public_key
+            async with Failover.connect(host, config.listen_port, genesis, keypair, node_key=key) as client:
+                task_status.started(client)
+                await trio.sleep_forever()
+
+        async def node_session() -> Failover | None:
+            nonlocal node
+            async with connecting:
+                node = node or await nursery.start(keep_session)
+            return node if await node.try_reconnect() else None
+
         sessions = Sessions(
             LocalIdentity(genesis.hash, keypair, OBSERVER, config.name),
             NodeCertificate.fresh(),
@@ -162,6 +180,7 @@ async def _run(directory: Path) -> None:
             serves_parties=config.serves_parties,
             on_wait=pace.wake,
             on_failure=partial(_failed, directory, finals, set()),
+            access=NodeAccess(node_session) if config.listen_port else None,
         )
         port = await sessions.listen(config.listen_host, config.index_port)
         await nursery.start(sessions.run)

@@ -12,6 +12,7 @@ holds at most one page. So a slow reader costs nothing: its unread events stay i
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -22,7 +23,7 @@ import trio
 
 from p2pledger.engine.ledger.books import Readable, validators_in_force
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
-from p2pledger.engine.network.admission import Admission
+from p2pledger.engine.network.admission import NON_MEMBER_REFUSAL, Admission
 from p2pledger.engine.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
 from p2pledger.engine.network.queries import answer_or_fail
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
@@ -30,6 +31,7 @@ from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history.execution_streams import account_stream
 from p2pledger.market.index.executions import stream_page
 from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.node_access import NodeAccess
 from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.record_proofs import part_of
 from p2pledger.market.index.store import Index
@@ -112,7 +114,9 @@ class Service:
         serves_parties: bool = False,
         on_wait: Callable[[], None] = lambda: None,
         on_failure: Callable[[DamagedStore | StorageFailed], None] = lambda error: None,
+        access: NodeAccess | None = None,
     ) -> None:
+        self._access = access
         self._on_wait, self._on_failure = on_wait, on_failure
         self._own_key = own_key
         self._finals = finals
@@ -186,6 +190,7 @@ class Service:
             count, respond = kind
             reply = await respond(self, reader, Fields(query.arguments, what=query.kind, count=count))
             self._require_admitted(reader)  # It may have waited.
+            await self._confirm_access(reader, shows_data=not isinstance(reply, IndexStatus))
             answer = Answer(query.request, "", reply.values() if isinstance(reply, Reply) else reply)
         except _NoAnswer as refusal:
             answer = Answer(query.request, refusal.code, (refusal.sentence,))
@@ -206,6 +211,18 @@ class Service:
         """Refuse a reader whose key was withdrawn after its session began."""
         if refusal := self.admit(reader):
             raise _NoAnswer(*refusal)
+
+    async def _confirm_access(self, reader: Identity, *, shows_data: bool) -> None:
+        """While the index lags, refuse a reader to whom the node grants less."""
+        follower, key = self._follower, reader.node_key
+        if self._access is None or time.time() - follower.time_ms / 1_000 < _REVIEW_INTERVAL_S or follower.behind <= 0:
+            return
+        reads_all = self._past.reader(key, reader.name).reads_all
+        limit = await self._access.limit_of(key, reader.name)
+        if not limit.is_admitted:
+            raise _NoAnswer(*NON_MEMBER_REFUSAL)
+        if shows_data and reads_all and not limit.reads_all:
+            raise _NoAnswer("index_behind", "the index lacks a change of your rights: ask again when it has caught up")
 
     def _require_entitled(self, reader: Identity, what: str, account: bytes, asset: bytes | None = None) -> None:
         self._require_admitted(reader)

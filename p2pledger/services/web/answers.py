@@ -22,7 +22,7 @@ import trio
 from starlette.requests import Request
 from starlette.responses import Response
 
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import STALE, Staleness
 from p2pledger.primitives.text.display import to_json_value
 from p2pledger.services.web.draft_store import Tray
@@ -101,7 +101,7 @@ class Answers:
         errand = Errand(
             self.desk, self._tray, body, reader.look, has_token=bool(token), write=write, reach=reader.reach
         )
-        errand.required_height = required_height
+        errand.required_height, errand.staleness = required_height, lambda: _mark_of(request)
         answer = await resource.respond(errand, **values)
         headers = {"Cache-Control": "no-store"}
         if isinstance(answer, File):
@@ -122,7 +122,9 @@ class Answers:
         checked = self._checks.setdefault(token, trio.Event())
         try:
             await reader.look_now(lambda look: None)
-        except InvalidInput:
+        except P2PLedgerError as error:
+            if not isinstance(error, InvalidInput) and error.code != "index_behind":
+                raise
             await reader.look(lambda look: None)
         finally:
             if not checked.is_set():
@@ -200,13 +202,14 @@ class _Reader:
     async def look_now(self, do: Callable[[ReadContext], Any], min_height: int = 0) -> Any:
         """Call a function with a read context, in a thread and within the time limit."""
         shelf, limiter = self._answers.shelf, self._answers.limiter
+        limit = await self._answers.live.limit_of(self._token)
 
         def work() -> Any:
             with shelf.past() as past, refusals():
                 if (newest := past.index.height) < min_height:
                     raise _IndexBehind(newest)
                 height = height_of(past, self._at, self._register) if self._at else newest
-                return do(shelf.look(past, height, self._token, is_for_all=self._is_for_all))
+                return do(shelf.look(past, height, self._token, is_for_all=self._is_for_all, limit=limit))
 
         if limiter.statistics().tasks_waiting >= _MAX_WAITING:
             raise Problematic("too many requests are queued", hint="Ask again in a second", code="busy")

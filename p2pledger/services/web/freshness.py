@@ -9,10 +9,13 @@ from typing import Final
 import trio
 
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S, NodeFreshness
+from p2pledger.market.index.node_access import NO_LIMIT, AccessLimit, NodeAccess
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.node_session import Desk
+from p2pledger.services.web.read_context import NO_KEY
+from p2pledger.services.web.tokens import Token
 
 STALE_HEADER: Final = "P2PLedger-Stale"
 MIN_HEIGHT_HEADER: Final = "P2PLedger-Min-Height"
@@ -31,6 +34,7 @@ class Watch:
 
     def __init__(self, shelf: Shelf, desk: Desk) -> None:
         self._shelf, self._desk = shelf, desk
+        self._access = NodeAccess(desk.client_if_running)
         self._asking = trio.Lock()
         self._mark: Staleness | None = None
         self._valid_until_s = -inf
@@ -50,6 +54,12 @@ class Watch:
                 self._mark = await self._judge(asked_s)
                 self._valid_until_s = (asked_s if self._mark is None else trio.current_time()) + _VALID_S
             return self._mark
+
+    async def limit_of(self, token: Token | None) -> AccessLimit:
+        """Return the most that the node grants a reader, unless the node is away or the index was just current."""
+        if self._mark.reason == "unreachable" if self._mark else trio.current_time() < self._valid_until_s:
+            return NO_LIMIT
+        return await self._access.limit_of(*((token.key, token.name) if token else (NO_KEY, "")))
 
     async def reach(self, height: int, seen: int) -> int:
         """Wait a few seconds at most for the index to reach ``height``, and return the height that it has.

@@ -23,6 +23,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from p2pledger.client.api.events import parse_cursor
+from p2pledger.market.index.node_access import NO_LIMIT, AccessLimit
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import Position
@@ -115,6 +116,9 @@ class Live:
     async def reach(self, height: int, seen: int) -> int:
         """Wait a few seconds at most for the index to reach ``height``, and return its height (see ``Watch.reach``)."""
         return seen if self._watch is None else await self._watch.reach(height, seen)
+
+    async def limit_of(self, token: Token | None) -> AccessLimit:
+        return NO_LIMIT if self._watch is None else await self._watch.limit_of(token)
 
     async def _pause(self) -> None:
         """Sleep until the next poll. If no stream is open, first wait until one opens."""
@@ -218,7 +222,8 @@ class Live:
                 await write(part)
 
     async def _page(self, asked: _Asked, position: Position) -> tuple[str, Position]:
-        return await trio.to_thread.run_sync(self._read, asked, position, limiter=self._limiter)
+        limit = await self.limit_of(asked.token)
+        return await trio.to_thread.run_sync(self._read, asked, position, limit, limiter=self._limiter)
 
     def _begin(self, who: str, after: str, token: Token | None) -> tuple[_Asked, Position]:
         with self._shelf.past() as past:
@@ -229,7 +234,7 @@ class Live:
             position = Position(look.height, b"", _WHOLE_BLOCK) if after == "now" else parse_cursor(after)
             return _Asked(account, token), position
 
-    def _read(self, asked: _Asked, position: Position) -> tuple[str, Position]:
+    def _read(self, asked: _Asked, position: Position, limit: AccessLimit) -> tuple[str, Position]:
         """Return the events after a position as text, and the new position."""
         with self._shelf.past() as past:
             newest = past.index.height
@@ -245,7 +250,7 @@ class Live:
                 )
             if newest == position.height and position.skip >= _WHOLE_BLOCK:
                 return "", position
-            look = self._shelf.look(past, newest, asked.token)
+            look = self._shelf.look(past, newest, asked.token, limit=limit)
             parts: list[str] = []
             events = []
             if asked.account:

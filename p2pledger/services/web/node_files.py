@@ -16,6 +16,7 @@ from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.tables import CHAIN_FILE
+from p2pledger.market.index.node_access import NO_LIMIT, AccessLimit
 from p2pledger.market.index.past import NotKept, Past
 from p2pledger.oversight.reports.period import read_height
 from p2pledger.primitives.codec import U64_MAX
@@ -88,14 +89,19 @@ class Shelf:
             return past.index.height
         return -1
 
-    def look(self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False) -> ReadContext:
+    def look(
+        self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False, limit: AccessLimit = NO_LIMIT
+    ) -> ReadContext:
         """Return the read context of a token or an anonymous reader. InvalidInput ``late_token`` or ``no_member``."""
         hint = "Create a token on a machine with a member's key: p2pledger node web token --as NAME"
         if token is not None and token.until_ms <= time.time_ns() // 1_000_000:
             raise InvalidInput("the token has expired", hint=hint, code="late_token")
         key, name = (NO_KEY, "") if token is None else (token.key, token.name)
-        if self.members_only and not is_for_all and not self._admits(past, key, name):
+        if self.members_only and not is_for_all and not (limit.is_admitted and self._admits(past, key, name)):
             raise InvalidInput("only members of the network may read here", hint=hint, code="no_member")
+        if not (limit.reads_all or is_for_all) and past.reader(key, name).reads_all:
+            what = "the index lacks a change of your rights"
+            raise P2PLedgerError(what, hint="Ask again in a moment", code="index_behind")
         return ReadContext(past, height, until_s=time.monotonic() + ANSWER_S, config=self.config, key=key, session=name)
 
     def _admits(self, past: Past, key: bytes, name: str) -> bool:

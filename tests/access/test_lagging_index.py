@@ -1,0 +1,83 @@
+"""An index that lacks the block of a withdrawal grants no access on its strength."""
+
+import os
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2pledger import KeyFile, Keypair, P2PLedgerError, sync
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.api.index import IndexClient
+from p2pledger.market.index.past import Past
+from p2pledger.services.web.guard import Reach
+from tests.cluster.institutions.market import CASH, KEEPER, eventually, issue_cash, market_in, pay
+from tests.services.web.conftest import bearer, served
+
+STALLS = """
+import os, sys, time
+if "p2pledger.market.index" in " ".join(sys.orig_argv):
+    from p2pledger.market.index.follower import Follower
+    advance = Follower.advance
+    Follower.advance = lambda self: time.sleep(0.2) or set() if os.path.exists(__file__ + ".on") else advance(self)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
+    (hook := tmp_path / "hook").mkdir()
+    (hook / "sitecustomize.py").write_text(STALLS)
+    monkeypatch.setenv("PYTHONPATH", str(hook), prepend=os.pathsep)
+    with market_in(tmp_path) as market:
+        market.init("A", *KEEPER, "--index")
+        market.init("B", "--kind", "client", "--role", "broker")
+        market.found(["A", "B"])
+        market.set("A", index_port=(port := int(market.address().partition(":")[2])))
+        market.start("A")
+        market.healthy("A")
+        issue_cash(market)
+        folder, genesis, clerk = tmp_path / "A/nodes/A", load_genesis(tmp_path / "A"), Keypair.generate()
+        own = KeyFile.load(tmp_path / "B/keys/B.json").keypair
+        account = next(each.account for each in genesis.members if each.name == "B")
+
+        def set_policy(*keys):
+            with sync.connect(tmp_path / "B") as ledger:
+                policy = f"1 of {', '.join(each.public_key.hex() for each in keys)}"
+                return ledger.do("set_policy", account="B", policy=policy).check().height
+
+        async def ask_index(key):
+            try:
+                async with IndexClient.connect("127.0.0.1", port, genesis, key, name="B") as index:
+                    await index.query("at", 1, "holdings", (account,))
+            except P2PLedgerError as error:
+                return error.code
+            return "ok"
+
+        def results(key):
+            paths = "parties/B/positions", f"proofs/holdings/B/{CASH}"
+            return trio.run(ask_index, key), *(
+                web.ask(f"/api/v1/{x}", **bearer(web, key, "B"))[0].status for x in paths
+            )
+
+        def stall_at(height):
+            (switch := Path(f"{hook}/sitecustomize.py.on")).unlink(missing_ok=True)
+            eventually(lambda: past.index.height >= height)
+            switch.touch()
+
+        pay(market, "A", "A", "B", 3)
+        with closing(Past.wait_beside(folder, 60)) as past, served(folder, reach=Reach(members_only=True)) as web:
+            stall_at(set_policy(own, clerk))
+            eventually(lambda: results(clerk) == ("ok", 200, 200))
+            set_policy(own)
+            eventually(lambda: results(clerk) == ("stranger", 401, 401))
+            assert results(own) == ("ok", 200, 200)
+
+            with sync.connect(tmp_path / "A") as ledger:
+                ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True).check()
+                closed = ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
+            eventually(lambda: results(own) == ("index_behind", 503, 503))  # The index would show it everything.
+            stall_at(closed.height)
+            pay(market, "A", "A", "B", 1)
+            eventually(lambda: results(own) == ("ok", 200, 503))  # A proof would be newer than the rights.
