@@ -315,6 +315,8 @@ def test_governance_passes_when_too_many_trades_wait(cluster: Cluster, web: Web,
 
 
 class IdleIndex:
+    client_if_running = None
+
     """A session whose index stays at height 7."""
 
     async def index_height_after(self, height: int) -> int:
