@@ -92,7 +92,9 @@ async def run_processes(plan: Plan, directory: Path) -> tuple[int, float]:
     """Like ``simulate``, on a local cluster."""
     world = generated_world(BANK, BROKERS[:8])
     heights, took_s = deque[int](maxlen=_POLLS_PER_S + 1), inf
-    async with Cluster(4, directory=directory, overrides=_PARAMETERS, index=False, ready_within_s=600) as cluster:
+    async with Cluster(
+        4, directory=directory, overrides=_PARAMETERS, opening=False, index=False, ready_within_s=600
+    ) as cluster:
         *near, far = cluster.nodes
         await open_world(cluster, world, timeout_s=600)
         clients = [await cluster.client(BROKERS[0], name) for name in near]

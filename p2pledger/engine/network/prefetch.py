@@ -46,6 +46,7 @@ class _Source:
 
     window: int = _FIRST_WINDOW
     requested_ms: dict[bytes, int] = field(default_factory=dict)
+    fastest_ms: int = _TIMEOUT_MS
     suspended_until_ms: int = 0
     last_overdue: bytes = b""
     """The newest digest at the last timeout. Its arrival shows that the peer was only slow, and has caught up."""
@@ -53,6 +54,14 @@ class _Source:
     @property
     def deadline_ms(self) -> int | None:
         return next((at_ms + _TIMEOUT_MS for at_ms in self.requested_ms.values()), None)
+
+    def adjust_window(self, took_ms: int) -> None:
+        """Grow the window until answers begin to queue, and shrink it well before they would time out."""
+        self.fastest_ms = min(self.fastest_ms, took_ms)
+        if took_ms > _TIMEOUT_MS // 2:
+            self.window = max(1, self.window - 1)
+        elif took_ms <= self.fastest_ms + _TIMEOUT_MS // 8:
+            self.window = min(_MAX_WINDOW, self.window + 1)
 
 
 class BatchPrefetcher(PeerProtocol):
@@ -85,8 +94,7 @@ class BatchPrefetcher(PeerProtocol):
         """Record that a batch has arrived. Return whether it was wanted."""
         if (source := self._sources.get(sender)) is not None:
             if (requested_ms := source.requested_ms.pop(digest, None)) is not None:
-                is_prompt = self._host.now_ms - requested_ms <= _TIMEOUT_MS // 2
-                source.window = min(_MAX_WINDOW, source.window + 1) if is_prompt else max(1, source.window - 1)
+                source.adjust_window(self._host.now_ms - requested_ms)
             elif digest == source.last_overdue:
                 source.suspended_until_ms, source.last_overdue = 0, b""
         if (height := self._heights.pop(digest, None)) is None:

@@ -59,6 +59,8 @@ _MAX_BACKLOG_BLOCKS: Final = 2 * MAX_SYNC_BLOCKS
 """The number of unexecuted final blocks above which no further piece is requested."""
 _MAX_SINGLE_FETCHES: Final = 8
 """The longest gap that is filled block by block, at one round trip each."""
+_NO_HEIGHT: Final = 2**62
+"""A request for the chain from this height is answered only with the peer's status."""
 
 
 class SimplexExchange(BlockExchange):
@@ -73,6 +75,7 @@ class SimplexExchange(BlockExchange):
         self._faults = faults
         self._block_fetcher = Fetcher()
         self._sync = Sync(is_proved=True)
+        self._requested_height = 0
         self._sync_due_ms: int | None = None
 
     # --- messages -------------------------------------------------------------------------------------------------
@@ -117,7 +120,7 @@ class SimplexExchange(BlockExchange):
             height = self._node.chain.highest_final().block.height
             is_unreported_gap = session.final_height <= height < block.height - _MAX_SINGLE_FETCHES
             if is_unreported_gap and not self._sync.is_waiting and self._may_request_above(height):
-                self._request_piece(session, height + 1, 1)  # The answer reports the peer's height.
+                self._request_piece(session, _NO_HEIGHT, 1)
 
     def _step_engine(self, event: consensus.Input) -> None:
         self._host.apply_effects(self._node.on_engine_input(event, self._host.now_ms))
@@ -223,7 +226,8 @@ class SimplexExchange(BlockExchange):
         session.final_height = max(session.final_height, newest.height)
         is_long = self._sync.is_long_enough((block, block.encode()) for block in blocks)
         ends_epoch = newest.height == self._node.epochs.last_height(newest.header.epoch)
-        self._sync.on_piece(session.key, newest.id, newest.height, now_ms, is_news=is_long or ends_epoch)
+        if blocks[0].height == self._requested_height:  # A late answer must not start a second series of requests.
+            self._sync.on_piece(session.key, newest.id, newest.height, now_ms, is_news=is_long or ends_epoch)
         self._host.apply_effects(self._node.receive_final_blocks(blocks, certificate, session.key, now_ms))
 
     def _is_past_epoch_end(self, block: Block) -> bool:
@@ -247,6 +251,7 @@ class SimplexExchange(BlockExchange):
             each.key: each for each in ahead if each.pacer.ready_ms <= host.now_ms or sync.is_waiting_for(each.key)
         }
         if asked := sync.next_request(ready, height, height, host.now_ms, node.is_executed):
+            self._requested_height = asked[1]
             self._request_piece(*asked, min(MAX_SYNC_BLOCKS, 2 * node.parameters.epoch_blocks))
         if sync.is_waiting:
             self._sync_due_ms = sync.due_ms
