@@ -40,11 +40,6 @@ class PeerSession:
     is_near: bool = False
     """Whether the other end has answered a ping quickly (``routes.py``)."""
     pings_left: int = 0
-    distance_ms: int | None = None
-    """The round trip of the line itself, without the other end's delays (``routes.py``)."""
-    recheck_sent_ms: int | None = None
-    rechecks_ms: tuple[int, ...] = ()
-    """The last round trips that were measured because the other end is a slow leader."""
     probe_due_ms: int = 0
     """When to repeat an unanswered probe (``freshness.py``)."""
     last_vote: Vote | None = None
@@ -62,6 +57,11 @@ class PeerSession:
     release_asked_height: int = 0
     last_report: tuple[int, int] | None = None
     """The round trip in milliseconds and the lag in blocks, at the last answer to ``release``."""
+    distance_ms: int | None = None
+    """The round trip of the line itself, without the other end's delays (``routes.py``)."""
+    recheck_sent_ms: int | None = None
+    rechecks_ms: tuple[int, ...] = ()
+    """The last round trips that were measured because the other end is a slow leader."""
 
     @property
     def key(self) -> bytes:

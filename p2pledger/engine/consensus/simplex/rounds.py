@@ -36,8 +36,6 @@ class Round:
     """The notarisation and the nullification, if held."""
     proposal: Proposal | None = None
     """The leader's first proposal with a valid signature and valid header constants."""
-    proposed_ms: int = 0
-    """When ``proposal`` arrived."""
     check_asked: bool = False
     verdict: bool | None = None
     """Whether the proposal may be voted for; None while unknown."""
@@ -47,6 +45,8 @@ class Round:
     """When the node last said that there was nothing to build."""
     nullify_asked: bool = False
     """Whether the key was asked for a nullify vote. An external signer may have signed one and failed to deliver it."""
+    proposed_ms: int = 0
+    """When ``proposal`` arrived."""
 
 
 class Rounds:
