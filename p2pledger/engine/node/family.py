@@ -147,6 +147,11 @@ class ConsensusFamily(Protocol):
         """Whether a block is being agreed on or executed. Streaming batches again would then only add to the load."""
         ...
 
+    @property
+    def is_skipped(self) -> bool:
+        """Whether this node gets no turns as a Simplex leader, and so cannot order its own batches."""
+        return False
+
     def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
         """Return when to build a block on ``parent``, which the engine requested at ``asked_ms``.
 

@@ -61,6 +61,7 @@ _SIGNATURE_COST_US: Final = 10
 """The estimated cost of verifying a signature, in microseconds."""
 _STALL_BACKOFF_MS: Final = Backoff(1_000, 30_000)
 """The times without a final block after which held batches are resent, in case other nodes lack them."""
+_MAX_OWN_RESEND_PAUSE_MS: Final = 5_000
 _MAX_RESENT_BATCHES: Final = 16
 _MAX_NETWORK_RESENT_BATCHES: Final = 64
 """The most batches that all validators together resend at once during a stall. Each gets an equal share."""
@@ -141,6 +142,8 @@ class Intake:
         self._last_progress_ms = 0
         """When a block last became final, or a batch entered the empty pool."""
         self._stall_ms = _STALL_BACKOFF_MS.first
+        self._own_resend_ms = 0
+        """The earliest time at which overdue own batches are resent."""
         for data in recovery.batches:  # They were checked before they were written.
             columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
             if columns.digest not in self.pool.open:
@@ -191,7 +194,20 @@ class Intake:
         if self._family.is_ordering:
             return
         passed_over = self._family.in_flight_digests() | self._ineligible_digests()
-        waiting = (held for held in self.pool.open.values() if held.digest not in passed_over)
+        self._resend_batches(held for held in self.pool.open.values() if held.digest not in passed_over)
+
+    def _resend_overdue_batches(self, block_time_ms: int) -> None:
+        """Resend the own batches that a much later final block still lacks. The leaders may have lost them."""
+        made_by_ms = block_time_ms - self._host.clock.offset_ms - 2 * self._parameters.view_timeout_ms
+        own = self._own_open_digests - self._ineligible_digests()
+        old = (held for digest, held in self.pool.open.items() if digest in own and held.received_ms <= made_by_ms)
+        if overdue := [held for held in old if not self._chain.references_batch(held.digest)]:
+            # The pause grows with the wait, since the uplink may only be narrow.
+            pause_ms = _STALL_BACKOFF_MS.first + (made_by_ms - overdue[0].received_ms) // 2
+            self._own_resend_ms = self._out.now_ms + min(pause_ms, _MAX_OWN_RESEND_PAUSE_MS)
+            self._resend_batches(overdue)
+
+    def _resend_batches(self, waiting: Iterable[HeldBatch]) -> None:
         most = max(1, min(_MAX_RESENT_BATCHES, _MAX_NETWORK_RESENT_BATCHES // len(self._family.validators)))
         for held in list(islice(waiting, most)):
             if not self._renew_batch(held):
@@ -375,7 +391,7 @@ class Intake:
     def _is_window_full(self) -> bool:
         """Return whether transactions should stay in the mempool, where other senders can overtake them.
 
-        Only a Simplex validator holds them back: it can order its own batches, even if the others have lost them.
+        Only a Simplex validator holds them back: it orders or resends its own batches if the others have lost them.
         """
         if not self._limits.work and self.pool.open_bytes < self._block_bytes():
             return False
@@ -658,6 +674,8 @@ class Intake:
                 codes = outcome.codes[4 * at : 4 * (at + count)]
                 self._out.extend(self.submissions.report_final(held, codes, entry, outcome.refusing_rules(at, count)))
             at += count
+        if self._own_open_digests and self._family.is_skipped and self._out.now_ms >= self._own_resend_ms:
+            self._resend_overdue_batches(block.header.time_ms)
 
     def prune_stale_records(self) -> None:
         """Drop long-unordered batches from memory and disk, and obsolete blocks and certificates from disk."""

@@ -176,6 +176,10 @@ class SimplexFamily(ConsensusFamily):
     def is_ordering(self) -> bool:
         return self.engine.is_ordering or self.tip.outcome is None
 
+    @property
+    def is_skipped(self) -> bool:
+        return self.engine.leaders.is_own_turn_skipped or not self.engine.is_voting
+
     def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
         """Return when to build a block: one block interval after its parent, or longer for an empty one under load.
 

@@ -7,7 +7,7 @@ from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.predict.placement import names_of
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.sim.timed import Costs
-from p2pledger.primitives.chain.messages import VoteMessage, decode_message
+from p2pledger.primitives.chain.messages import BatchMessage, VoteMessage, decode_message
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from tests.sizes import sized
 
@@ -75,6 +75,25 @@ def test_a_skipped_validators_clients_are_served_in_later_epochs_too(kind, delay
     trial.network.clients.reverse()
     assert trade(trial, 2, origins=1) < 4 * delay_ms + 120
     assert all(each.is_skipped for each in reports(validators, validators[3]))
+
+
+@pytest.mark.parametrize(("kind", "delay_ms", "epoch_blocks"), [("line", 400, 1_000), ("observing", 0, 10)])
+def test_a_skipped_validators_lost_batch_is_ordered_while_the_others_trade(kind, delay_ms, epoch_blocks):
+    """It has no turn in which to propose the batch. After two epochs, its peers would not even keep a second copy."""
+    trial, validators = start(epoch_blocks=epoch_blocks)
+    network, faulty = trial.network, validators[3]
+    faulty.set_fault(kind, delay_ms)
+    trade(trial, 6)
+    faulty.tamper = lambda payload: None if isinstance(decode_message(payload), BatchMessage) else payload
+    network.clients.reverse()
+    trial.offer(1, 1, 0, origins=1, limit_s=0)
+    network.clients.reverse()
+    held = [each for each in faulty.peer.node.pool.open.values() if each.segments]
+    trade(trial, 4)
+    faulty.tamper = None
+    trial.offer(RATE, 6, 0, origins=3, limit_s=0)
+    assert [each.columns.ids in network.settled_us for each in held] == [True]
+    assert all(each.is_skipped for each in reports(validators, faulty))
 
 
 def test_a_slow_collector_is_skipped_when_views_overlap(monkeypatch):
