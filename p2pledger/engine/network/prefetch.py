@@ -127,8 +127,10 @@ class BatchPrefetcher(PeerProtocol):
         now_ms = self._host.now_ms
         for source in self._sources.values():
             if (deadline_ms := source.deadline_ms) is not None and now_ms >= deadline_ms:
+                # A window that has grown on small batches can overflow a healthy peer's send queue with large ones.
+                duration_ms = _TIMEOUT_MS if source.window > _FIRST_WINDOW else _SILENT_SUSPENSION_MS
                 source.window, source.last_overdue = 1, next(reversed(source.requested_ms))
-                self._suspend(source, list(source.requested_ms), _SILENT_SUSPENSION_MS)
+                self._suspend(source, list(source.requested_ms), duration_ms)
         times_ms = [self._send_requests(), *(source.deadline_ms for source in self._sources.values())]
         self.due_ms = min((at_ms for at_ms in times_ms if at_ms is not None), default=None)
 
