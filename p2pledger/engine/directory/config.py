@@ -16,7 +16,7 @@ votes.db-records    the newest votes and blocks; present while the node runs, an
 scrub.json    the progress and findings of the integrity check
 damaged-N/    damaged files that the node has replaced, and keeps
 chain.db-rebuild, damage_report    ask the node to rebuild chain.db at its next start, or to check a block
-chain.db-rescued    a chain.db that was deleted while the node ran, until the next start
+chain.db-rescued    a chain.db that was deleted while the node ran, until it is put back
 votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      created by the node
 """
 

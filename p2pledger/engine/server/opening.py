@@ -274,7 +274,7 @@ async def _open_store(
         for cause in leaf_exceptions(error):
             if isinstance(cause, StorageFailed) and cause.code == "file_lost" and cause.where == VOTES_FILE:
                 with suppress(OSError):
-                    if (config.directory / VOTES_FILE).exists():  # An older copy has taken its place.
+                    if (config.directory / VOTES_FILE).exists():  # It is an older copy, or lacks its WAL.
                         record_later_vote(config.directory, keypair.public_key)
             if is_structural(cause):
                 request_rebuild(config.directory, str(getattr(cause, "why", "")))

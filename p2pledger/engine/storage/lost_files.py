@@ -2,7 +2,7 @@
 
 Writes to such a file still succeed, but no restart would find them. So the store fails, as after an error of the disk,
 and the next start applies its usual rules to the remaining files. An open ``chain.db`` may be the network's only copy,
-so it is saved before it is closed.
+so it is saved before it is closed, and then put back.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.storage.database import Connection, translate_errors
+from p2pledger.engine.storage.database import CHAIN, Connection, remove_orphan_wal, translate_errors
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, VOTES_FILE
@@ -38,31 +38,52 @@ class FileWatch:
         return [path.name for path, inode in self._inodes.items() if _inode(path) != inode]
 
 
-def lost_files_error(names: list[str]) -> StorageFailed:
-    hint = "Start the node again"
-    if VOTES_FILE in names:
+def _checkpoint(database: Connection) -> bool:
+    """Empty a WAL into its open database, or return False. Closing does not, if the file is moved or open elsewhere."""
+    with suppress(P2PLedgerError):
+        return not database.rows("PRAGMA wal_checkpoint(TRUNCATE)")[0][0]
+    return False
+
+
+def _has_data(path: Path) -> bool:
+    return path.exists() and path.stat().st_size > 0
+
+
+def rescue_votes(votes: Connection, lost: list[str]) -> StorageFailed:
+    """Save the votes of a lost WAL, and return the error to raise. It names ``votes.db`` if votes may be lost."""
+    where, hint = lost[0], "Start the node again"
+    if VOTES_FILE in lost or (f"{VOTES_FILE}-wal" in lost and (not _checkpoint(votes) or LOG_FILE in lost)):
+        where = VOTES_FILE
         hint += ". Without its votes, a validator only observes until it has a new key: p2pledger node rekey"
-    what = "the file was deleted or replaced while the node ran"
-    return StorageFailed(what, where=names[0], hint=hint, code="file_lost")
+    what, why = "a file was deleted or replaced while the node ran", f"the node lost {', '.join(lost)}"
+    return StorageFailed(what, where=where, why=why, hint=hint, code="file_lost")
 
 
-def rescue_chain(chain: Connection) -> None:
-    """Save an open block log whose file is gone, if the disk has ample room. Otherwise the peers must supply it."""
+def rescue_chain(chain: Connection, lost: list[str]) -> None:
+    """Save an open block log whose file or WAL is gone, if the disk has ample room. Otherwise the peers supply it."""
+    if CHAIN_FILE not in lost and f"{CHAIN_FILE}-wal" not in lost:
+        return
     partial = chain.path.with_name(f"{_RESCUED_FILE}.partial")
     with suppress(OSError, P2PLedgerError):
+        is_whole = _checkpoint(chain)  # A file that has taken this one's place must not inherit its WAL either.
+        if _has_data(chain.path) and (is_whole or CHAIN_FILE in lost):
+            return
         size_bytes = chain.rows("PRAGMA page_count")[0][0] * chain.rows("PRAGMA page_size")[0][0]
-        if not chain.path.exists() and 2 * size_bytes < shutil.disk_usage(partial.parent).free:
+        if 2 * size_bytes < shutil.disk_usage(partial.parent).free:
             partial.unlink(missing_ok=True)
             chain.copy_to(partial)
             partial.replace(partial.with_name(_RESCUED_FILE))
             sync_directory(partial.parent)
+            if CHAIN_FILE not in lost:
+                chain.path.unlink()
 
 
 def restore_rescued_chain(directory: Path) -> list[str]:
-    """Put a rescued block log in the place of the missing one, and return a note. Remove the orphaned WAL first."""
+    """Put a rescued block log in the place of the missing one, and return a note. The store must be closed."""
     with translate_errors(_RESCUED_FILE):
-        if (directory / CHAIN_FILE).exists() or not (directory / _RESCUED_FILE).exists():
+        if not (directory / _RESCUED_FILE).exists() or _has_data(directory / CHAIN_FILE):
             return []
+        remove_orphan_wal(directory, CHAIN)
         sync_directory(directory)
         (directory / _RESCUED_FILE).replace(directory / CHAIN_FILE)
         sync_directory(directory)

@@ -325,6 +325,8 @@ class Store:
         with self._close_lock, ExitStack() as stack:
             stack.callback(self._lock.release)
             stack.push(self._scratch)
+            if self._writer.is_watching:
+                stack.callback(restore_rescued_chain, self.directory)
             for connection in (self._votes, self._chain, self._reader):
                 stack.callback(connection.close)
             self._writer.close()

@@ -23,7 +23,7 @@ from p2pledger.engine.storage.digest_filter import DigestFilter
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.group_commit import GroupWriter, conflicting_vote_error, without_superseded, write_votes
-from p2pledger.engine.storage.lost_files import FileWatch, lost_files_error, rescue_chain
+from p2pledger.engine.storage.lost_files import FileWatch, rescue_chain, rescue_votes
 from p2pledger.engine.storage.pruning import clear_logging_format
 from p2pledger.engine.storage.record_log import Cursor, LogWriter, encode_records
 from p2pledger.engine.storage.tables import BLOCKS, CHAIN_FILE, FINALS, LOG_FILE, OPEN_BLOCKS, from_u64
@@ -132,13 +132,20 @@ class Writer:
             self._recent_votes, self._recent_view = {}, 0 if newest is None else from_u64(newest) + 1
             self._watch = FileWatch(self._chain.path.parent)
 
+    @property
+    def is_watching(self) -> bool:
+        """Whether ``close`` may rescue a lost block log."""
+        return self._watch is not None and not self._is_closed
+
     def require_files(self) -> None:
+        self._require_no_lost_file()
         with self._record_failure():
-            if self._watch is None or not (lost := self._watch.lost_files()):
+            if self._log is None or self._watch is None or not (lost := self._watch.lost_files()):
                 return
             if lost == [LOG_FILE]:  # Its records are still in memory, so no vote is lost.
                 self._stop_log()
-            raise lost_files_error(lost)
+        with self._write_lock, self._record_failure():
+            raise rescue_votes(self._votes, lost)
 
     def stop_log(self) -> None:
         with suppress(StorageFailed):  # The log must stay if a database is lost. The transfer reports the failure.
@@ -150,7 +157,7 @@ class Writer:
             if self._log is None:
                 self._require_no_lost_file()
                 return
-            log, self._log, self._watch = self._log, None, None
+            log, self._log = self._log, None
             log.close()
             self._skip_pause.set()
             self._wake.set()
@@ -167,8 +174,9 @@ class Writer:
                 self.stop_log()
         finally:
             with self._append_lock, self._write_lock:
-                if self._failure is not None and not self._is_closed:
-                    rescue_chain(self._chain)
+                if self._watch is not None and not self._is_closed:
+                    with suppress(StorageFailed):
+                        rescue_chain(self._chain, self._watch.lost_files())
                 self._is_closed = True
 
     def append(self, records: Sequence[Record]) -> None:
