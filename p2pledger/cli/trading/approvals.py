@@ -154,7 +154,9 @@ def prepare(
         return [unsigned_operations(draft, client) for draft in drafts]
 
     remote, terms = RemoteNetwork(sending.directory), {"deadline": deadline, "note": note, "once": once}
-    request_approval(remote, build, sending.node, sending.timeout, sending.as_json, **terms)
+    request_approval(
+        remote, build, sending.node, sending.timeout, sending.as_json, draft_ids=[x.id for x in drafts], **terms
+    )
 
 
 async def _get(queue: ApprovalQueue, identifier: str) -> ApprovalRequest:

@@ -67,7 +67,7 @@ def post(
         return unsigned_operations(draft, drafts.client)
 
     if for_approval:
-        terms = {"deadline": deadline, "once": idempotency_key([draft])}
+        terms = {"deadline": deadline, "once": idempotency_key([draft]), "draft_ids": [draft.id]}
         _request(step, by, sending, sending.timeout, has_other_signers=bool(key or unsigned), **terms)
         return
 
@@ -218,7 +218,7 @@ def _request(
     timeout_s: float,
     *,
     has_other_signers: bool = False,
-    **terms: str,
+    **terms: object,
 ) -> None:
     """Request the approval of one step for the account ``who``."""
     from p2pledger.client.access.remote import RemoteNetwork

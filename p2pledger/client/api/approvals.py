@@ -12,6 +12,7 @@ from dataclasses import field
 from datetime import timedelta
 from functools import partial
 from hashlib import sha256
+from itertools import zip_longest
 from typing import Final, TypeVar
 
 from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, operations_of, total_text
@@ -169,11 +170,12 @@ class ApprovalQueue:
         once: str = "",
         content: bytes = b"",
         who: str = "",
+        draft_ids: Sequence[bytes] = (),
     ) -> ApprovalRequest:
         """Request approval for the first signer of which a key is local. A step that needs others posts a draft.
 
         ``content`` identifies the call for ``once``. The default is a digest of the operations. ``who`` names the
-        only signer to consider.
+        only signer to consider. ``draft_ids`` has the ID of each step that comes from a draft, and else is empty there.
         """
         if any(isinstance(x, FulfilEscrow) and x.preimage for each in transactions for x in with_drafts_expanded(each)):
             what = "a request would publish the hash lock's secret before it claims the escrow"
@@ -193,12 +195,24 @@ class ApprovalQueue:
         salt = sha256(once.encode(errors="replace")).digest()[:10] + content[:6] if once else os.urandom(16)
         expires_ms = deadline_ms(deadline, max(now_ms, (await self.for_party(by)).time_ms))
         steps = []
-        for operations, accounts in zip(transactions, signers, strict=True):
+        for operations, accounts, draft in zip_longest(transactions, signers, draft_ids):
             post = PostDraft(by, os.urandom(16), encode_operations(operations), expires_ms)
             is_own = len(accounts) == 1 or isinstance(operations[0], DRAFT_OPERATIONS)
-            steps.append((post.salt, operations if is_own else (post, SignDraft(post.id, by))))
+            steps.append((draft[:16] if draft else post.salt, operations if is_own else (post, SignDraft(post.id, by))))
         first = await self._find_first(by, salt) if once else b""
+        if any(draft_ids) and not first:
+            await self._require_unqueued(by, salt, [each for each, _ in steps])
         return await self.get(first or await self.post(by, salt, steps, expires_ms, note))
+
+    async def _require_unqueued(self, by: bytes, salt: bytes, step_salts: Sequence[bytes]) -> None:
+        """Refuse a draft that another open request has. A draft's ID gives its step the salt."""
+        numbers = {each.hex(): number for number, each in enumerate(step_salts, 1)}
+        for line in (await self.for_party(by)).lines:
+            if line.by == by and line.salt != salt.hex() and line.status in OPEN_STATUSES:
+                for step in (await self.fetch_steps(line.id)).lines:
+                    if step.salt in numbers and step.status != "rejected":
+                        what = f"step {numbers[step.salt]} is already {step.status} in request {line.id.hex()}"
+                        raise InvalidInput(what, hint="Leave that draft out", code="name_reused")
 
     async def _find_first(self, by: bytes, salt: bytes) -> bytes:
         """Return the complete request with a salt's idempotency key, if any. An interrupted one is withdrawn."""
@@ -371,7 +385,8 @@ class ApprovalCalls(LedgerBase):
                 content.update(request_digest([step]))
         queue, once = await self._approval_queue(timeout_s), idempotency_key(steps, once)
         digest = b"" if all(isinstance(step, Draft) for step in steps) else content.digest()
-        return await queue.prepare(transactions, self._now_ms, deadline, note, once, digest)
+        draft_ids = [step.id if isinstance(step, Draft) else b"" for step in steps]
+        return await queue.prepare(transactions, self._now_ms, deadline, note, once, digest, draft_ids=draft_ids)
 
     @checks_arguments
     async def approvals(self, who: str, *, ended: bool = False) -> list[ApprovalRequest]:
