@@ -1,10 +1,15 @@
 """The walk disturbs real-time markets, and its books notice a trade that is left waiting."""
 
 import os
+from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.conditions.markets import market_of
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+from p2pledger.primitives.market import netting
+from tests.market.market_world import CASH
+from tests.market.trading import calendar
 from tests.market.walk import episodes
 from tests.market.walk.episode_runs import play
 from tests.market.walk.episodes import chain, income, quarantine, real_time
@@ -38,3 +43,26 @@ def test_the_books_notice_cover_that_brings_no_retry(monkeypatch):
     monkeypatch.setattr(Gate.RETRY_WHEN_FUNDED, "since", NEWEST_RULES + 1)
     with pytest.raises(AssertionError, match="waits in a real-time market"):
         play(real_time(chain), [], 2)
+
+
+def _default(episode):
+    """A party of the real-time trades defaults in a netted market, where it has sold the same security."""
+    room, netted = episode.room, replace(episode, market="NETTED")
+    who, other = room.two(episode.parties)
+    terms = netting.NettingMode.BOTH, (), CASH, b"", (), (episodes.PUBLISHER,)
+    episode.send(0, calendar("NETTED", weekend=()), netting.SetNetting(episodes.OPERATOR, "NETTED", *terms))
+
+    def join():
+        return [netting.JoinMarket(x, "NETTED", CASH, 0, market_of(room.books, "NETTED").terms) for x in (who, other)]
+
+    episode.cues.append((0, join))
+    episode.send(0, netting.PostCover(who, "NETTED", CASH, 500), *netted.trade(who, other, 40, episode.day + 2))
+    episode.send(episode.period()[0], netting.DeclareDefault(who, "NETTED"))
+
+
+@pytest.mark.parametrize("business", [chain, income])
+def test_real_time_trades_beside_a_members_default(business):
+    for seed in SEEDS:
+        worked = play(real_time(business), [_default], seed).tally.worked
+        assert worked["default"]
+        assert worked["settle"]

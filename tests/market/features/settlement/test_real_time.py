@@ -11,16 +11,21 @@ from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
+from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold
+from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.responses.views import InstructionReasons
+from tests.market import credit_world
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.servicing import told
+from tests.market.features.parties import customers
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, CHAIN, agreed, chain, charges, market, run, sold
-from tests.market.market_world import BOND, CASH, ROLES, SHARE, account, founded, in_bulk, with_money
+from tests.market.market_world import BOND, BOND_ACROSS, CASH, ROLES, SHARE, account, founded, in_bulk, with_money
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
 
 OPERATOR = account("operator")
@@ -240,3 +245,58 @@ def test_renewed_holds_do_not_put_off_a_fail():
     world.do([SetHold(made.id, BOB, False), SetHold(made.id, BOB, True)], "bob", at_ms=at(TODAY + 1, 15, 44))
     run(world, at(TODAY + 1, 15, 46))
     assert state(world, made.id).settlement is Settlement.FAILING
+
+
+def test_units_that_cross_a_link_cover_a_fail():
+    world = opened()
+    world.do(AgreeLink(b"CSDC", b"CCDC", BOND[:12], 100, 0), "csdc", "ccdc")
+    trade = matched(world, [leg("alice", "bob", BOND_ACROSS, 60), leg("bob", "alice", CASH, 600)], calendar="TARGET")
+    for units in 59, 1:
+        idle(world)
+        assert state(world, trade).reason is IsoReason.LACK
+        world.do(Cross(ALICE, BOND, b"CCDC", units, bytes([units]) * 16), "alice")
+    idle(world)
+    assert [world.free(*x) for x in (("alice", BOND), ("bob", BOND_ACROSS), ("alice", CASH))] == [940, 60, 50_600]
+
+
+def test_a_sale_on_credit_frees_its_line_when_the_cover_arrives():
+    world = credit_world.two_venues()
+    world.do(calendar(real_time=True), "operator", at_ms=at(TODAY, 14, 30))
+    credit_world.authorise(world, "alice")
+    credit_world.grant(world, LimitKind.CREDIT, "broker", "alice", BOND, 1_500)
+    world.do(credit_world.sale(1_500, calendar="TARGET"), "sse")
+    idle(world)
+    world.refuse("over_limit", credit_world.sale(1, calendar="TARGET"), "sse")
+    world.do(Issue(BOND, ALICE, 500), "issuer")
+    idle(world)
+    assert (world.free("bob", BOND), credit_world.figures(world, "credit")[1]) == (2_500, 0)
+
+
+def test_a_customers_sale_waits_for_her_own_units():
+    world = customers.with_customer(opened())
+    made = customers.sale(customers.open_sub(world), 450, 900, calendar="TARGET")
+    world.do(made, "broker", "bob")
+    for cover in Issue(BOND, customers.BROKER, 70), Allocate(customers.BROKER, b"", CAROL, BOND, 60):
+        idle(world)
+        assert state(world, made[0].id).settlement is Settlement.FAILING
+        world.do(cover, "broker", "issuer")
+    idle(world)
+    assert (world.free("bob", BOND), customers.owned(world), customers.owned(world, CASH)) == (1_450, 10, 900)
+
+
+@pytest.mark.parametrize(
+    ("change", "settled_ms"),
+    [
+        ({"cut_off": 18 * 60}, at(TODAY, 15, 0, 0, 1)),
+        ({"cut_off": 14 * 60 + 45}, at(TODAY + 1, 8)),
+        ({"holidays": [TODAY, TODAY + 1]}, at(TODAY + 2, 8)),
+    ],
+)
+def test_a_covered_fail_settles_within_a_changed_calendars_hours(change, settled_ms):
+    world = opened()
+    trade = matched(world, dvp(quantity=1_500), calendar="TARGET")
+    idle(world)
+    world.do(calendar(real_time=True, **change), "operator")
+    world.do(Issue(BOND, ALICE, 500), "issuer", at_ms=at(TODAY, 15))
+    world.pass_days(3)
+    assert (state(world, trade).final.time_ms, world.free("bob", BOND)) == (settled_ms, 2_500)
