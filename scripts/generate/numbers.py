@@ -43,6 +43,7 @@ from p2pledger.market.features.settlement.credit.commitments import CommitmentRo
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.indexes import NewSide
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
 from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
@@ -195,6 +196,7 @@ def header() -> str:
     effort = {
         "MAX_EFFORT_MATCHES": MAX_EFFORT // MATCH_WORK,
         "USUAL_SETTLED_LEGS": USUAL_SETTLED_LEGS,
+        "NEW_SIDE": NewSide.kind,
         "AFFIRMED_SIDES": AffirmedSides.kind,
         "MAX_AFFIRMED_LISTED": MAX_AFFIRMED_LISTED,
         "FREE_SEARCH_STEPS": FREE_SEARCH_STEPS,

@@ -13,7 +13,6 @@ import inspect
 import os
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -40,7 +39,6 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.keys import Keypair
-    from p2pledger.primitives.market.instructions import Affirm
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.trading import TradingOrderLine
     from p2pledger.primitives.schema.forms import Field, Operation
@@ -267,10 +265,14 @@ def send_operation(
     from p2pledger.client.api.expiry import with_expiry
     from p2pledger.client.api.idempotency import content_digest, request_digest
     from p2pledger.client.api.outcomes import created_record_id
-    from p2pledger.client.api.own_sides import lacks_calendar, parse_with_defaults, with_default_calendar
+    from p2pledger.client.api.own_sides import (
+        lacks_calendar,
+        parse_with_defaults,
+        warn_of_rivals,
+        with_default_calendar,
+    )
     from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.client.api.zones import with_offsets
-    from p2pledger.primitives.market.instructions import Affirm
     from p2pledger.primitives.notation.operations import parse_operation
 
     cluster = ClusterState.load(directory)
@@ -288,8 +290,7 @@ def send_operation(
         operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
         if lacks_calendar(texts):
             operation = await with_default_calendar(client, operation, {})
-        if isinstance(operation, Affirm) and not operation.separate:
-            await _warn_of_rival(client, operation)
+        await warn_of_rivals(client, [operation], warn)
         return await with_current_terms(client, operation, given), names
 
     async def build(client: Client) -> list[list[Operation]]:
@@ -371,16 +372,6 @@ async def _order_after(client: Client, operation: Operation, ending: Ending) -> 
     if isinstance(operation, CancelTradingOrder):
         return await try_fetch_order(client, operation.order)
     return await try_fetch_order(client, bytes.fromhex(ending.first.made) if ending.first else operation.id)
-
-
-async def _warn_of_rival(client: Client, operation: Affirm) -> None:
-    """Print the account's task to compare an instruction with its own, since the ledger may accept the affirmation."""
-    from p2pledger.engine.rpc.connection import RequestFailed
-
-    with suppress(RequestFailed):
-        for task in (await client.tasks(operation.account)).statement.lines:
-            if (task.what, task.reference) == ("compare", operation.instruction):
-                warn(task.sentence)
 
 
 async def _signing(

@@ -20,7 +20,7 @@ from p2pledger.client.api.amendments import AMENDING_OPERATIONS
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.deliveries import FEE_QUERY
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
-from p2pledger.client.api.own_sides import lacks_calendar, with_default_calendar
+from p2pledger.client.api.own_sides import lacks_calendar, warn_of_rivals, with_default_calendar
 from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.references import lookup_plan
 from p2pledger.client.api.resolver import Resolver
@@ -128,6 +128,7 @@ class FastPath:
                 await self._find_keys([*filter(None, prepared)], lookups)
                 if reads_fee and any(prepared):
                     await self._client.least_fee()
+                await warn_of_rivals(self._client, [x for each in prepared if each for x in each.operations])
             is_sound = not marks
         except ConnectionLost:
             raise

@@ -22,7 +22,7 @@ from p2pledger.client.api.idempotency import content_digest, find_first_of_call,
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
-from p2pledger.client.api.own_sides import lacks_calendar, parse_with_defaults, with_default_calendar
+from p2pledger.client.api.own_sides import lacks_calendar, parse_with_defaults, warn_of_rivals, with_default_calendar
 from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
 from p2pledger.client.api.references import (
     TYPED_ARGUMENTS,
@@ -310,6 +310,7 @@ class LedgerBase:
             if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
                 return PreparedCall(made, [])
             await confirm_upgrades(self.client, made)
+            await warn_of_rivals(self.client, made)
             named = named_signers(made, self._resolver.understood_rules)
             accounts = named or await _fetch_required_signers(self.client, made)
             return PreparedCall(made, [], accounts, await self._resolver.keys(accounts, names, known_keys))
@@ -353,7 +354,9 @@ class LedgerBase:
         async def build_all(names: Names) -> list[Operation]:
             return [await self._build_operation(name, fields, names) for name, fields in plain]
 
-        return await self._resolver.run(build_all, _account_texts(plain))
+        made = await self._resolver.run(build_all, _account_texts(plain))
+        await warn_of_rivals(self.client, made)
+        return made
 
     async def operation(self, name: str, /, **fields: FieldInput) -> Operation:
         """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""

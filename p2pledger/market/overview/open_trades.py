@@ -8,7 +8,7 @@ from typing import Final
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.approvals.views import requests_of
-from p2pledger.market.features.settlement.breaks import Breaks, terms_of
+from p2pledger.market.features.settlement.breaks import INSTRUCTIONS, Breaks, terms_of
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.reasons import MEANINGS, Standing
@@ -30,9 +30,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.approvals import from_bitmap
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
 from p2pledger.primitives.responses.open_trades import QUEUES, OpenTrade, OpenTrades, OwnReferences, TradeAction
-from p2pledger.primitives.schema.forms import ListOf, Reference
 
-INSTRUCTIONS: Final = ListOf("instructions", Reference("instruction"), 1, PAGE)
 _MAX_SCANNED: Final = 2_000
 
 

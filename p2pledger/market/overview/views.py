@@ -16,6 +16,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import View
 from p2pledger.market.features.retention.views import explained
+from p2pledger.market.features.settlement.breaks import INSTRUCTIONS
 from p2pledger.market.overview import (
     amendments,
     directory,
@@ -72,7 +73,7 @@ _ALL: Final = (
         (Account("party"), Text("only", 0, 16), Reference("after", optional=True), Number("limit", 1, PAGE)),
         Tells.OWN,
     ),
-    View("own_references", open_trades.own_references, (open_trades.INSTRUCTIONS,), Tells.OWN),
+    View("own_references", open_trades.own_references, (INSTRUCTIONS,), Tells.OWN),
     # Parties are public. Their accounts are listed only for readers who may read everything.
     View("directory", directory.directory, (Account("after", optional=True),), Tells.PUBLIC),
     View("signers", directory.signers, (_OPERATIONS,), Tells.PUBLIC),

@@ -338,15 +338,12 @@ static int wait_for_counterpart(struct p2l_dealings *dealings, struct p2l_instru
 }
 
 /* Whether the index of references may list an earlier instruction of this side, which Python then compares. */
-static int may_be_repeat(const struct p2l_state *state, const struct p2l_instruction *row)
+static int may_be_repeat(const struct p2l_state *state, const uint8_t subject[32])
 {
     enum { ENTRY = INDEX_SUBJECT_BYTES + 6 };
-    uint8_t after[81] = {INDEX_PAGE, INDEX_REFERENCES}, subject[32];
+    uint8_t after[81] = {INDEX_PAGE, INDEX_REFERENCES};
     struct p2l_cursor cursor;
     struct p2l_span key, page;
-    if (p2l_state_width(state, SHARED) != sizeof after)
-        return 1;
-    p2l_side_subject(row->by, row->trade_day, (struct p2l_span){row->own_reference, row->own_reference_size}, subject);
     memcpy(after + 2, subject, INDEX_SUBJECT_BYTES);
     p2l_cursor_open(&cursor, state, SHARED, after, 2, after);
     while (p2l_cursor_next(&cursor, &key, &page)) {
@@ -361,6 +358,22 @@ static int may_be_repeat(const struct p2l_state *state, const struct p2l_instruc
     return 0;
 }
 
+/* Writes a side's `NewSide` row. Returns 0 if it may repeat one of this block or of an earlier one. */
+static int note_new_side(struct p2l_journal *journal, const struct p2l_instruction *row)
+{
+    static const uint8_t EMPTY[2] = {0x91, 1};
+    uint8_t key[81] = {NEW_SIDE};
+    struct p2l_cursor cursor;
+    struct p2l_span found, value;
+    if (p2l_state_width(journal->state, SHARED) != sizeof key)
+        return 0;
+    p2l_side_subject(row->by, row->trade_day, (struct p2l_span){row->own_reference, row->own_reference_size}, key + 1);
+    memcpy(key + 33, row->id, 32);
+    p2l_cursor_open(&cursor, journal->state, SHARED, key, 33, NULL);
+    return !p2l_cursor_next(&cursor, &found, &value) && !may_be_repeat(journal->state, key + 1) &&
+           p2l_journal_put(journal, SHARED, key, EMPTY, sizeof EMPTY);
+}
+
 /* A party instructs a trade, mostly with another one that it names; or a venue what was traded there. */
 static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruction *row)
 {
@@ -370,7 +383,8 @@ static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruct
         return 0;
     if (exists(state, INSTRUCTIONS, row->id))
         return p2l_decline(&dealings->rule, P2L_REASON_IDENTIFIER_USED, "");
-    if (!p2l_is_no_duplicate(state, row->id, row->trade_day) || (row->own_reference_size > 0 && may_be_repeat(state, row)))
+    if (!p2l_is_no_duplicate(state, row->id, row->trade_day) ||
+        (row->own_reference_size > 0 && !note_new_side(&dealings->journal, row)))
         return 0;
     if (row->origin == ORIGIN_VENUE)
         return row->counterparty == NULL && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;

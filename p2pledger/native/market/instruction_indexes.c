@@ -76,7 +76,7 @@ struct fields {
     const uint8_t *by, *legs_digest;
     struct p2l_span reference, own_reference; /* the second is empty if it repeats the first */
     struct p2l_span side;                     /* the own reference in any case */
-    uint64_t trade_day, participants, outcome, settled_height;
+    uint64_t trade_day, first_trade_day, participants, outcome, settled_height;
     int is_open_principal;
 };
 
@@ -113,11 +113,13 @@ static int read_fields(struct p2l_span value, struct fields *row)
         !p2l_read_head(&reader, &is_principal) || !skip(&reader, 8) || !p2l_read_fields(&reader, 2) ||
         !p2l_read_uint(&reader, &height))
         return 0;
-    if (count >= 37) {
+    if (count >= 38) {
         if (!skip(&reader, 5) || !p2l_read_text(&reader, 0, P2L_OWN_REFERENCE_MAX, &row->own_reference.data))
             return 0;
         row->own_reference.size = (size_t)(reader.data + reader.position - row->own_reference.data);
         row->side = row->own_reference;
+        if (!skip(&reader, 1) || !p2l_read_uint(&reader, &row->first_trade_day))
+            return 0;
         if (is_same(row->own_reference, row->reference))
             row->own_reference.size = 0;
     }
@@ -251,6 +253,11 @@ static int note_instruction(struct update *update, const struct p2l_state *state
     }
     if (row->side.size > 0 && !(is_same(row->side, other->side) && row->trade_day == other->trade_day)) {
         p2l_side_subject(row->by, row->trade_day, row->side, subject);
+        if (!note(update, INDEX_REFERENCES, subject, id, adds))
+            return 0;
+    }
+    if (row->side.size > 0 && row->first_trade_day != 0 && row->first_trade_day != row->trade_day) {
+        p2l_side_subject(row->by, row->first_trade_day, row->side, subject);
         if (!note(update, INDEX_REFERENCES, subject, id, adds))
             return 0;
     }
@@ -517,12 +524,24 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
     return 1;
 }
 
+static int delete_new_sides(struct update *update, struct p2l_state *state, const struct p2l_state *after)
+{
+    static const uint8_t KIND[1] = {NEW_SIDE};
+    struct p2l_cursor cursor;
+    struct p2l_span key, value;
+    p2l_cursor_open(&cursor, after, SHARED, KIND, 1, NULL);
+    while (p2l_cursor_next(&cursor, &key, &value))
+        if (!put_row(update, state, key.data, NULL, 0))
+            return 0;
+    return 1;
+}
+
 int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *before, const struct p2l_state *after,
                            const uint8_t *asset_cursor, size_t cursor_size, int *is_done)
 {
     const struct p2l_state *const states[] = {before, after};
     struct update update = {.asset_cursor = {asset_cursor, cursor_size}};
-    *is_done = p2l_state_width(state, SHARED) == KEY;
+    *is_done = p2l_state_width(state, SHARED) == KEY && p2l_state_width(after, SHARED) == KEY;
     for (int i = 0; i < 2; i++)
         *is_done = *is_done && p2l_state_width(states[i], INSTRUCTIONS) == 32 &&
                    p2l_state_width(states[i], LEGS) == 36 && p2l_state_width(states[i], AFFIRMATIONS) == 64 &&
@@ -533,6 +552,7 @@ int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *befo
         *is_done = *is_done && (index == INDEX_OUTCOME_COUNTS || write_pages(&update, state, index));
         free(update.changes[index].bytes);
     }
+    *is_done = *is_done && delete_new_sides(&update, state, after);
     free(update.entries.bytes);
     return update.is_out_of_memory ? P2L_NO_MEMORY : P2L_OK;
 }

@@ -157,11 +157,11 @@ static int read_own_side(struct p2l_reader *reader, struct p2l_instruction *row)
     uint64_t transformed_ms;
     if (!p2l_read_uint(reader, &transformed_ms) || transformed_ms != 0 ||
         !copy_text(reader, sizeof row->own_reference, row->own_reference, &row->own_reference_size) ||
-        !p2l_read_binary(reader, 0, sizeof row->first_digest, &digest))
+        !p2l_read_binary(reader, 0, sizeof row->former_digests, &digest))
         return 0;
-    row->first_digest_size = (size_t)(reader->data + reader->position - digest);
-    memcpy(row->first_digest, digest, row->first_digest_size);
-    return 1;
+    row->former_digests_size = (size_t)(reader->data + reader->position - digest);
+    memcpy(row->former_digests, digest, row->former_digests_size);
+    return p2l_read_uint(reader, &row->first_trade_day);
 }
 
 int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row)
@@ -178,7 +178,7 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
     memcpy(row->id, id, 32);
     reader = p2l_reader_over(value);
     if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
-        !((version == 1 && count == 33) || (version == 2 && count == 34) || (version == 4 && count == 37)))
+        !((version == 1 && count == 33) || (version == 2 && count == 34) || (version == 4 && count == 38)))
         return 0;
     if (!copy_terms(row, reader.data + reader.position, reader.end - reader.position))
         return 0;
@@ -261,16 +261,17 @@ int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruct
     out = write_moment(out, &row->irrevocable);
     out = write_moment(out, &row->final);
     out = write_numbers(out, (const uint64_t[2]){row->rules_version, row->calendar_version}, 2);
-    if (row->own_reference_size > 0 || row->first_digest_size > 0) {
-        value[2] = 37;
+    if (row->own_reference_size > 0 || row->former_digests_size > 0) {
+        value[2] = 38;
         value[3] = 4;
         out = write_text(out, row->moved, row->moved_size);
         *out++ = 0; /* transformed_ms */
         out = write_text(out, row->own_reference, row->own_reference_size);
         *out++ = 0xc4;
-        *out++ = (uint8_t)row->first_digest_size;
-        memcpy(out, row->first_digest, row->first_digest_size);
-        out += row->first_digest_size;
+        *out++ = (uint8_t)row->former_digests_size;
+        memcpy(out, row->former_digests, row->former_digests_size);
+        out += row->former_digests_size;
+        out += p2l_write_uint(out, row->first_trade_day);
     } else if (row->moved_size > 0) { /* the second schema has one more field */
         value[2] = 34;
         value[3] = 2;

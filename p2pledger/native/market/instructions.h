@@ -40,7 +40,7 @@ struct p2l_moment {
 
 /* A row of INSTRUCTIONS. Its pointers point into `terms`, so it is never copied. A longer `moved` is left to Python. */
 enum { P2L_TERMS_MAX = 34 + 1 + 34 + 37 + 5 + 5 + 17 + 9 + 3, P2L_RULE_MAX = 64, P2L_CLOSURES_MAX = 255 };
-enum { P2L_OWN_REFERENCE_MAX = 35, P2L_INSTRUCTION_MAX = 640 + 2 + P2L_CLOSURES_MAX + 3 + P2L_OWN_REFERENCE_MAX + 34 };
+enum { P2L_OWN_REFERENCE_MAX = 35, P2L_INSTRUCTION_MAX = 640 + 2 + P2L_CLOSURES_MAX + 3 + P2L_OWN_REFERENCE_MAX + 66 + 9 };
 struct p2l_instruction {
     uint8_t id[32], terms[P2L_TERMS_MAX]; /* from who made it to the number of its legs, as they are written */
     size_t terms_size;
@@ -60,8 +60,9 @@ struct p2l_instruction {
     uint64_t effective_day, settle_from_ms, expires_ms, due_kind, due_ms;
     struct p2l_moment entry, irrevocable, final;
     uint64_t rules_version, calendar_version;
-    size_t moved_size, own_reference_size, first_digest_size;
-    uint8_t own_reference[P2L_OWN_REFERENCE_MAX], first_digest[32];
+    size_t moved_size, own_reference_size, former_digests_size;
+    uint8_t own_reference[P2L_OWN_REFERENCE_MAX], former_digests[64];
+    uint64_t first_trade_day;
     uint8_t moved[P2L_CLOSURES_MAX]; /* the closed days that postponed it, as text */
 };
 /* The row that such an operation begins; 0 if its terms are too long for one. */

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.responses.views import LegLine
+from p2pledger.primitives.responses.views import LegLine, TaskLine
 
 
 @dataclass(frozen=True, slots=True)
 class InstructionTerms:
-    """One side's terms. ``first_digest`` is the digest of its dates and legs before any correction, or else empty.
+    """One side's terms. ``former_digests`` joins its digests before the first correction and transformation.
 
     ``legs`` has fewer than ``leg_count`` items if a closed network hides other parties' fees.
     """
@@ -23,7 +23,7 @@ class InstructionTerms:
     calendar: str
     leg_count: int
     legs: tuple[LegLine, ...]
-    first_digest: bytes
+    former_digests: bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,3 +63,10 @@ class DefaultCalendar:
 
     name: str
     is_security: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Rivals:
+    """The comparisons that counterparties should make before they affirm the instructions in a query."""
+
+    lines: tuple[TaskLine, ...]

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from p2pledger.client.api.queries import Queries
 from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow
 from p2pledger.primitives.responses.views import InstructionStatement
-from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, side_key
+from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, reference_salt, side_key
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, Search
 from p2pledger.services.importing.staging import Row
 from p2pledger.services.importing.vocabulary import AMEND
@@ -36,8 +36,9 @@ class OwnSideSearch(Search):
                 own += [(asked, each)] * (self._options.salt(name, each.trade_day) == both.salt)
             elif not each.pair or line.by == trade.by:
                 agreed += [(asked, each)] * any(x.account == trade.by and x.affirmed for x in each.participants)
-        if own:
-            await self._compare(row, trade, *min(own, key=lambda each: each[1].line.id != trade.id))
+        digest = trade.instruct().digest
+        if own := [each for each in own if _is_imported(trade, each[1]) or await self._may_be(trade, *each)]:
+            await self._compare(row, trade, *min(own, key=lambda x: (x[1].line.id != trade.id, x[1].digest != digest)))
             return True
         if agreed:
             self._staging.set_data(row, tuple(both))
@@ -45,6 +46,13 @@ class OwnSideSearch(Search):
                 return True
             self._staging.set_data(row, tuple(trade))
         return False
+
+    async def _may_be(self, trade: Trade, asked: Queries, found: InstructionStatement) -> bool:
+        """Return whether another interface's side may be a row's trade, although it has its own references."""
+        delivers = any((x.giver, x.taker, x.asset) == (trade.seller, trade.buyer, trade.asset) for x in found.legs)
+        if trade.action or (delivers and found.trade_day == trade.trade_day):
+            return True
+        return trade.instruct().digest in (await asked.instruction_terms(found.line.id)).statement.former_digests
 
     async def _own_reference(self, asked: Queries, identifier: bytes) -> str:
         return (await asked.instruction_terms(identifier)).statement.own_reference
@@ -55,10 +63,11 @@ class OwnSideSearch(Search):
         is_unmatched = status == PENDING and line.matching != "matched"
         if not was and is_unmatched and line.reference != trade.common_reference:
             column, was = "common_reference", f"the common reference {line.reference or 'none'}"
-        is_original = False
-        if was and not (is_unmatched and self._options.correct):
-            is_original = (await asked.instruction_terms(line.id)).statement.first_digest == trade.instruct().digest
-        if is_original and trade.action != AMEND:  # A correction on the ledger is newer than the row that it corrected.
+        former, digest = b"", trade.instruct().digest
+        if was and not (is_unmatched and self._options.correct and _is_imported(trade, found)):
+            former = (await asked.instruction_terms(line.id)).statement.former_digests
+        is_original, is_transformed = digest in former, digest == former[32:]
+        if is_original and (trade.action != AMEND or is_transformed):  # The change on the ledger is newer than the row.
             column = was = ""
         has_cancelled = any(each.account == trade.by and each.wants_to_cancel for each in found.participants)
         is_done = has_cancelled or booking.is_undone if trade.is_cancellation else not was
@@ -68,6 +77,8 @@ class OwnSideSearch(Search):
             cause = "It has changed during this import. Run the import again"
         elif line.rule == SUPERSEDED:
             cause = "You affirmed the counterparty's instruction instead. Remove the row, and act on that instruction"
+        elif was and not _is_imported(trade, found):
+            cause = "It came by another interface. Change it there; for another trade, give the row a new reference"
         elif trade.action != REPLACE and trade.is_cancellation and was:
             cause = "A cancellation repeats its terms"
         elif status == CANCELLED:
@@ -91,3 +102,9 @@ class OwnSideSearch(Search):
         self._staging.rewrite(row, tuple(trade), day=row.day)
         self._staging.set_plan(row, Plan(booked, step, was, line.id, cancellers=waits_for).stored())
         return self._staging.set_status(row, CANCELLING, [])
+
+
+def _is_imported(trade: Trade, found: InstructionStatement) -> bool:
+    """Return whether a side has the identifier that an import gives a row's reference, as a daily one or not."""
+    daily = side_key(trade.by, reference_salt(trade.reference, found.trade_day))
+    return found.line.id in (trade.id, *(trade._replace(salt=daily, is_daily=each).id for each in (False, True)))

@@ -235,6 +235,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "forecast": (trade.id,),
         "instruction_terms": (trade.id,),
         "open_trades": (ALICE, "", b"", 100),
+        "rivals": ((trade.id,),),
         "own_references": ((trade.id,),),
         "trade_breaks": (ALICE, b""),
         "limits": (ALICE, b""),

@@ -57,7 +57,7 @@ SINGLE = {
     "retirement rulebook",
     "at most ten matches": "contracts_named identifiers sub_accounts",
     "the operations in the question": "explain present_terms shortages signers",
-    "the accounts or instructions in the question": "own_references venue_standing",
+    "the accounts or instructions in the question": "own_references rivals venue_standing",
 }
 """The views that need no cursor, by their subject."""
 

@@ -174,4 +174,42 @@ def test_a_file_loads_again_after_its_side_has_changed(tmp_path, event):
         for days in (2, 1, 3, 3):
             firms.delivered(days)
         assert entered(import_market_sync(path, firms.homes[SELLER], format=format)) == 0
+        for row in ("A,4,44", "A,4,44,amend", "A,4,43") * (event == "split"):
+            report = import_market_sync(firms.file(SELLER, row), firms.homes[SELLER], format=format)
+            assert report.problems if "43" in row else entered(report) == 0
         assert firms.delivered() == {"retirement": 5, "split": 10 + firms.opening, "date": 1}[event]
+
+
+def instruct(firms, by, quantity, amount, **terms):
+    legs = f"{SELLER},{BUYER},{BOND},{quantity}; {BUYER},{SELLER},CNY@ICBC,{amount}"
+    terms = {"counterparty": BUYER if by == SELLER else SELLER, "trade_day": str(TODAY), **terms}
+    return firms.cluster.ledger().do("instruct", by=by, settle_day=str(firms.due), legs=legs, **terms).check().made
+
+
+def test_an_import_does_not_restate_the_side_of_another_interface(firms):
+    instruct(firms, SELLER, 1, 10, own_reference="1", salt="11" * 16)  # A FIX session has its own salts.
+    instruct(firms, SELLER, 64, 99, own_reference="2", salt="22" * 16, trade_day=str(TODAY - timedelta(1)))
+    for row in "1,4,80", "1,4,80,amend":
+        assert "another interface" in firms.load(SELLER, row, correct=True).problems[0].cause
+    assert [entered(firms.load(SELLER, "1,1,10", "2,2,30", correct=True)) for _ in range(2)] == [1, 0]
+    firms.load(BUYER, "A,1,10", "B,2,30").check()
+    assert firms.delivered() == 3
+
+
+def test_the_library_warns_before_it_affirms_beside_a_rival(tmp_path, caplog, p2pledger):
+    with started(tmp_path) as cluster:
+        firms, ledger, steps = Firms(cluster, tmp_path), cluster.ledger(), []
+        for quantity in range(1, 8):
+            made = instruct(firms, SELLER, quantity, 10)
+            digest = ledger.client.instruction(bytes.fromhex(made)).statement.digest.hex()
+            steps.append({"instruction": made, "account": BUYER, "legs": digest})
+        ledger.do("affirm", **steps[0]).check()
+        instruct(firms, BUYER, 90, 1_234, reference="OURS")
+        ledger.do("affirm", **steps[1], separate=True).check()
+        assert "twice" not in caplog.text
+        ledger.do("affirm", **steps[2]).check()
+        ledger.do("affirm", **steps[3] | {"instruction": steps[3]["instruction"][:12]}).check()
+        assert all(each.ok for each in ledger.each_of([("affirm", each) for each in steps[4:6]]))
+        assert caplog.text.count("same trade as your OURS") == 4
+        flags = [f"--{name}={value}" for name, value in steps[6].items()]
+        assert "your OURS" in p2pledger("instruction", "affirm", *flags, "-d", cluster.directory).talk

@@ -24,6 +24,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
 from p2pledger.market.containment import contain
 from p2pledger.market.feature import Catalogue
+from p2pledger.market.features.settlement.indexes import NewSide
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import (
@@ -162,13 +163,13 @@ def update_indexes(
     """Return the state after a block with its indexes, and the fault of an index function if there was one."""
     books = Books(version)
     stored = {gate: progress_of(books, gate) for gate in GATES if place.has(gate)}
-    if not stored or any(row and row.has_failed for row in stored.values()):
-        return version, ()
+    if any(row and row.has_failed for row in stored.values()):
+        stored = {}
     cursors = {gate: row.cursor if row else _first_cursor(sources, parent, gate) for gate, row in stored.items()}
     unfinished = [gate for gate, cursor in cursors.items() if cursor != COMPLETE]
     changed = [Table(table) for table in version.changed_tables(parent) if _is_indexed(sources, table, cursors)]
     tables = [table for table in changed if _needs_indexing(parent, version, table)]
-    if not (unfinished or tables):
+    if not (unfinished or tables or version.scan(NewSide.table, NewSide.prefix(), limit=1)):
         return version, ()
     faults: tuple[Fault, ...] = ()
     with version.branch() as branch:
@@ -188,6 +189,8 @@ def update_indexes(
         for index, counts in changes.items():
             change_entries(branch, index, counts)
         books = Books(branch)
+        for key, _ in list(books.rows(NewSide)):  # None is left if the core has done its part.
+            books.put(NewSide, key, None)
         for gate, cursor in cursors.items():
             if (progress := IndexProgress(cursor, has_failed=bool(faults))) != stored[gate]:
                 books.put(IndexProgress, progress_key(gate), progress)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 from operator import attrgetter
 from typing import Any, Final
 
@@ -18,10 +19,10 @@ from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.market.features.settlement.match_index import waiting_counterparts
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
-from p2pledger.market.features.settlement.near_matches import Side, affirmed_rivals, distance, rival_group
+from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, Side, affirmed_rivals, distance, rival_group
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing, legs_of, require_instruction
 from p2pledger.market.features.settlement.views import concerns
-from p2pledger.market.reading.access import NoView, Reading, optional
+from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import page_of
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.versions import Gate
@@ -32,13 +33,16 @@ from p2pledger.primitives.responses.matching import (
     DefaultCalendar,
     Difference,
     InstructionTerms,
+    Rivals,
     TradeBreak,
     TradeBreaks,
 )
-from p2pledger.primitives.responses.views import LegLine
+from p2pledger.primitives.responses.views import LegLine, TaskLine
+from p2pledger.primitives.schema.forms import ListOf, Reference
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 
+INSTRUCTIONS: Final = ListOf("instructions", Reference("instruction"), 1, PAGE)
 _NEIGHBOURS: Final = 2
 _FIGURES: Final = attrgetter("quantities", "amounts", "trade_day", "settle_day", "calendar")
 _ORDERS: Final[tuple[Callable[[Statement], Any], ...]] = (
@@ -198,7 +202,7 @@ def terms_of(read: Reading, identifier: bytes, row: InstructionRow) -> Instructi
         *(identifier, row.by, row.counterparty, row.own_reference, row.reference),
         *(row.trade_day, row.settle_day, row.calendar, row.leg_count),
         tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs),
-        row.first_digest if read.scope.may_read(row.by) else b"",  # A digest would betray hidden fees.
+        row.former_digests if read.scope.may_read(row.by) else b"",  # A digest would betray hidden fees.
     )
 
 
@@ -224,6 +228,40 @@ def trade_breaks(read: Reading, fields: Fields) -> TradeBreaks:
                 yield line
 
     return TradeBreaks(*page_of(lines(), lambda line: line.ours.id, after))
+
+
+def rivals(read: Reading, fields: Fields) -> Rivals:
+    """The instructions among these that their counterparties may have instructed too. It pairs no breaks, for speed."""
+    books, lines, waiting = read.books, [], dict[bytes, dict[object, bytes]]()
+    for key in INSTRUCTIONS.read(fields):
+        row = books.row(InstructionRow, key)
+        if not row or row.processing is not Processing.ACCEPTED or row.matched is Matched.MATCHED:
+            continue
+        if not row.counterparty or not read.scope.may_read(row.counterparty):
+            continue
+        side = statement_of(books, key, row)
+        if (own := waiting.get(row.by + row.counterparty)) is None:
+            own = waiting[row.by + row.counterparty] = {}
+            for at, (other, stated) in enumerate(islice(waiting_counterparts(books, side), MAX_COMPARED + 1)):
+                group, figures = rival_group(stated), _FIGURES(stated)
+                own |= dict.fromkeys((group, figures, (group, figures)) if at < MAX_COMPARED else ("more",), other)
+        group, figures = rival_group(side, reverse=True), _FIGURES(side)
+        if (group, figures) in own and read.place.has(Gate.TRADES_SETTLE_ONCE):  # The ledger pairs them, or refuses.
+            continue
+        rival = (
+            own.get(group) or (row.own_reference and own.get(figures)) or next(iter(affirmed_rivals(books, side)), b"")
+        )
+        if rival or "more" in own:
+            what = rival_warning(read, f"instruction {row.name or key.hex()[:8]}", rival)
+            lines.append(TaskLine("compare", key, row.counterparty, row.expires_ms, what))
+    return Rivals(tuple(lines))
+
+
+def rival_warning(read: Reading, about: str, rival: bytes) -> str:
+    own = read.books.row(InstructionRow, rival) if rival else None
+    name = (own and (own.own_reference or own.reference)) or rival.hex()[:8]
+    yours = f"your {name}" if name else "one of your many unmatched ones"
+    return f"{about} may be the same trade as {yours}; if so, affirming it settles the trade twice"
 
 
 def default_calendar(read: Reading, fields: Fields) -> DefaultCalendar:

@@ -75,6 +75,7 @@ SETTLEMENT: Final = Feature(
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
         AffirmedSides,
+        indexes.NewSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
         *(Blocked, Review),
@@ -101,6 +102,7 @@ SETTLEMENT: Final = Feature(
         View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Tells.OWN),
         View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Tells.OWN),
         View("trade_breaks", breaks.trade_breaks, (Account("party"), Reference("after", optional=True)), Tells.OWN),
+        View("rivals", breaks.rivals, (breaks.INSTRUCTIONS,), Tells.OWN),
         View("default_calendar", breaks.default_calendar, (AssetName("asset"),), Tells.PUBLIC),
         View("forecast", views.forecast, _INSTRUCTION, Tells.OWN),
         View("instructions", views.instructions, (_PARTY, *_PAGE), Tells.OWN),

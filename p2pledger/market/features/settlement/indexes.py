@@ -6,9 +6,10 @@ The core computes the entries of the first six itself (``native/market/instructi
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import Final
+from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
@@ -25,6 +26,7 @@ from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.asset_indexes import by_asset, without_money
 from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.netting import NettingMode
@@ -57,14 +59,27 @@ def reference_subject(reference: str) -> bytes:
     return tagged_hash(MATCHING_TAG, reference.encode())
 
 
-def side_subject(side: Instruct | InstructionRow) -> bytes:
-    return tagged_hash(MATCHING_TAG, side.by + side.trade_day.to_bytes(8) + side.own_reference.encode().upper())
+@dataclass(frozen=True, slots=True)
+class NewSide(PartRow):
+    """Stands in for a side's entry in ``REFERENCES`` until its block ends. The key is its subject and identifier."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 223
+
+
+def side_subject(side: Instruct | InstructionRow, trade_day: int = 0) -> bytes:
+    day = (trade_day or side.trade_day).to_bytes(8)
+    return tagged_hash(MATCHING_TAG, side.by + day + side.own_reference.encode().upper())
+
+
+def side_subjects(row: InstructionRow) -> list[bytes]:
+    return sorted({side_subject(row), side_subject(row, row.first_trade_day)})
 
 
 def _references(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
     yield from map(reference_subject, sorted({row.reference, row.own_reference} - {""}))
     if row.own_reference:
-        yield side_subject(row)
+        yield from side_subjects(row)
 
 
 def outcome_of(row: InstructionRow) -> int:

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from itertools import islice
+from itertools import chain, islice
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -31,7 +31,7 @@ from p2pledger.market.features.settlement.agreement import (
 from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.market.features.settlement.fees import digest_for
-from p2pledger.market.features.settlement.indexes import REFERENCES, side_subject
+from p2pledger.market.features.settlement.indexes import REFERENCES, NewSide, side_subject, side_subjects
 from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.near_matches import has_terms
 from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_earlier_attempt, with_held_attempt
@@ -120,20 +120,21 @@ class InstructRule:
 
 
 def _require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -> None:
-    """Refuse a side that an earlier block has under another salt, as when it comes through two interfaces.
+    """Refuse a side that has entered under another salt, as when it comes through two interfaces.
 
     The terms must be equal too, because a firm's systems may number their trades independently. Two FIX
     sessions never repeat each other, so one of the two salts must derive from the reference alone.
     """
     subject, digest = side_subject(operation), operation.digest
-    for part in islice(key_parts(books.state, REFERENCES, subject, b""), MAX_SIMILAR):
+    new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
+    for part in islice(chain(new, key_parts(books.state, REFERENCES, subject, b"")), MAX_SIMILAR):
         place.effort.is_unusual = True
         for key, row in islice(books.rows(InstructionRow, part), 2):
-            is_same = (side_subject(row), row.counterparty) == (subject, operation.counterparty)
+            is_same = subject in side_subjects(row) and row.counterparty == operation.counterparty
             is_same &= len({row.reference, operation.reference} - {""}) < 2
             is_same &= _is_named_by_reference(key, row) or _is_named_by_reference(operation.id, operation)
             if is_same and (
-                digest in (row.legs_digest, row.first_digest) or has_terms(books, key, row, operation, operation.legs)
+                digest in row.legs_digest + row.former_digests or has_terms(books, key, row, operation, operation.legs)
             ):
                 raise Refused(Reason.IDENTIFIER_USED, f"it repeats instruction {key.hex()[:16]}")
 
@@ -185,6 +186,8 @@ def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Inst
         moved=moved,
         own_reference=operation.own_reference,
     )
+    if operation.own_reference:
+        books.put(NewSide, NewSide.key(side_subject(operation), identifier), NewSide())
     row = with_participant(books, identifier, row, operation.by, affirmed=True)
     if operation.counterparty:
         row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
@@ -323,8 +326,8 @@ class CorrectInstructionRule:
         holders = [account for account in (old.by, old.counterparty) if account and participants[account].held]
         for account in holders:
             books.put(AffirmationRow, affirmation_key(identifier, account), participants[account])
-        row = replace(row, holds=len(holders), first_digest=old.first_digest or old.legs_digest)
-        take_legs(books, place, identifier, row, legs)
+        row = replace(row, holds=len(holders), former_digests=old.former_digests or old.legs_digest)
+        take_legs(books, place, identifier, replace(row, first_trade_day=old.first_trade_day or old.trade_day), legs)
 
 
 class SetHoldRule:

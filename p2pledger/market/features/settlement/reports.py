@@ -12,7 +12,7 @@ from p2pledger.market.feature import (
     Receivable,
     direction,
 )
-from p2pledger.market.features.settlement.breaks import Breaks
+from p2pledger.market.features.settlement.breaks import Breaks, rival_warning
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.credit.views import limit_tasks
@@ -112,10 +112,7 @@ def _instruction_tasks(
         takes_part = True
         if account == row.counterparty and (rival := breaks.rival(identifier, row)):
             if not found or found.is_duplicate:  # Otherwise its own side has the task.
-                own = books.row(InstructionRow, rival)
-                name = (own and (own.own_reference or own.reference)) or rival.hex()[:8]
-                what = f"{about} may be the same trade as your {name}; if so, affirming it settles the trade twice"
-                yield TaskLine("compare", identifier, account, deadline_ms, what)
+                yield TaskLine("compare", identifier, account, deadline_ms, rival_warning(read, about, rival))
         elif not said.affirmed:
             what = f"{about} waits to be affirmed{_difference(read, identifier, row, account)}"
             yield TaskLine("affirm", identifier, account, deadline_ms, what)

@@ -249,8 +249,10 @@ class InstructionRow(TableRow):
     The core leaves transformed instructions to the Python rules.
     """
     own_reference: Annotated[str, since(7)] = ""
-    first_digest: Annotated[bytes, since(7)] = b""
-    """The ``legs_digest`` before the first correction or transformation, by which a repeat is recognised."""
+    former_digests: Annotated[bytes, since(7)] = b""
+    """The ``legs_digest`` before the first correction and before the first transformation, joined."""
+    first_trade_day: Annotated[int, since(7)] = 0
+    """The trade date before the first correction. It and ``former_digests`` serve to recognise a repeat."""
 
     @property
     def name(self) -> str:

@@ -91,8 +91,8 @@ def transform(
     for key, half in halves.items():
         for at in range(len(successors), half.leg_count):
             books.put(LegRow, leg_key(key, at), None)
-        first_digest = half.first_digest or (half.legs_digest if half.own_reference else b"")
-        transformed = replace(half, transformed_ms=record_ms, rule=rule, first_digest=first_digest)
+        former_digests = half.former_digests + half.legs_digest * bool(half.own_reference and not half.transformed_ms)
+        transformed = replace(half, transformed_ms=record_ms, rule=rule, former_digests=former_digests)
         write_legs(books, key, transformed, [leg for _, leg in successors])
     return require_instruction(books, identifier)
 

@@ -48,7 +48,7 @@ DELETED_WHEN_FINISHED = {
     "drafts": "DraftRow AccountDraft OpenDrafts",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
-    " Blocked Review",
+    " Blocked Review NewSide",
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate",
     "board": "PostingRow Listed PostingOf Negotiation",

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.features.settlement.indexes import NewSide
 from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, AffirmedSides
 from p2pledger.market.features.settlement.rows import Matched
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart
@@ -16,7 +17,7 @@ from p2pledger.primitives.market.instructions import (
     fit_own_reference,
     own_reference_salt,
 )
-from p2pledger.primitives.responses.matching import TradeBreaks
+from p2pledger.primitives.responses.matching import Rivals, TradeBreaks
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.market_world import BOND, CASH, SHARE, account, founded, in_bulk
 from tests.market.reading.queries import seen
@@ -78,7 +79,7 @@ def test_a_near_match_is_corrected_and_not_affirmed(own, terms):
         assert world.judged(affirm(made, by), by)[0] == "ambiguous_affirmation"
     world.do(correction(purchase, sale), "bob")
     row = state(world, purchase.id)
-    assert (row.pair, row.own_reference, row.first_digest) == (sale.id, own, purchase.digest)
+    assert (row.pair, row.own_reference, row.former_digests) == (sale.id, own, purchase.digest)
     assert delivered(world) == 7
 
 
@@ -316,3 +317,37 @@ def test_an_affirmed_trade_is_recognised_in_another_form(own, change):
     world.do(late, "bob")
     assert ("affirm", late.id) not in tasks(world, "alice")
     world.refuse("ambiguous_affirmation", affirm(late, "alice"), "alice")
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_both_firms_repeat_their_sides_within_a_block(order):
+    world = founded()
+    sides = [(side(by, "R"), by) for by in ("alice", "bob")]
+    sides += [(replace(each, salt=bytes(16)), by) for each, by in sides]
+    assert world.judged([each for each, _ in sides[::2][::order]], "alice")[0] == "identifier_used"
+    world.block(*(world.signed(*each) for each in sides[::order]))
+    assert not list(world.books.rows(NewSide))
+    assert (tasks(world, "alice"), tasks(world, "bob"), delivered(world)) == ([], [], 7)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_repeat_is_refused_after_a_corrected_trade_date(order):
+    world, named = founded(retention_days=1), side("alice", "A")
+    first, repeat = (named, replace(named, salt=bytes(16)))[::order]
+    world.do(first, "alice")
+    for day in TODAY - 2, TODAY, TODAY - 1:
+        world.do(correction(first, replace(first, trade_day=day)), "alice")
+    enter(world, "bob", "B", trade_day=TODAY - 1)
+    for day in TODAY, TODAY - 1:
+        world.refuse("identifier_used", replace(repeat, trade_day=day), "alice")
+    assert delivered(world) == 7
+
+
+def test_rivals_are_named_unless_the_ledger_pairs_them():
+    world = founded()
+    enter(world, "bob", "", reference="B")
+    equal, unlike = enter(world, "alice", "", reference="A"), enter(world, "alice", "", 9, 123)
+    world.do(other := instruct("alice", [leg("alice", "bob", SHARE, 2)], "bob"), "alice")
+    world.do(turned := replace(side("alice", "T"), legs=tuple(dvp("bob", "alice", 7, 700))), "alice")
+    found = seen(world, Rivals, "rivals", (equal.id, unlike.id, other.id, turned.id, bytes(32))).lines
+    assert [x.reference for x in found if "your B;" in x.sentence] == [unlike.id, turned.id]
