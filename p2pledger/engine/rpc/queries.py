@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import trio
 
@@ -38,6 +38,8 @@ from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, T
 from p2pledger.primitives.schema.field_types import Account, AssetName, Digest
 
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
+_ABRIDGED_TABLES: Final = 29, 30
+"""CALENDARS and INSTRUCTIONS, whose newest fields a node sends only on request."""
 
 
 class NodeQueries(Failover):
@@ -147,6 +149,12 @@ class NodeQueries(Failover):
 
         ``after`` is the previous page's last key.
         """
+        if table in _ABRIDGED_TABLES:
+            try:
+                return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit, True)
+            except RequestFailed as error:
+                if error.code != "bad_arguments":  # An older node has neither the argument nor such fields.
+                    raise
         return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit)
 
     @checks_arguments

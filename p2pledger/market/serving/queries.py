@@ -13,11 +13,13 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table, asset_of
 from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answer_or_refuse
+from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.programs import trials
 from p2pledger.market.features.settlement.credit.views import check_trades
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview import views
@@ -26,6 +28,7 @@ from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import U64_MAX, Fields, encode
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import asset_text
@@ -118,6 +121,8 @@ def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Ans
 
 def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
     count, respond = _OF_STATES[query.kind]
+    if query.kind == "rows" and query.arguments[count:] == (True,):
+        return _rows(state, Fields(query.arguments[:count], what="query rows", count=count), reader, is_whole=True)
     return respond(state, Fields(query.arguments, what=f"query {query.kind}", count=count), reader)
 
 
@@ -162,7 +167,7 @@ def _party(state: State, fields: Fields, reader: Reader) -> answers.PartyAnswer:
     return answers.PartyAnswer(state.final_height, name, tuple(roles), row.policy.values())
 
 
-def _rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
+def _rows(state: State, fields: Fields, reader: Reader, *, is_whole: bool = False) -> answers.RowsAnswer:
     """Return a page of a table's rows in key order, without proofs."""
     table = fields.integer("table", most=63)
     if table not in KEY_WIDTHS:
@@ -175,7 +180,18 @@ def _rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
     while hidden := next((key for key, _ in found if is_private_row(table, key)), None):
         found, after = [line for line in found if line[0] < hidden], hidden[:1].ljust(len(hidden), b"\xff")
         found += state.final_version.scan(table, after=after, limit=limit - len(found))
+    if not is_whole:
+        found = [(key, _as_in_version_6(table, data)) for key, data in found]
     return answers.RowsAnswer(state.final_height, tuple(found))
+
+
+def _as_in_version_6(table: int, data: bytes) -> bytes:
+    """Drop later fields from the two tables that the imports and gateways of 0.4.0 decode, whoever owns the rows."""
+    if table == Table.CALENDARS:
+        return replace(CalendarRow.decode(data), real_time=False).encode()
+    if table == Table.INSTRUCTIONS and data[3] > 3:  # The row's schema number follows the array's header.
+        return replace(InstructionRow.decode(data), own_reference="", former_digests=b"", first_trade_day=0).encode()
+    return data
 
 
 def _after(fields: Fields, width: int) -> bytes | None:
