@@ -70,8 +70,6 @@ _FORMATS: Final = {
 
 _PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "the number of legs given"}
 """The defaults of ``instruct`` as its help states them. Its schema has none for these fields."""
-_ALSO_BY: Final = {("affirm", "account"), ("set_hold", "party")}
-"""The fields that also take ``--by``, which names the acting firm when it enters, corrects or cancels."""
 
 ZoneOption: Final = typer.Option(
     "--zone",
@@ -171,8 +169,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
         if keeps_terms:
             explained = explained.replace("Default:", "Kept if omitted; at first:")
-        flags = [_flag(item.name), *["--by"] * ((operation, item.name) in _ALSO_BY)]
-        option = typer.Option(*flags, metavar=placeholder(item), help=explained, show_default=False)
+        option = typer.Option(_flag(item.name), metavar=placeholder(item), help=explained, show_default=False)
         taken: Any = list[str] if item.name in lists else str
         parameters.append(
             inspect.Parameter(
