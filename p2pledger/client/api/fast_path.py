@@ -20,7 +20,13 @@ from p2pledger.client.api.amendments import AMENDING_OPERATIONS
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.deliveries import FEE_QUERY
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
-from p2pledger.client.api.own_sides import lacks_calendar, warn_of_rivals, with_default_calendar
+from p2pledger.client.api.own_sides import (
+    PLAIN_TRADE,
+    lacks_calendar,
+    warn_of_rivals,
+    with_default_calendar,
+    with_leg_count,
+)
 from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.references import lookup_plan
 from p2pledger.client.api.resolver import Resolver
@@ -248,7 +254,8 @@ def _book_queries(books: Iterable[str], find_venue: Callable[[str], bytes | None
 def _build(call: PlainCall, names: Names, lookups: Lookups) -> PreparedCall | None:
     prepared = PreparedCall([], [])
     try:
-        for name, fields in call:
+        for name, given in call:
+            fields = {**PLAIN_TRADE, **given} if name == "instruct" else given
             if name == _ORDER:
                 if not (book := lookups.books.get(fields["book"])):
                     return None
@@ -256,7 +263,7 @@ def _build(call: PlainCall, names: Names, lookups: Lookups) -> PreparedCall | No
                 fields = {**fields, "book": book.book, "quantity": str(units)}
             if not (operation := try_parse_operation(name, fields, names, prepared.notes.append, os.urandom(16))):
                 return None
-            prepared.operations.append(operation)
+            prepared.operations.append(with_leg_count(operation, given) if name == "instruct" else operation)
     except Exception:  # The general path raises it again, for this caller alone.
         return None
     return prepared

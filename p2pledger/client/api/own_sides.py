@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.matching import DefaultCalendar
     from p2pledger.primitives.schema.forms import Operation
 
+PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
 _RIVALS_AT_ONCE: Final = 256
 
 
@@ -25,14 +26,15 @@ def parse_with_defaults(
     name: str, fields: Mapping[str, Any], parse: Callable[[Mapping[str, Any]], Operation]
 ) -> Operation:
     """Parse an operation. By default an instruction is a party's, has no tolerance, and has only the legs given."""
-    if name != "instruct":
-        return parse(fields)
-    operation = cast("Instruct", parse({"origin": "party", "tolerance": "0", "leg_count": "1", **fields}))
+    return with_leg_count(parse({**PLAIN_TRADE, **fields}), fields) if name == "instruct" else parse(fields)
+
+
+def with_leg_count(operation: Operation, fields: Mapping[str, Any]) -> Operation:
     if "leg_count" in fields:
         return operation
-    if not operation.legs:
+    if not (legs := cast("Instruct", operation).legs):
         raise InvalidInput("the instruction has no legs", hint="Give its legs, or the leg count", code="usage")
-    return replace(operation, leg_count=len(operation.legs))
+    return replace(operation, leg_count=len(legs))
 
 
 def lacks_calendar(fields: Mapping[str, Any]) -> bool:
