@@ -31,6 +31,11 @@ class ServerTls(ssl.SSLContext):
     def fault(self) -> str:
         return "its TLS certificate has expired" if self._expiry_s("certificate") < time.time() else ""
 
+    def check_replaces(self, previous: ServerTls | None) -> None:
+        """Raise BadConfiguration if an expired certificate would replace a valid one."""
+        if self.fault and previous is not None and not previous.fault:
+            raise BadConfiguration("the new TLS certificate has expired")
+
     def measure(self, metrics: Metrics) -> None:
         ends = {label_set(file=setting): self._expiry_s(setting) for setting in self.certificates}
         metrics.add("certificate_expiry_timestamp_seconds", "Earliest expiry in a file of TLS certificates.", ends)

@@ -69,6 +69,7 @@ class Traffic:
 
     def replace_tls(self, tls: ServerTls) -> None:
         """Use this context for new connections, and drop the open ones whose certificates it does not trust."""
+        tls.check_replaces(self.tls)
         self.tls = tls
         for connection in list(self.connections):
             if connection.tls and not tls.still_trusts(connection.tls):

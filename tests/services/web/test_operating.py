@@ -15,6 +15,7 @@ import pytest
 
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.network.transport import log_limit
+from p2pledger.services.fix.gateway.credentials import self_signed
 from p2pledger.services.web.guard import Reach
 from tests.cluster.institutions.market import eventually
 from tests.services.certificates import client_tls, issue, trust
@@ -71,6 +72,8 @@ def test_certificates_are_reloaded_while_other_clients_stay_connected(cluster, t
         trust(tmp_path, "one")
         (tmp_path / "server.pem").write_text("half a file")
         reload("nothing has changed: a TLS certificate or key cannot be used")
+        (tmp_path / "server.pem").write_bytes(b"".join(self_signed("127.0.0.1", days=0)))
+        reload("nothing has changed: the new TLS certificate has expired")
         assert request(old, "transactions", bytes(2**21)).status == 413
         issue(tmp_path, "server", "three")
         trust(tmp_path, "one", "three")

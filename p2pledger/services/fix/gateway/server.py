@@ -150,7 +150,8 @@ class Gateway:
                 raise BadConfiguration(f"a change of {name} needs a restart")
         if bool(config.tls) != bool(self._tls):
             raise BadConfiguration("adding or removing [tls] needs a restart")
-        tls = _load_tls(config)
+        if tls := _load_tls(config):
+            tls.check_replaces(self._tls)
         load_face_values(config.ledger.directory)  # A new tenant's runner reads them.
         keys = await trio.to_thread.run_sync(self._load_keys, config, abandon_on_cancel=True)
         for own in config.tenants:
