@@ -17,10 +17,11 @@ Only policies that the local keys satisfy are changed. A second key gives their 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -93,16 +94,34 @@ def rotate_key(
         )
     with ExitStack() as held:
         held.callback(DirectoryLock(path.parent, "p2pledger keys rotate").release)
+        if _reinstate_key(path, remote.consortium.policy_keys(known[0])):
+            report("the ledger has an earlier key of this file, so the rotation starts from that one")
+            remote = RemoteNetwork(directory)
         return trio.run(_Rotator(remote, member, known, path, report).run, source, overlap_s)
 
 
 def _find_key_file(remote: RemoteNetwork, member: str, account: bytes) -> Path:
     wanted, paths = remote.consortium.policy_keys(account), sorted((remote.directory / "keys").glob("*.json"))
-    found = [path for path in paths if current_path(path) == path and KeyFile.load(path).keypair.public_key in wanted]
+    valid = [path for path in paths if KeyFile.load(path).keypair.public_key in wanted]
+    found = [path for path in valid if current_path(path) == path] or list({*map(current_path, valid)})
     if len(found) != 1:
         what = f"{len(found) or 'no'} key files here sign for {member}"
         raise InvalidInput(what, hint="Name the one to rotate with --key FILE", code="usage" if found else "no_key")
     return found[0]
+
+
+def _reinstate_key(path: Path, wanted: Collection[bytes]) -> bool:
+    """Swap the file's key for a retired one if only that is valid, as after a restore. Return whether it did."""
+    current = KeyFile.load(path).keypair.public_key
+    for each in () if current in wanted else sorted(path.parent.iterdir()):
+        if each != path == current_path(each) and KeyFile.load(each).keypair.public_key in wanted:
+            # The names after real keys may be taken by other retired keys.
+            write_durably(retired_path(path, sha256(current).digest()), data := path.read_bytes(), mode=0o600)
+            if (begun := path.with_name(f"{path.name}.next")).exists() and begun.read_bytes() == data:
+                remove_durably(begun)
+            each.replace(path)
+            return True
+    return False
 
 
 class _Rotator:
@@ -196,7 +215,8 @@ class _Rotator:
         if self._current.keypair.public_key == old.public_key:
             write_durably(retired, self._path.read_bytes(), mode=mode)
             write_durably(self._path, self._next.read_bytes(), mode=mode)
-        if (institution := self._remote.institution) and institution.card.member_key == old.public_key.hex():
+        former = {key.hex() for key in (old.public_key, *self._retired)}
+        if (institution := self._remote.institution) and institution.card.member_key in former:
             replace(institution, card=replace(institution.card, member_key=new.public_key.hex())).save_card()
         return retired
 

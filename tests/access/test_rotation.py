@@ -222,3 +222,20 @@ def test_a_member_without_a_node_is_told_how_to_create_a_token(market):
     command = ("node", "web", "token", "--as", "B")
     assert "--node NAME" in p2pledger(*command, "-d", market.home / "B", "--json").values["hint"]
     assert market.at("B", *command, "--node", "A")["node"] == "A"
+
+
+def test_a_rotation_works_after_a_restore_to_an_earlier_key(tmp_path):
+    def run(*words):
+        return ok(*words, "-d", tmp_path / "net")
+
+    run("cluster", "up", "--detach", "--no-explorer", "-n", 1, "--seed", 7)
+    try:
+        run("cluster", "snapshot", "before")
+        lost = [run("keys", "rotate", "broker-2", "--overlap", 0) for _ in range(2)]
+        run("cluster", "restore", "before")
+        done = run("keys", "rotate", "broker-2", "--overlap", 0)
+    finally:
+        p2pledger("cluster", "down", "-d", tmp_path / "net")
+    assert (done["old_key"], done["unchanged"]) == (lost[0]["old_key"], [])
+    kept = {KeyFile.load(each).keypair.public_key.hex() for each in (tmp_path / "net/keys").glob("broker-2*")}
+    assert kept == {done["old_key"], *(each["public_key"] for each in (*lost, done))}
