@@ -35,6 +35,7 @@ from p2pledger.engine.directory.config import (
 )
 from p2pledger.engine.directory.contacts import Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import VIEW_FILE, mark_original
+from p2pledger.engine.server.reading_key import hide_retired_keys
 from p2pledger.engine.server.scrubbing import Progress
 from p2pledger.engine.server.store_copies import copy_chain
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA
@@ -235,6 +236,7 @@ def rekey(
         else:
             write_keypair(folder, keypair)
         mark_original(folder)
+        hide_retired_keys(folder)
     return institution
 
 

@@ -81,10 +81,12 @@ class Delegation:
     session_key: bytes
     expires_ms: int
     signature: bytes = b""
+    is_client_only: bool = False
 
     @property
     def message(self) -> bytes:
-        return DELEGATION_TAG + self.network_id + self.session_key + self.expires_ms.to_bytes(8, "big")
+        scope = b"client" if self.is_client_only else b""
+        return DELEGATION_TAG + self.network_id + self.session_key + self.expires_ms.to_bytes(8, "big") + scope
 
     def is_signed_by(self, public_key: bytes) -> bool:
         return len(self.signature) == 64 and verify(public_key, self.signature, self.message)

@@ -5,16 +5,17 @@ import re
 import shlex
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 import trio
 
-from p2pledger import KeyFile, sync
+from p2pledger import KeyFile, Keypair, sync
 from p2pledger.client.access.institution import Institution
 from p2pledger.engine.directory.config import load_keypair
-from p2pledger.engine.server.reading_key import renew_reading_key
+from p2pledger.engine.server.reading_key import renew_reading_key, write_reading_key
 from p2pledger.engine.signers import session_keys
+from p2pledger.market.index.past import Past
 from tests.cli.commands import environment
 from tests.cluster.institutions.alerts import DEPLOY
 from tests.cluster.institutions.market import KEEPER, PATIENCE_S, eventually, issue_cash, market_in, pay
@@ -108,6 +109,41 @@ def test_a_members_followed_export_loses_no_row_at_a_rotation(market):
     with unit(market, "p2pledger-export", *options, "--once") as export:
         assert export.wait(PATIENCE_S) == 0, market.said("p2pledger-export")
     assert {3, 5} <= amounts()
+
+
+def test_a_clerks_followed_export_ends_at_its_withdrawal(market):
+    pytest.importorskip("pyarrow.parquet")
+    home, lake, clerk = market.home / "A", market.home / "clerks-lake", Keypair.generate()
+    own = KeyFile.load(home / "keys/A.json").keypair.public_key.hex()
+    with sync.connect(home) as ledger, closing(Past.beside(home / "nodes/A")) as past:
+        ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True)
+        ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
+        added = ledger.do("set_policy", account="A", policy=f"1 of {own}, {clerk.public_key.hex()}").check()
+        eventually(lambda: past.index.height >= added.height)
+        KeyFile("clerk", clerk).save(home / "keys/clerk.json")
+        command = [sys.executable, "-m", "p2pledger", "report", "export", "movements", "--follow", "--every=1"]
+        command += ["--as=clerk", "--out", lake, "-d", home]
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment()) as export:
+            try:
+                eventually(lambda: any(lake.glob("movements/**/*.parquet")))
+                ledger.do("set_policy", account="A", policy=f"1 of {own}").check()
+                assert "does not sign for clerk" in export.communicate(timeout=PATIENCE_S)[1]
+            finally:
+                export.terminate()
+
+
+def test_a_reading_service_sees_no_retired_node_key(market, tmp_path):
+    with market_in(tmp_path) as other:
+        other.init("A", *KEEPER)
+        other.found(["A"])
+        old = load_keypair(folder := tmp_path / "A/nodes/A")
+        other.at("A", "node", "rekey", "--yes")
+        assert KeyFile.load(next(folder.glob("retired-*/node.key"))).keypair.public_key == old.public_key
+        write_reading_key(folder)
+        assert session_keys.load(folder / "session.key", load_keypair(folder).public_key)[1].is_client_only
+        (tmp_path / "A/.node").symlink_to(folder)
+        with unit(other, "p2pledger-web", old.seed.hex(), tmp_path / "A", command="grep -rl") as search:
+            assert (search.wait(PATIENCE_S), other.said("p2pledger-web")) == (1, "")
 
 
 def test_the_start_of_a_pod_keeps_a_rotated_key(market, tmp_path):

@@ -21,7 +21,7 @@ from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.engine.directory.config import CONFIG_FILE, KEY_FILE, load_config, write_keypair
 from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
-from p2pledger.engine.server.reading_key import write_public_key, write_reading_key
+from p2pledger.engine.server.reading_key import hide_retired_keys, write_public_key, write_reading_key
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
@@ -152,6 +152,7 @@ def main() -> None:
     else:
         announced = prepare_institution()
     configure(options.listen, announced)
+    hide_retired_keys(Institution.load(DIRECTORY).node_folder)
     if options.session_key:  # The services start together with the node.
         write_reading_key(Institution.load(DIRECTORY).node_folder)
     if (MOUNTS / "public").exists():

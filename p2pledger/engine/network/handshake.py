@@ -27,6 +27,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
@@ -208,6 +209,8 @@ class Handshake:
         """
         self._unix_ms = unix_ms
         self._session_key = session_key if session_key and session_key[1].network_id == local.genesis_hash[:8] else None
+        if session_key and session_key[1].is_client_only and local.role != CLIENT:
+            self._session_key = None
         self._local = local
         self._certificate = certificate
         self._peer_certificate = peer_certificate
@@ -306,7 +309,8 @@ class Handshake:
             return hello.node_key
         if self._unix_ms is None:
             raise PeerFault("the hello message delegates to a session key, which was not negotiated", code="malformed")
-        if not delegation.is_signed_by(hello.node_key):
+        scopes = (False, True) if hello.role == CLIENT != self._local.role else (False,)
+        if not any(replace(delegation, is_client_only=each).is_signed_by(hello.node_key) for each in scopes):
             raise PeerFault("the session key in the hello message is not signed by the node key", code="bad_signature")
         if delegation.expires_ms <= self._unix_ms:
             raise PeerFault("the session key has expired, according to the receiver's clock", code="delegation_expired")

@@ -31,7 +31,7 @@ def load(path: Path, node_key: bytes) -> tuple[Keypair, Delegation] | None:
         values = parse_json(file.read(_MAX_BYTES))
         keypair, expires_ms = Keypair.from_seed(bytes.fromhex(values["seed"])), int(values["expires_ms"])
         network_id, signature = bytes.fromhex(values["network"]), bytes.fromhex(values["signature"])
-        delegation = Delegation(network_id, keypair.public_key, expires_ms, signature)
+        delegation = Delegation(network_id, keypair.public_key, expires_ms, signature, bool(values.get("client_only")))
         if (
             delegation.is_signed_by(node_key)
             and _now_ms() < expires_ms - _EXPIRY_MARGIN_MS
@@ -41,16 +41,19 @@ def load(path: Path, node_key: bytes) -> tuple[Keypair, Delegation] | None:
     return None
 
 
-def is_renewal_due(held: tuple[Keypair, Delegation] | None, network_id: bytes) -> bool:
+def is_renewal_due(held: tuple[Keypair, Delegation] | None, network_id: bytes, *, is_client_only: bool = False) -> bool:
     """Return whether a new session key is needed, including when the current one was made under a wrong clock."""
-    return held is None or held[1].network_id != network_id or abs(held[1].expires_ms - _expiry_ms()) > _DAY_MS
+    if held is None or (held[1].network_id, held[1].is_client_only) != (network_id, is_client_only):
+        return True
+    return abs(held[1].expires_ms - _expiry_ms()) > _DAY_MS
 
 
-def generate_key_file(node: Keypair, network_id: bytes) -> bytes:
+def generate_key_file(node: Keypair, network_id: bytes, *, is_client_only: bool = False) -> bytes:
     """Return the content of the file for a new session key."""
     keypair = Keypair.generate()
-    delegation = Delegation(network_id, keypair.public_key, _expiry_ms())
+    delegation = Delegation(network_id, keypair.public_key, _expiry_ms(), is_client_only=is_client_only)
     values = {"network": network_id.hex(), "seed": keypair.seed.hex(), "expires_ms": delegation.expires_ms}
+    values |= {"client_only": True} if is_client_only else {}
     return json.dumps({**values, "signature": node.sign(delegation.message).hex()}, indent=2).encode() + b"\n"
 
 

@@ -7,7 +7,9 @@ from dataclasses import dataclass, replace
 from tempfile import TemporaryFile, gettempdir
 from typing import Final
 
+from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.index.past import Past
+from p2pledger.market.reading.readers import Reader
 from p2pledger.oversight.data import formats
 from p2pledger.oversight.data.columns import SCHEMA_VERSION, Row
 from p2pledger.oversight.data.data_set import DataSet, Description, heights_in
@@ -64,6 +66,8 @@ class Rounds:
         self._past, self._data_set, self._tables, self._filters = past, data_set, tables, filters
         self._first, self._file_bytes, self._check = first, file_bytes, check
         self._is_recovered = False
+        self._accounts: list[bytes] = []
+        """The accounts that a clerk's key signed for at the start."""
         self._description = self._describe()
         if self._description.planned_height <= past.index.height:
             self._require_chain()
@@ -204,10 +208,21 @@ class Rounds:
 
     def _source(self, first: int, last: int) -> Source:
         source = Source(self._past, replace(self._filters, first=first, last=last))
-        if source.scope and source.scope.is_withdrawn:  # The data set would lack these heights' rows for good.
+        if source.scope and self._is_withdrawn(source.scope):  # The data set would lack these heights' rows for good.
             what, hint = f"the export's key does not sign for {self._filters.reader}", "Start it with the current key"
             raise InvalidInput(what, hint=hint, code="no_key")
         return source
+
+    def _is_withdrawn(self, scope: Reader) -> bool:
+        """Return whether the key has lost the party that it is named after, or else any of its accounts."""
+        if scope.is_withdrawn or scope.parties():
+            return scope.is_withdrawn
+
+        def has_key(row: Account | None) -> bool:
+            return row is not None and scope.key in dict(row.policy.keys)
+
+        self._accounts = self._accounts or [account for account, row in scope.books.rows(Account) if has_key(row)]
+        return not self._accounts or not all(has_key(scope.books.account(each)) for each in self._accounts)
 
     def _day(self, height: int) -> int:
         height = max(height, 1)  # The time of a genesis may be years before the first block.

@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import CLIENT
+from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR
+from p2pledger.engine.network.handshake import Handshake
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.opening import CannotConnect, connect, open_session
 from p2pledger.engine.signers import session_keys
@@ -88,3 +89,18 @@ async def test_only_an_earlier_release_needs_the_signer_for_a_handshake(
             await open_session(await connect(address), caller, NodeCertificate.fresh(), is_server=False, admit=welcome)
         await sessions.stop()
     assert "signer_ended" in codes
+
+
+@pytest.mark.parametrize("role", [VALIDATOR, OBSERVER, CLIENT])
+def test_a_reading_services_key_opens_only_client_sessions(role: int, tmp_path: Path) -> None:
+    def end(local, **options):
+        return Handshake(local, certificate=b"c", peer_certificate=b"c", admit=welcome, unix_ms=0, **options)
+
+    (path := tmp_path / "session.key").touch(0o600)
+    path.write_bytes(session_keys.generate_key_file(ALICE.keypair, GENESIS[:8], is_client_only=True))
+    key, delegation = held = session_keys.load(path, ALICE.keypair.public_key)
+    assert session_keys.is_renewal_due(held, GENESIS[:8]), "a node with a signer needs an unrestricted one"
+    assert end(BOB).receive(end(replace(ALICE, role=role), session_key=held).hello())
+    widened = end(replace(ALICE, role=role), session_key=(key, replace(delegation, is_client_only=False))).hello()
+    assert refusal_of(widened, end(replace(BOB, role=CLIENT))) == "bad_signature"
+    assert role == CLIENT or refusal_of(widened, end(BOB)) == "bad_signature"
