@@ -92,7 +92,7 @@ class FinalState(Protocol):
 
 
 class BlockSignal(Protocol):
-    """Connects an index to the node's block log."""
+    """Connects an index to the node's block log. A server's signal also has ``node_port``, its bound port."""
 
     async def wait(self) -> None:
         """Wait until new final blocks have been stored in ``chain.db`` since the last call."""

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger import KeyFile, Keypair, P2PLedgerError, sync
+from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, connect, sync
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.api.index import IndexClient
+from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.market.index.past import Past
 from p2pledger.services.web.guard import Reach
 from tests.cluster.institutions.market import CASH, KEEPER, eventually, issue_cash, market_in, pay
@@ -19,6 +19,8 @@ STALLS = """
 import os, sys, time
 if "p2pledger.market.index" in " ".join(sys.orig_argv):
     from p2pledger.market.index.follower import Follower
+    from p2pledger.market.index import service
+    service._PATIENCE_S = 0.2
     advance = Follower.advance
     Follower.advance = lambda self: time.sleep(0.2) or set() if os.path.exists(__file__ + ".on") else advance(self)
 """
@@ -30,6 +32,7 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
     (hook := tmp_path / "hook").mkdir()
     (hook / "sitecustomize.py").write_text(STALLS)
     monkeypatch.setenv("PYTHONPATH", str(hook), prepend=os.pathsep)
+    monkeypatch.setattr("p2pledger.services.web.freshness.REACH_WITHIN_S", 0.2)
     with market_in(tmp_path) as market:
         market.init("A", *KEEPER, "--index")
         market.init("B", "--kind", "client", "--role", "broker")
@@ -66,6 +69,17 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
             eventually(lambda: past.index.height >= height)
             switch.touch()
 
+        async def stream_resumes():
+            async def release():
+                await trio.sleep(2)
+                await trio.Path(hook, "sitecustomize.py.on").unlink()
+
+            async with connect(tmp_path / "B") as ledger, trio.open_nursery() as nursery:
+                with pytest.raises(P2PLedgerError, match="only this node's key"):
+                    await ledger.client.query("access", clerk.public_key, "B")
+                nursery.start_soon(release)
+                assert len([each async for each in ledger.events("B", asset=CASH, after=0, until="now")]) == 2
+
         pay(market, "A", "A", "B", 3)
         with closing(Past.wait_beside(folder, 60)) as past, served(folder, reach=Reach(members_only=True)) as web:
             stall_at(set_policy(own, clerk))
@@ -80,4 +94,34 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
             eventually(lambda: results(own) == ("index_behind", 503, 503))  # The index would show it everything.
             stall_at(closed.height)
             pay(market, "A", "A", "B", 1)
-            eventually(lambda: results(own) == ("ok", 200, 503))  # A proof would be newer than the rights.
+            eventually(lambda: results(own) == ("index_behind", 503, 503))  # It may have lost an account.
+            trio.run(stream_resumes)
+            eventually(lambda: results(own) == ("ok", 200, 200))
+
+            stall_at(set_policy(own, clerk))
+            set_policy(own)
+            market.stop("A")
+            path = "/api/v1/parties/B/positions"
+            eventually(lambda: web.get("status").get("stale", {}).get("reason") == "unreachable")
+            assert web.ask(path, **bearer(web, clerk, "B"))[0].status == 503
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+async def test_the_index_of_a_development_cluster_asks_its_node_too(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(STALLS)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    async with Cluster(1, seed=7, index=True, processes=False) as cluster:
+        ledger = await cluster.ledger("broker-1")
+        index = await connect_index(ledger.client)
+        (tmp_path / "sitecustomize.py.on").touch()
+        (
+            await ledger.do("set_policy", account="broker-1", policy=f"1 of {Keypair.generate().public_key.hex()}")
+        ).check()
+
+        async def poll():
+            while await index.index_status():  # noqa: ASYNC110
+                await trio.sleep(0.2)
+
+        with trio.fail_after(60), pytest.raises(P2PLedgerError, match="belongs to no member"):
+            await poll()

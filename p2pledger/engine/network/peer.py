@@ -593,6 +593,8 @@ class Peer:
         if query.kind == CHECK_QUERY:
             work = partial(answer_check, query, self.node, session.key, session.identity.name)
             self._send_answer(session, finish(answer_or_fail(query, work)), overtakes=True)
+        elif query.kind == "access" and session.key != self.node.keypair.public_key:
+            self._send_answer(session, Answer(query.request, "not_entitled", ("only this node's key may ask that",)))
         elif query.kind in self.shell_queries:
             self._send_answer(session, answer_or_fail(query, partial(self.shell_queries[query.kind], query)))
         elif effort_of(query, self.node) is not QueryEffort.LIGHT:

@@ -110,7 +110,7 @@ class NodeServer:
             await self._on_index_port(0)  # The index counts as starting before any client can ask for it.
         async with trio.open_nursery() as self._nursery:
             try:
-                await self._start_tasks()
+                await self._start_tasks(port)
                 self._node.journal.write("info", "listening", (("host", config.listen_host), ("port", port)))
                 self._running = self._create_handle(port)
                 if self._operator_services is not None:
@@ -128,7 +128,7 @@ class NodeServer:
                     await self._sessions.stop()
             self._nursery.cancel_scope.cancel()
 
-    async def _start_tasks(self) -> None:
+    async def _start_tasks(self, port: int) -> None:
         node, nursery = self._node, self._nursery
         directory, log = node.config.directory, node.journal.write
         if node.addresses is not None:
@@ -142,7 +142,7 @@ class NodeServer:
         self._sessions.set_peers(node.config.peer_addresses)
         nursery.start_soon(watch_rules_file, directory, node.genesis.network_id, self._on_rules_file, log)
         if node.config.index:
-            blocks = StoredBlockSignal(node.store, self._driver)
+            blocks = StoredBlockSignal(node.store, self._driver, port)
             nursery.start_soon(node.application.keep_index, directory, self._on_index_port, log, blocks)
 
     def _create_handle(self, port: int) -> RunningServer:

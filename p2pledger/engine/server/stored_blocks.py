@@ -17,8 +17,8 @@ from p2pledger.engine.storage.store import Store
 class StoredBlockSignal:
     """Tells a node's index when final blocks are stored (the interface ``BlockSignal``). Create it inside Trio."""
 
-    def __init__(self, store: Store, driver: Driver) -> None:
-        self._store, self._driver = store, driver
+    def __init__(self, store: Store, driver: Driver, node_port: int = 0) -> None:
+        self._store, self._driver, self.node_port = store, driver, node_port
         self._stored, self._token = trio.Event(), trio.lowlevel.current_trio_token()
         store.on_final_stored(self._notify_from_thread)
 

@@ -1,4 +1,4 @@
-"""Runs the index of a running node: ``python -m p2pledger.market.index DIRECTORY``.
+"""Runs the index of a running node: ``python -m p2pledger.market.index DIRECTORY [NODE_PORT]``.
 
 The node starts it (``launcher.py``). It prints one JSON object: {"port": 40123}, or {"error": "...", "code": "..."} if
 it cannot start or continue. It exits when its input closes, which means that the node is gone.
@@ -136,7 +136,7 @@ def _drop_replaced(folders: list[Path], follower: Follower) -> None:
                 shutil.rmtree(folder)
 
 
-async def _run(directory: Path) -> None:
+async def _run(directory: Path, node_port: int) -> None:
     async with trio.open_nursery() as nursery:
         pace = _Pace()
         nursery.start_soon(pace.follow_node)
@@ -150,7 +150,7 @@ async def _run(directory: Path) -> None:
 
         async def keep_session(task_status: trio.TaskStatus[Failover]) -> None:
             host, key = local_host(config.listen_host), keypair.public_key
-            async with Failover.connect(host, config.listen_port, genesis, keypair, node_key=key) as client:
+            async with Failover.connect(host, node_port, genesis, keypair, node_key=key) as client:
                 task_status.started(client)
                 await trio.sleep_forever()
 
@@ -180,9 +180,10 @@ async def _run(directory: Path) -> None:
             serves_parties=config.serves_parties,
             on_wait=pace.wake,
             on_failure=partial(_failed, directory, finals, set()),
-            access=NodeAccess(node_session) if config.listen_port else None,
+            access=NodeAccess(node_session) if node_port else None,
         )
         port = await sessions.listen(config.listen_host, config.index_port)
+        nursery.start_soon(service.watch_lag)
         await nursery.start(sessions.run)
         _tell(port=port)
         check_hold_s, migration = trio.current_time(), Migration(directory, genesis, finals, index)
@@ -218,7 +219,7 @@ def main() -> int:
     os.nice(_NICENESS)
     directory = Path(sys.argv[1])
     try:
-        trio.run(_run, directory)
+        trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0)
     except* P2PLedgerError as group:
         error = leaf_exceptions(group)[0]
         _tell(error=str(error), code=getattr(error, "code", ""))

@@ -48,7 +48,7 @@ async def keep_index(
 
 async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal | None) -> str:
     """Run one index process until it ends, and return the reason."""
-    command = module_command("p2pledger.market.index", str(directory))
+    command = module_command("p2pledger.market.index", str(directory), str(getattr(blocks, "node_port", 0)))
     try:
         process = await open_child(command, env=environment_for(directory / KEY_FILE), start_new_session=False)
     except OSError as error:

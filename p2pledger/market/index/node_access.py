@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
 
 import trio
 
 from p2pledger.engine.rpc.failover import Failover
+from p2pledger.market.reading.readers import Reader, is_closed
 from p2pledger.primitives.errors import P2PLedgerError
 
 _VALID_S: Final = 1.0
@@ -24,13 +25,23 @@ class AccessLimit:
 
     is_admitted: bool = True
     reads_all: bool = True
+    is_confirmed: bool = False
+    """Whether the node has just answered."""
+    needed_height: int = 0
+    """The height below which the index's rights are too old to count without the node's confirmation."""
+
+    def confirms(self, reader: Reader, *, needs_admission: bool) -> bool:
+        """Return whether a reader may use a lagging index. The node cannot confirm rights to single accounts."""
+        if any(reader.key) and is_closed(reader.books):
+            return self.is_confirmed and self.reads_all
+        return self.is_confirmed or not needs_admission
 
 
 NO_LIMIT: Final = AccessLimit()
 
 
 class NodeAccess:
-    """``session`` returns the session with the node, or None. While the node is away, its last answers stand."""
+    """``session`` returns the session with the node, or None. While the node is away, its last refusals stand."""
 
     def __init__(self, session: Callable[[], Awaitable[Failover | None]]) -> None:
         self._session = session
@@ -39,10 +50,12 @@ class NodeAccess:
     async def limit_of(self, key: bytes, name: str) -> AccessLimit:
         until_s, limit = self._limits.get((key, name), (-inf, NO_LIMIT))
         if until_s <= trio.current_time():
+            limit = replace(limit, is_confirmed=False)
             with trio.move_on_after(_TIMEOUT_S), suppress(P2PLedgerError):
                 if (node := await self._session()) is not None:
                     answer = await node.query_connected_node("access", key, name)
-                    limit = limit if answer.code else AccessLimit(*map(bool, answer.result[:2]))
+                    if not answer.code:
+                        limit = AccessLimit(bool(answer.result[0]), bool(answer.result[1]), is_confirmed=True)
             if len(self._limits) >= _MAX_READERS:
                 self._limits.clear()
             self._limits[key, name] = trio.current_time() + _VALID_S, limit

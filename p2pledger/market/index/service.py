@@ -12,8 +12,7 @@ holds at most one page. So a slow reader costs nothing: its unread events stay i
 
 from __future__ import annotations
 
-import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -65,6 +64,11 @@ _MOST_OPEN: Final = 64
 _MOST_WAIT_MS: Final = 20_000
 """The longest time for which a query waits for events."""
 _REVIEW_INTERVAL_S: Final = 2.0
+_MAX_LAG_S: Final = 3.5
+"""The lag up to which the index's own rights count."""
+_SAMPLE_INTERVAL_S: Final = 0.5
+_STREAM_KINDS: Final = ("events", "explained_events", "executions")
+_PUBLIC_KINDS: Final = ("index_status", "reach", "outcomes", "moment")
 _PATIENCE_S: Final = 5.0
 """The seconds that a query waits for a height that the client has seen on another node, since this one may lag."""
 _SHORT_PATIENCE_S: Final = 1.0
@@ -134,6 +138,18 @@ class Service:
         self._open: Counter[int] = Counter()
         self._news: dict[bytes, trio.Event] = {}
         """For each account or stream that readers wait for, an event that is set when it has new entries."""
+        self._samples = deque[tuple[float, int]](maxlen=16)
+        """Recent times, each with the node's final height."""
+
+    async def watch_lag(self) -> None:
+        """Sample the node's height until cancelled. Block times would not do, since a ledger's clock may be shifted."""
+        while True:
+            self._samples.append((trio.current_time(), self._finals.newest_height()))
+            await trio.sleep(_SAMPLE_INTERVAL_S)
+
+    def _needed_height(self) -> int:
+        recent = [height for at_s, height in self._samples if trio.current_time() - at_s <= _MAX_LAG_S]
+        return min(recent) if recent else self._finals.newest_height()
 
     def _is_validator(self, key: bytes) -> bool:
         return validators_in_force(self._follower.version, U64_MAX).signer_index(key) is not None
@@ -188,9 +204,12 @@ class Service:
                 known = ", ".join(_KINDS)
                 raise _NoAnswer("unknown_query", f"the index has no query {query.kind!r}; the queries are: {known}")
             count, respond = kind
+            if not await self._confirm_access(reader, query.kind):
+                await self._wait_for(self._needed_height(), _PATIENCE_S)
+                await self._require_access(reader, query.kind)
             reply = await respond(self, reader, Fields(query.arguments, what=query.kind, count=count))
             self._require_admitted(reader)  # It may have waited.
-            await self._confirm_access(reader, shows_data=not isinstance(reply, IndexStatus))
+            await self._require_access(reader, query.kind)
             answer = Answer(query.request, "", reply.values() if isinstance(reply, Reply) else reply)
         except _NoAnswer as refusal:
             answer = Answer(query.request, refusal.code, (refusal.sentence,))
@@ -205,24 +224,32 @@ class Service:
             answer = Answer(query.request, error.code, (f"{error.what} on this node: ask another one",))
         if session in self._clients:
             self._open[session] -= 1
-            self._send(session, answer.encode())
+            if answer.code == "index_behind" and query.kind in _STREAM_KINDS:
+                # A refusal would end a client's stream. After a lost session it resumes.
+                self._hang_up(session, answer.code, str(answer.result[0]))
+            else:
+                self._send(session, answer.encode())
 
     def _require_admitted(self, reader: Identity) -> None:
         """Refuse a reader whose key was withdrawn after its session began."""
         if refusal := self.admit(reader):
             raise _NoAnswer(*refusal)
 
-    async def _confirm_access(self, reader: Identity, *, shows_data: bool) -> None:
-        """While the index lags, refuse a reader to whom the node grants less."""
-        follower, key = self._follower, reader.node_key
-        if self._access is None or time.time() - follower.time_ms / 1_000 < _REVIEW_INTERVAL_S or follower.behind <= 0:
-            return
-        reads_all = self._past.reader(key, reader.name).reads_all
-        limit = await self._access.limit_of(key, reader.name)
+    async def _confirm_access(self, reader: Identity, kind: str) -> bool:
+        """Return whether the reader's rights are known to be current. Refuse one that the node no longer admits."""
+        if self._access is None or self._index.height >= self._needed_height():
+            return True
+        rights = self._past.reader(reader.node_key, reader.name)
+        limit = await self._access.limit_of(reader.node_key, reader.name)
         if not limit.is_admitted:
             raise _NoAnswer(*NON_MEMBER_REFUSAL)
-        if shows_data and reads_all and not limit.reads_all:
-            raise _NoAnswer("index_behind", "the index lacks a change of your rights: ask again when it has caught up")
+        if kind in _PUBLIC_KINDS or reader.node_key == self._own_key:
+            return True
+        return limit.reads_all and limit.confirms(rights, needs_admission=not self._admission.is_open)
+
+    async def _require_access(self, reader: Identity, kind: str) -> None:
+        if not await self._confirm_access(reader, kind):
+            raise _NoAnswer("index_behind", "the index is too far behind to check your rights: ask again later")
 
     def _require_entitled(self, reader: Identity, what: str, account: bytes, asset: bytes | None = None) -> None:
         self._require_admitted(reader)

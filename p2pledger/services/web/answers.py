@@ -22,6 +22,7 @@ import trio
 from starlette.requests import Request
 from starlette.responses import Response
 
+from p2pledger.market.index.node_access import AccessLimit
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import STALE, Staleness
 from p2pledger.primitives.text.display import to_json_value
@@ -101,7 +102,7 @@ class Answers:
         errand = Errand(
             self.desk, self._tray, body, reader.look, has_token=bool(token), write=write, reach=reader.reach
         )
-        errand.required_height, errand.staleness = required_height, lambda: _mark_of(request)
+        errand.required_height = required_height
         answer = await resource.respond(errand, **values)
         headers = {"Cache-Control": "no-store"}
         if isinstance(answer, File):
@@ -121,10 +122,8 @@ class Answers:
             return
         checked = self._checks.setdefault(token, trio.Event())
         try:
-            await reader.look_now(lambda look: None)
-        except P2PLedgerError as error:
-            if not isinstance(error, InvalidInput) and error.code != "index_behind":
-                raise
+            await reader.look_now(lambda look: None, shows_data=False)
+        except InvalidInput:
             await reader.look(lambda look: None)
         finally:
             if not checked.is_set():
@@ -189,6 +188,10 @@ class _Reader:
             return await self.look_now(do, height)
         except _IndexBehind as behind:
             reached = await answers.live.reach(height, *behind.args)
+        except P2PLedgerError as error:
+            if error.code != "index_behind" or not (needed := (await answers.live.limit_of(self._token)).needed_height):
+                raise
+            reached = await answers.live.reach(needed, -1)  # A burst of load delays a reader, and does not fail it.
         if reached < height:
             request.state.stale = Staleness(answers.shelf.config.name, "index_behind", max(0, reached))
         try:
@@ -199,10 +202,12 @@ class _Reader:
             code = STALE if behind.args[0] < self._confirmed_height else "height_not_reached"
             raise Problematic(what, why=why, hint="Try again, or ask another node", code=code) from None
 
-    async def look_now(self, do: Callable[[ReadContext], Any], min_height: int = 0) -> Any:
+    async def look_now(self, do: Callable[[ReadContext], Any], min_height: int = 0, *, shows_data: bool = True) -> Any:
         """Call a function with a read context, in a thread and within the time limit."""
         shelf, limiter = self._answers.shelf, self._answers.limiter
         limit = await self._answers.live.limit_of(self._token)
+        if not shows_data:
+            limit = AccessLimit(limit.is_admitted)
 
         def work() -> Any:
             with shelf.past() as past, refusals():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from math import inf
 from typing import Final
 
@@ -40,6 +41,7 @@ class Watch:
         self._valid_until_s = -inf
         self._samples: list[tuple[float, int]] = []
         """Recent samples of the node's final height, each with the time at which it was taken."""
+        self._needed_height = 0
         self._height = -1
         """The index's height, as last seen by a waiting request."""
         self._next_block: trio.Event | None = None
@@ -56,10 +58,13 @@ class Watch:
             return self._mark
 
     async def limit_of(self, token: Token | None) -> AccessLimit:
-        """Return the most that the node grants a reader, unless the node is away or the index was just current."""
-        if self._mark.reason == "unreachable" if self._mark else trio.current_time() < self._valid_until_s:
+        """Return the most that the node grants a reader. It is not asked if it is away, or the index is current."""
+        if self._mark is None and trio.current_time() < self._valid_until_s:
             return NO_LIMIT
-        return await self._access.limit_of(*((token.key, token.name) if token else (NO_KEY, "")))
+        limit = NO_LIMIT
+        if self._mark is None or self._mark.reason != "unreachable":
+            limit = await self._access.limit_of(*((token.key, token.name) if token else (NO_KEY, "")))
+        return replace(limit, needed_height=self._needed_height if self._mark else 0)
 
     async def reach(self, height: int, seen: int) -> int:
         """Wait a few seconds at most for the index to reach ``height``, and return the height that it has.
@@ -90,10 +95,9 @@ class Watch:
     async def _judge(self, asked_s: float) -> Staleness | None:
         name, standing = self._shelf.config.name, await self._standing()
         height = await self._index_height()
-        if standing is None:
-            return Staleness(name, "unreachable", max(0, height))
-        if standing.mark is not None:
-            return standing.mark
+        if standing is None or standing.mark is not None:
+            self._needed_height = await trio.to_thread.run_sync(self._shelf.final_height)
+            return Staleness(name, "unreachable", max(0, height)) if standing is None else standing.mark
         self._samples = [each for each in self._samples if asked_s - each[0] <= _MAX_LAG_S]
         self._samples.append((asked_s, standing.height))
         with trio.move_on_after(_INDEX_WITHIN_S if self._mark is None or self._mark.reason != "index_behind" else 0.1):
@@ -101,6 +105,7 @@ class Watch:
             while height < needed:
                 height = await self._height_after(height)
             return None
+        self._needed_height = needed
         return Staleness(name, "index_behind", max(0, height))
 
     async def _standing(self) -> NodeFreshness | None:

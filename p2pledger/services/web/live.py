@@ -169,6 +169,7 @@ class Live:
         after = request.headers.get("last-event-id") or given.get("after", "now")
         who = given.get("account", "")
         asked, position = await trio.to_thread.run_sync(self._begin, who, after, token, limiter=self._limiter)
+        await self.mark()  # It finds out whether the rights in the index are current.
         first, position = await self._page(asked, position)
         # Whoever loses the stream before its first event resumes from here, and not from a later "now".
         first = first or f"id: {position.height if after == 'now' else after.strip()}\n\n"
@@ -212,8 +213,10 @@ class Live:
             try:
                 part, position = await self._page(asked, position)
             except P2PLedgerError as error:
-                await write(_event("problem", "", asdict(problem_of(error))))
-                return
+                if error.code != "index_behind":
+                    await write(_event("problem", "", asdict(problem_of(error))))
+                    return
+                part = ""
             if not part:
                 with trio.move_on_after(_HEARTBEAT_S):
                     await news.wait()

@@ -89,6 +89,12 @@ class Shelf:
             return past.index.height
         return -1
 
+    def final_height(self) -> int:
+        """Return the node's final height, from its files; 0 while they cannot be read."""
+        with suppress(P2PLedgerError), self.past() as past:
+            return past.finals.newest_durable_height()
+        return 0
+
     def look(
         self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False, limit: AccessLimit = NO_LIMIT
     ) -> ReadContext:
@@ -99,9 +105,12 @@ class Shelf:
         key, name = (NO_KEY, "") if token is None else (token.key, token.name)
         if self.members_only and not is_for_all and not (limit.is_admitted and self._admits(past, key, name)):
             raise InvalidInput("only members of the network may read here", hint=hint, code="no_member")
-        if not (limit.reads_all or is_for_all) and past.reader(key, name).reads_all:
-            what = "the index lacks a change of your rights"
-            raise P2PLedgerError(what, hint="Ask again in a moment", code="index_behind")
+        if limit is not NO_LIMIT and not is_for_all:
+            lags, rights = past.index.height < limit.needed_height, past.reader(key, name)
+            is_unconfirmed = lags and not limit.confirms(rights, needs_admission=self.members_only)
+            if is_unconfirmed or (rights.reads_all and not limit.reads_all):
+                what = "the index is too far behind to check your rights"
+                raise P2PLedgerError(what, hint="Ask again in a moment", code="index_behind")
         return ReadContext(past, height, until_s=time.monotonic() + ANSWER_S, config=self.config, key=key, session=name)
 
     def _admits(self, past: Past, key: bytes, name: str) -> bool:

@@ -38,7 +38,7 @@ async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
         look.require("the holdings of", who, asset)
         look.asset(asset)
 
-    await errand.authorise(allow)
+    await errand.look(allow)
     client, genesis = await errand.desk.client(), errand.desk.genesis
     turns: tuple[ValidatorSetProof, ...] = ()
     if genesis.engine == "simplex":  # The next epoch may begin before the node has answered.

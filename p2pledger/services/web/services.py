@@ -10,8 +10,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
 
-from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.node_session import Desk, FinalBlock
 from p2pledger.services.web.read_context import ReadContext
@@ -54,19 +52,10 @@ class Errand:
         self.has_token, self.written = has_token, b""
         self.required_height = 0
         """The block that the response must include. ``look`` ensures that by itself."""
-        self.staleness: Callable[[], Staleness | None] = lambda: None
 
     async def look(self, do: Callable[[ReadContext], _T]) -> _T:
         """Call a function with a read context of the newest state, in a thread."""
         found: _T = await self._looking(do)
-        return found
-
-    async def authorise(self, check: Callable[[ReadContext], _T]) -> _T:
-        """Like ``look``, before a read from the node. Its data must not be newer than the rights to single accounts."""
-        found, reads_all = await self.look(lambda look: (check(look), look.scope.reads_all))
-        if not reads_all and (mark := self.staleness()) and mark.reason == "index_behind":
-            what = "the index is too far behind to check your rights"
-            raise P2PLedgerError(what, hint="Ask again in a moment", code="index_behind")
         return found
 
     async def answer(self, do: Callable[[ReadContext], _T]) -> _T:

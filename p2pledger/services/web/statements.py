@@ -55,7 +55,7 @@ async def statement(
     def shows(*accounts: bytes) -> bool:
         return not allowed.isdisjoint(accounts)
 
-    allowed = await errand.authorise(readable)
+    allowed = await errand.look(readable)
     client = await errand.desk.client()
     with trio.move_on_after(ANSWER_S):
         making = account_statement(client, who, first, last, asset=asset_text(asset) if asset else "")
