@@ -32,9 +32,10 @@ def parse_with_defaults(
 def with_leg_count(operation: Operation, fields: Mapping[str, Any]) -> Operation:
     if "leg_count" in fields:
         return operation
-    if not (legs := cast("Instruct", operation).legs):
+    side = cast("Instruct", operation)
+    if not side.legs:
         raise InvalidInput("the instruction has no legs", hint="Give its legs, or the leg count", code="usage")
-    return replace(operation, leg_count=len(legs))
+    return replace(side, leg_count=len(side.legs))
 
 
 def lacks_calendar(fields: Mapping[str, Any]) -> bool:
