@@ -31,7 +31,7 @@ PARTY_PARAMETERS |= {"venue", "other", "guardians", "guardian", "publishers", "k
 NOT_PARTIES = {
     *("amount", "kind", "name", "node", "scenario", "validator"),
     *("cluster fault delay: other", "audit acknowledge: by", "tune: by", "node init: roles", "node init: registers"),
-    *("cluster add: roles", "cluster fault loss: other"),
+    *("cluster add: roles", "cluster fault loss: other", "instruction list: only", "node init: member_token"),
     *("book orders: book", "book cancel-all: book", "market venue apply: venue", "market venue conformance: venue"),
 }
 """Parameters that only sound like a party: nodes, books, entries of a file, new names and free text."""

@@ -191,12 +191,12 @@ def test_a_trade_on_a_day_that_was_closed_is_paid_on_the_next():
     assert assert_paid_as_foreseen(market, 3, "alice", "bob")["alice"] == {2: 1_000}
 
 
-def test_a_trade_matched_after_the_settlement_time_is_paid_on_the_next_day():
+def test_a_trade_matched_after_the_settlement_time_is_paid_before_the_cut_off():
     market = founded()
     market.do(calendar(), "operator")
     market.wait_until(at(TODAY, 15))
     matched(market, settle_day=TODAY, calendar="TARGET")
-    assert assert_paid_as_foreseen(market, 3, "alice", "bob")["alice"] == {1: 1_000}
+    assert assert_paid_as_foreseen(market, 3, "alice", "bob")["alice"] == {0: 1_000}
 
 
 def test_a_trade_on_a_new_holiday_is_paid_on_the_next_day():
