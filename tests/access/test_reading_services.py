@@ -19,7 +19,7 @@ from p2pledger.market.index.past import Past
 from tests.cli.commands import environment
 from tests.cluster.institutions.alerts import DEPLOY
 from tests.cluster.institutions.market import KEEPER, PATIENCE_S, eventually, issue_cash, market_in, pay
-from tests.cluster.institutions.test_services import INSTALLED, get
+from tests.cluster.institutions.units import INSTALLED, get
 
 pytestmark = pytest.mark.slow
 

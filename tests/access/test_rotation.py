@@ -19,7 +19,7 @@ from tests.client.confidential.desk import BOND, A, B, open_desk
 from tests.cluster.institutions.market import CASH as EUR
 from tests.cluster.institutions.market import KEEPER, issue_cash, market_in, ok, p2pledger, pay
 from tests.services.fix.gateway.market import CASH, VENUE, Site, opening, session, write_config
-from tests.services.relay.test_linked import SALE, SMALL, earmarked, relaying
+from tests.services.relay.linked_trades import SALE, SMALL, earmarked, relaying
 
 pytestmark = pytest.mark.slow
 

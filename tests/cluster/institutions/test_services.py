@@ -11,8 +11,7 @@ import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, suppress
-from http.client import HTTPConnection
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -29,17 +28,7 @@ from p2pledger.sync import Cluster
 from tests.cli.commands import environment
 from tests.cluster.institutions.alerts import DEPLOY, RULES, promtool
 from tests.cluster.institutions.market import PATIENCE_S, Market, eventually, ok, p2pledger
-
-INSTALLED = "/opt/p2pledger/bin/p2pledger"
-
-
-def get(address: str, path: str) -> tuple[int, str]:
-    """The status is 0 while nothing listens."""
-    with suppress(ConnectionError), closing(HTTPConnection(address, timeout=PATIENCE_S)) as connection:
-        connection.request("GET", path)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-    return 0, ""
+from tests.cluster.institutions.units import INSTALLED, get
 
 
 class Services:

@@ -2,8 +2,6 @@
 
 import json
 import os
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from decimal import Decimal
 from pathlib import Path
@@ -25,12 +23,9 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.relay import relayer as relayer_module
 from p2pledger.services.relay.descriptions import Description
+from tests.services.relay.linked_trades import BOND, SALE, SMALL, earmarked, relaying
 
 pytestmark = pytest.mark.slow
-
-BOND = "CND100000017@CSDC"
-SALE = (f"securities: broker-1 -> broker-2 50 {BOND}", "cash: broker-2 -> broker-1 5012.50 CNY@ICBC")
-SMALL = {"validators": 1, "seed": 7, "processes": False}
 
 
 @pytest.fixture(scope="session")
@@ -38,26 +33,10 @@ def p2pledger_options():
     return SMALL
 
 
-@asynccontextmanager
-async def relaying(linked: LinkedLedgers, by: str = "broker-8") -> AsyncIterator:
-    relayer = await linked.relayer(by)
-    async with trio.open_nursery() as nursery:
-        await nursery.start(relayer.run)
-        yield relayer
-        nursery.cancel_scope.cancel()
-
-
 async def until(holds) -> None:
     with trio.fail_after(60):
         while not await holds():  # noqa: ASYNC110
             await trio.sleep(0.02)
-
-
-async def earmarked(linked: LinkedLedgers, *legs: str):
-    terms = await linked.terms(*legs)
-    for on in ("securities", "cash"):
-        (await linked.earmark(terms, on)).check()
-    return terms
 
 
 def test_the_fixture_settles_a_sale(p2pledger_linked):

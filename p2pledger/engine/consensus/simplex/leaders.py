@@ -28,8 +28,6 @@ from typing import Final
 from p2pledger.primitives.chain.validators import Validators, max_faulty_weight
 from p2pledger.primitives.chain.votes import VoteKind
 
-__all__: list[str] = []
-
 SKIP_REASONS: Final = ("slow", "lagging", "not_voting")
 """Late votes or proposals; prompt finalise votes, but no block validated; no votes (down, observing or no signer)."""
 _SLOW, _LAGGING, _NOT_VOTING = SKIP_REASONS
