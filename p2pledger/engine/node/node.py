@@ -437,12 +437,28 @@ class Node:
         They are final at once. The engine is notified afterwards, and may already know a much later finalisation.
         """
         self._begin_step(now_ms)
+        if certificate is not None and self._leaves_out_final_block(blocks, certificate):
+            own = consensus.BlockRef.of(self.chain.highest_final().block.header)
+            self._halt_on_fork(consensus.Contradiction(own, certificate))
+            return self.out.drain()
         if certificate is not None and blocks[-1].height > self.final_height:
             self._validator_proofs.pending_finalisations[blocks[-1].height] = certificate
         self._accept_as_final(blocks)
         if certificate is not None:  # Else the blocks end with the base of a restart.
             self.step_engine(consensus.CertificateArrived(sender, certificate))
         return self.out.drain()
+
+    def _leaves_out_final_block(self, blocks: Sequence[Block], certificate: Certificate) -> bool:
+        """Return whether finalised blocks pass the newest final one by. The validators of past epochs prove nothing."""
+        own = self.chain.highest_final().block
+        return certificate.epoch >= self.epochs.epoch_after(own.height) and any(
+            block.height == own.height + 1 and block.header.parent != own.id for block in blocks
+        )
+
+    def _halt_on_fork(self, proof: consensus.Contradiction) -> None:
+        sides = f"{_describe_conflict_side(proof.first)} and {_describe_conflict_side(proof.second)}"
+        fork = "" if proof.fork_height is None else f"; their last common block is at height {proof.fork_height}"
+        self.out.put(Halt("finality_violated", f"{sides} conflict{fork}"))
 
     def _accept_as_final(self, blocks: Sequence[Block]) -> None:
         records: list[Record] = []
@@ -777,14 +793,8 @@ class Node:
                     self._accept_block(ref, final=True)
                 case consensus.Evidence():
                     self._report_evidence(effect)
-                case consensus.Contradiction(first, second, fork_height):
-                    fork = "" if fork_height is None else f"; their last common block is at height {fork_height}"
-                    self.out.put(
-                        Halt(
-                            "finality_violated",
-                            f"{_describe_conflict_side(first)} and {_describe_conflict_side(second)} conflict{fork}",
-                        )
-                    )
+                case consensus.Contradiction():
+                    self._halt_on_fork(effect)
                 case _:
                     self._family.apply_effect(effect)
 

@@ -132,6 +132,21 @@ def test_a_mismatched_certified_root_stops_the_node() -> None:
     assert harness.node.final_height == 0
 
 
+def test_a_finalised_chain_that_leaves_out_the_final_block_stops_the_node() -> None:
+    harness = NodeHarness(SEATS[0], FOUR)
+    header = replace(proposed()[1].block.header, batches_root=core.merkle_root([]))
+
+    def receive(block: Block) -> None:
+        view = block.header.view
+        votes = {n: Vote.make(FOUR.network_id, 0, view, VoteKind.FINALISE, block.id, n, SEATS[n]) for n in (1, 2, 3)}
+        harness.do(harness.node.receive_final_blocks([block], Certificate.of(votes), LEADER, harness.now_ms))
+
+    receive(Block(header, ()))
+    assert (harness.node.final_height, harness.of(Halt)) == (1, [])
+    receive(Block(replace(header, height=2, view=9, parent=b"?" * 32), ()))
+    assert [halt.code for halt in harness.of(Halt)] == ["finality_violated"]
+
+
 def test_a_node_resumes_from_its_disk() -> None:
     first = NodeHarness()
     first.submit()

@@ -287,7 +287,7 @@ sys.exit(main())
 def test_a_new_member_waits_for_an_index_that_does_not_know_it_yet(tmp_path, monkeypatch):
     """This index stays at the genesis until it has refused somebody."""
     command = [sys.executable, "-c", LAGGING_INDEX]
-    monkeypatch.setattr("p2pledger.market.index.launcher.module_command", lambda _, folder: [*command, folder])
+    monkeypatch.setattr("p2pledger.market.index.launcher.module_command", lambda _, *words: [*command, *words])
     with sync.Cluster(1, seed=7, directory=tmp_path / "cluster", brokers=2, processes=False, index=True) as cluster:
         assert run(tmp_path, FILE, cluster.directory).is_complete
         home = directory_of(cluster, tmp_path / "Harbour", "Harbour")
