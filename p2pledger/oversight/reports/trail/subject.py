@@ -175,7 +175,8 @@ def _instructions(read: Reading, text: str, past: Past | None) -> list[Subject]:
     if past is None or past.index.marked_from > 0:  # Earlier entries have no marks.
         named |= dict.fromkeys(_in_state(read, text), height)
     found = []
-    for key, last in named.items():
+    # Both halves of a pair give the same subject, and the first counts. The second half loses its legs earlier.
+    for key, last in sorted(named.items(), key=lambda each: -each[1]):
         then = read if past is None or last == height else reading_at(past, last, read.scope)
         if concerns(then, key, require_instruction(then.books, key)):
             found.append(
