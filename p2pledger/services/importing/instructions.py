@@ -16,8 +16,7 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, fetch_retention_status, open_history
 from p2pledger.market.features.netting.novation import NOVATED, side_id
-from p2pledger.market.features.settlement.fails.rules import ALLOCATED
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.names import asset_text, object_id
@@ -487,7 +486,7 @@ async def _outcome(asked: Queries, found: InstructionStatement, pieces: _Pieces)
     shows a break.
     """
     status, changes = _status(found.line.processing, found.line.settlement), Changes()
-    statuses = set() if found.line.rule in (NOVATED, ALLOCATED) else {status}
+    statuses = set() if found.line.rule in REPLACED else {status}
     for leg in found.legs if status == SETTLED else ():
         changes += [((leg.giver, leg.asset), -leg.amount), ((leg.taker, leg.asset), leg.amount)]
     sides = {side_id(whole, leg.giver) for whole in (found.line.id, found.pair) if whole for leg in found.legs}

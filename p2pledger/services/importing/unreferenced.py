@@ -15,6 +15,7 @@ from base64 import b32encode
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Iterable
 
+from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.names import object_id
@@ -122,7 +123,7 @@ class UnreferencedTrades:
             while True:
                 page = (await self._market.client.instructions(owner, after=after, limit=1_000)).statement
                 for line in page.lines:
-                    is_ended = line.processing in ("cancelled", "rejected") and not line.rule.startswith("replaced by")
+                    is_ended = line.processing in ("cancelled", "rejected") and line.rule not in REPLACED
                     if line.matching == "matched" and not is_ended:
                         yield line
                 if not (after := page.next):

@@ -30,6 +30,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.membership import SuccessorRow
+from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
@@ -433,7 +434,7 @@ def _used(request: Request, instruct: Instruct, state: str) -> Rejected:
 
 def replacement_of(found: InstructionStatement) -> str:
     """Return why a cancelled instruction can still settle, as allocations or novated sides; empty if it cannot."""
-    if found.line.processing == "cancelled" and found.line.rule.startswith("replaced by"):
+    if found.line.processing == "cancelled" and found.line.rule in REPLACED:
         return f"it was {found.line.rule}, which must be cancelled one by one"
     return ""
 

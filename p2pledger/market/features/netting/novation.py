@@ -20,6 +20,7 @@ from p2pledger.market.features.settlement.credit.usage import pass_credit
 from p2pledger.market.features.settlement.fails.parts import pass_consent
 from p2pledger.market.features.settlement.former_legs import FormerLeg, agreed_legs, former_legs, put_former_legs
 from p2pledger.market.features.settlement.rows import (
+    NOVATED,
     AffirmationRow,
     InstructionRow,
     IsoReason,
@@ -42,7 +43,6 @@ __all__ = ["MOST_NETTED_LEGS", "NOVATED", "Trade", "is_among_members", "is_guara
 
 MOST_NETTED_LEGS: Final = 32
 """The most legs of a netted instruction. One with more settles gross."""
-NOVATED: Final = "replaced by trades with the central counterparty"
 
 
 class Trade(NamedTuple):

@@ -27,7 +27,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement import match_index
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Processing, legs_of
+from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, LegRow, Processing, legs_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
@@ -121,7 +121,7 @@ def affirmed_rivals(books: Books, statement: Statement) -> dict[bytes, Instructi
     listed, rivals = record.instructions if record else b"", dict[bytes, InstructionRow | None]()
     for at in reversed(range(0, len(listed), 32)):
         row = books.row(InstructionRow, identifier := listed[at : at + 32])
-        if row is None or row.processing is Processing.ACCEPTED or row.rule.startswith("replaced by"):
+        if row is None or row.processing is Processing.ACCEPTED or row.rule in REPLACED:
             rivals[identifier] = row
         elif _settled_in_parts(books, identifier, row):
             rivals[identifier] = None

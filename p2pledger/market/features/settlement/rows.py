@@ -80,6 +80,10 @@ RULES_VERSION: Final = 1
 EXPIRY_BUSINESS_DAYS: Final = 20
 """The number of business days after the settlement date on which settlement is retried."""
 SUPERSEDED: Final = "its sender affirmed the counterparty's terms instead"
+ALLOCATED: Final = "replaced by its allocations"
+NOVATED: Final = "replaced by trades with the central counterparty"
+REPLACED: Final = (ALLOCATED, NOVATED)
+"""The rules of a cancelled instruction whose successors can still settle."""
 MAX_UNMATCHED_DAYS: Final = 90
 """The number of days for which an instruction waits for agreement (``unmatched.py``)."""
 REJECTED_BY_PARTICIPANT: Final = "rejected by a participant"

@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.fails.settings import CategoryRow, Fai
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.real_time import retry_in_real_time
 from p2pledger.market.features.settlement.rows import (
+    ALLOCATED,
     InstructionRow,
     IsoReason,
     LegRow,
@@ -57,7 +58,6 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = ["ALLOCATED", "RULES"]
 
-ALLOCATED: Final = "replaced by its allocations"
 _LEAST_RETRY_MINUTES: Final = 5
 
 
