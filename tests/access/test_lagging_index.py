@@ -11,6 +11,7 @@ from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, connect, sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.market.index.past import Past
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.services.web.guard import Reach
 from tests.cluster.institutions.market import CASH, KEEPER, eventually, issue_cash, market_in, pay
 from tests.services.web.conftest import bearer, served
@@ -125,3 +126,33 @@ async def test_the_index_of_a_development_cluster_asks_its_node_too(tmp_path, mo
 
         with trio.fail_after(60), pytest.raises(P2PLedgerError, match="belongs to no member"):
             await poll()
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+async def test_a_stalled_index_of_an_open_network_names_no_omnibus_customer(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(STALLS)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    bond, omnibus = "CND100000017@CSDC", genesis_account_id("broker-1")
+    async with Cluster(1, seed=7, index=True, processes=False) as cluster:
+        ledger = await cluster.ledger("broker-1")
+        custody = {"owner": "broker-1", "custodian": "CSDC", "tier": "broker", "kind": "omnibus"}
+        (await ledger.do("register_account", account="broker-1", **custody)).check()
+        allocated = (await ledger.do("allocate", account="broker-1", target="broker-3", asset=bond, amount=4)).check()
+        index = await connect_index(ledger.client)
+        await index.query("reach", allocated.height, 20_000)
+
+        async def ask(view, *arguments):
+            return await index.query("at", allocated.height, "view", (view, arguments))
+
+        async def poll():
+            while await ask("look_through", omnibus, omnibus, asset_id(bond)):  # noqa: ASYNC110
+                await trio.sleep(0.2)
+
+        await ask("look_through", omnibus, omnibus, asset_id(bond))
+        (tmp_path / "sitecustomize.py.on").touch()
+        await trio.sleep(0.5)
+        (await ledger.transfer("broker-1", "broker-2", bond, 1)).check()
+        with trio.fail_after(60), pytest.raises(P2PLedgerError, match="too far behind"):
+            await poll()
+        assert await ask("positions", genesis_account_id("broker-2"))

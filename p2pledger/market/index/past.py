@@ -86,6 +86,8 @@ class Past:
     ) -> None:
         self.genesis, self.finals, self.index = genesis, finals, index
         self.node_key = node_key
+        self.needed_height = 0
+        """The height below which the index may lack a withdrawal that must be in effect by now."""
         self._spec = Chainspec.of(genesis)
         self._newest = newest or (lambda: index.at(index.height))
 
@@ -195,7 +197,8 @@ class Past:
 
     def reader(self, key: bytes = _NO_KEY, session: str = "") -> Reader:
         """Return the read permissions of a client, given its key and the name of its session."""
-        return Reader(self._newest(), key, session, self.node_key)
+        is_outdated = self.needed_height > 0 and self.index.height < self.needed_height
+        return Reader(self._newest(), key, session, self.node_key, is_outdated=is_outdated)
 
     def place(self, height: int) -> BlockContext:
         """Return the context of a view at a height. Raises NotKept if the index has not reached that height."""

@@ -35,7 +35,7 @@ from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.record_proofs import part_of
 from p2pledger.market.index.store import Index
 from p2pledger.market.reading.access import NoView
-from p2pledger.market.reading.readers import NotEntitled
+from p2pledger.market.reading.readers import NotEntitled, OutdatedRights
 from p2pledger.market.serving.queries import OF_ANY_STATE, answer_about
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, Query, decode_message
@@ -213,7 +213,7 @@ class Service:
             answer = Answer(query.request, "", reply.values() if isinstance(reply, Reply) else reply)
         except _NoAnswer as refusal:
             answer = Answer(query.request, refusal.code, (refusal.sentence,))
-        except Pruned as refusal:
+        except (Pruned, OutdatedRights) as refusal:
             answer = Answer(query.request, refusal.code, (str(refusal),))
         except NotEntitled as refusal:
             answer = Answer(query.request, "not_entitled", (str(refusal),))
@@ -237,7 +237,10 @@ class Service:
 
     async def _confirm_access(self, reader: Identity, kind: str) -> bool:
         """Return whether the reader's rights are known to be current. Refuse one that the node no longer admits."""
-        if self._access is None or self._index.height >= self._needed_height():
+        if self._access is None:
+            return True
+        self._past.needed_height = self._needed_height()
+        if self._index.height >= self._past.needed_height:
             return True
         rights = self._past.reader(reader.node_key, reader.name)
         limit = await self._access.limit_of(reader.node_key, reader.name)
@@ -249,7 +252,7 @@ class Service:
 
     async def _require_access(self, reader: Identity, kind: str) -> None:
         if not await self._confirm_access(reader, kind):
-            raise _NoAnswer("index_behind", "the index is too far behind to check your rights: ask again later")
+            raise OutdatedRights
 
     def _require_entitled(self, reader: Identity, what: str, account: bytes, asset: bytes | None = None) -> None:
         self._require_admitted(reader)

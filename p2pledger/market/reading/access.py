@@ -212,6 +212,7 @@ class Reading:
         That account must be a party, or belong to none. A party's other accounts are refused, because a custodian may
         have their keys, and would then see the party's holdings elsewhere.
         """
+        self.scope.require_current()
         row = self.scope.books.account(account)
         if row is None or self.reader not in (key for key, _ in row.policy.keys):
             raise NoView("not_entitled", "this session's key is not a signing key of the account given as the reader")

@@ -60,6 +60,7 @@ from p2pledger.market.conditions.parties import (
 )
 from p2pledger.market.reading.redaction import Redacted
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import genesis_account_id
 
 __all__ = [
@@ -121,14 +122,26 @@ def is_closed(books: Books) -> bool:
     return 2 * sum(wants_closed(books, keeper) for keeper in keepers) > len(keepers)
 
 
+class OutdatedRights(P2PLedgerError):
+    """An index may lack the block that withdrew a right, and its node cannot confirm that right."""
+
+    def __init__(self) -> None:
+        what = "the index is too far behind to check your rights"
+        super().__init__(what, hint="Ask again in a moment", code="index_behind")
+
+
 class Reader:
     """The read access of one key in one version of the state.
 
-    ``name`` is the name of its session, and ``node_key`` the key of the node that answers.
+    ``name`` is the name of its session, and ``node_key`` the key of the node that answers. ``is_outdated``: the state
+    is that of a lagging index.
     """
 
-    def __init__(self, state: Readable, key: bytes, name: str = "", node_key: bytes = b"") -> None:
+    def __init__(
+        self, state: Readable, key: bytes, name: str = "", node_key: bytes = b"", *, is_outdated: bool = False
+    ) -> None:
         self.key, self.name = key, name
+        self._is_outdated = is_outdated and key != node_key
         self._books = Books(state)
         self._remembered: dict[tuple[bytes, bytes | None], str] = {}
         self.all_because = NODES if key == node_key != b"" else self._all_because(state)
@@ -165,12 +178,22 @@ class Reader:
     def looks_through(self, account: bytes, asset: bytes | None = None, customer: bytes = b"") -> bool:
         """Return whether the reader may know the customers behind an account, or is that ``customer``.
 
-        An open network gives no such right.
+        An open network gives no such right. Raises OutdatedRights if only an outdated state gives it.
         """
         entitled = (party for party, _ in entitled_to(self._books, account, asset))
-        if self.all_because == NODES or any(map(self._signs_for, filter(None, (customer, *entitled)))):
-            return True
-        return any(is_supervisor(self._books, party) for party in self.parties())
+        is_entitled = (
+            self.all_because == NODES
+            or any(map(self._signs_for, filter(None, (customer, *entitled))))
+            or any(is_supervisor(self._books, party) for party in self.parties())
+        )
+        if is_entitled:
+            self.require_current()
+        return is_entitled
+
+    def require_current(self) -> None:
+        """Raise OutdatedRights if the state may lack a withdrawal. Call it for what an open network still hides."""
+        if self._is_outdated:
+            raise OutdatedRights
 
     def hides_customer(self, account: bytes, asset: bytes | None = None) -> bool:
         """Return whether an account is a sub-account whose customer the reader may not know."""

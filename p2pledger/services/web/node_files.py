@@ -18,6 +18,7 @@ from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.market.index.node_access import NO_LIMIT, AccessLimit
 from p2pledger.market.index.past import NotKept, Past
+from p2pledger.market.reading.readers import OutdatedRights
 from p2pledger.oversight.reports.period import read_height
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -105,12 +106,12 @@ class Shelf:
         key, name = (NO_KEY, "") if token is None else (token.key, token.name)
         if self.members_only and not is_for_all and not (limit.is_admitted and self._admits(past, key, name)):
             raise InvalidInput("only members of the network may read here", hint=hint, code="no_member")
+        past.needed_height = limit.needed_height
         if limit is not NO_LIMIT and not is_for_all:
             lags, rights = past.index.height < limit.needed_height, past.reader(key, name)
             is_unconfirmed = lags and not limit.confirms(rights, needs_admission=self.members_only)
             if is_unconfirmed or (rights.reads_all and not limit.reads_all):
-                what = "the index is too far behind to check your rights"
-                raise P2PLedgerError(what, hint="Ask again in a moment", code="index_behind")
+                raise OutdatedRights
         return ReadContext(past, height, until_s=time.monotonic() + ANSWER_S, config=self.config, key=key, session=name)
 
     def _admits(self, past: Past, key: bytes, name: str) -> bool:

@@ -14,7 +14,6 @@ from itertools import groupby, islice
 from typing import Final
 
 from p2pledger.market.conditions.corporate_actions import PendingVote
-from p2pledger.market.conditions.custody import entitled_to, is_supervisor
 from p2pledger.market.feature import texts_of
 from p2pledger.market.features.ballots.results import Result, joint_result, result_of
 from p2pledger.market.features.ballots.rows import (
@@ -37,7 +36,6 @@ from p2pledger.market.features.ballots.rows import (
 )
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import cursor_of
-from p2pledger.market.reading.readers import NODES
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
@@ -134,19 +132,21 @@ def _vote_line(read: Reading, row: VoteRow) -> HoldersVote:
 
 def _signs_for(read: Reading, account: bytes) -> bool:
     row = read.scope.books.account(account) if account else None
-    return row is not None and any(key == read.scope.key for key, _ in row.policy.keys)
+    if signs := row is not None and any(key == read.scope.key for key, _ in row.policy.keys):
+        read.scope.require_current()
+    return signs
 
 
 def _may_read(read: Reading, voter: Voter, asset: bytes, proxy: bytes) -> bool:
-    books = read.scope.books
     if read.scope.hides_customer(voter.account, asset):
         return _signs_for(read, proxy)
     if not voter.customer:
         return bool(read.scope.may_read(voter.account, asset) or (proxy and read.scope.may_read(proxy)))
-    entitled = [voter.customer, proxy, voter.account, *(each for each, _ in entitled_to(books, voter.account, asset))]
-    if read.scope.all_because == NODES or any(_signs_for(read, each) for each in entitled):
-        return True
-    return any(is_supervisor(books, party) for party in read.scope.parties())
+    return (
+        read.scope.looks_through(voter.account, asset, voter.customer)
+        or _signs_for(read, proxy)
+        or _signs_for(read, voter.account)
+    )
 
 
 def _lines(read: Reading, row: VoteRow, tallies: list[Tally], voter: Voter) -> Iterator[BallotLine]:
