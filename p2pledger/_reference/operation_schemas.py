@@ -1861,6 +1861,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 16, 16),
             ("list", 1, 33, False, ("bytes", 1, 33792)),
             ("bytes", 32, 32),
+            ("switch",),
         )),
     ),
     233: (  # decide_approval

@@ -321,7 +321,7 @@ class Reason(IntEnum):
     AMBIGUOUS_AFFIRMATION = 570, "The account may have instructed this trade too, so it could settle twice."
     ALREADY_MATCHED = 571, "The instruction is matched, so only both sides together can cancel and replace it."
     UNKNOWN_APPROVAL = 585, "This account has no such approval request."
-    BAD_APPROVAL = 586, "The steps do not match the approval request, or the party's queue is full."
+    BAD_APPROVAL = 586, "The steps do not match the approval request, one is a repeat, or the party's queue is full."
     APPROVAL_ENDED = 587, "The approval request or its step was executed or rejected, or its deadline has passed."
     NOT_APPROVED = 588, "Too few of the account's current keys have signed the approval request."
 

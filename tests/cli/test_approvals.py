@@ -323,13 +323,16 @@ def test_a_draft_is_queued_once_and_a_secret_never(cluster, clerks, tmp_path):
             ledger.request_approval([("fulfil_escrow", {"escrow": "11" * 32, "signers": [SELLER], "preimage": "22"})])
 
 
-def test_a_draft_waits_in_one_request_only(cluster, clerks, tmp_path):
+def test_a_draft_is_in_one_request_only(cluster, clerks, tmp_path):
     files = [tmp_path / f"{name}.draft" for name in ("rent", "equal")]
     for file in files:
         clerks[0]("tx", "transfer", SELLER, BUYER, CASH, 1, "--draft", file)
     first, rent = clerks[0]("account", "approval", "prepare", *files)["id"], Draft.load(files[0])
     with sync.connect(tmp_path / "ben") as ben:
-        with pytest.raises(InvalidInput, match=f"step 2 is already pending in request {first}"):
+        with pytest.raises(Refused, match=f"step 2 is already pending in {first[:16]}"):
             ben.request_approval([payment(2), rent])
         ben.reject(ben.approval(first), steps=[1])
-        assert ben.request_approval([rent]).status == "waiting"
+        second = ben.request_approval([rent])
+        assert clerks[0]("account", "approval", "approve", second.id.hex())["status"] == "executed"
+        with pytest.raises(Refused, match=f"step 1 is already executed in {second.id.hex()[:16]}"):
+            ben.request_approval([rent, payment(2)])

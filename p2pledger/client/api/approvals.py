@@ -7,7 +7,7 @@ pending. So a node can neither change nor hide a step that a clerk approves.
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import field
 from datetime import timedelta
 from functools import partial
@@ -200,19 +200,8 @@ class ApprovalQueue:
             is_own = len(accounts) == 1 or isinstance(operations[0], DRAFT_OPERATIONS)
             steps.append((draft[:16] if draft else post.salt, operations if is_own else (post, SignDraft(post.id, by))))
         first = await self._find_first(by, salt) if once else b""
-        if any(draft_ids) and not first:
-            await self._require_unqueued(by, salt, [each for each, _ in steps])
-        return await self.get(first or await self.post(by, salt, steps, expires_ms, note))
-
-    async def _require_unqueued(self, by: bytes, salt: bytes, step_salts: Sequence[bytes]) -> None:
-        """Refuse a draft that another open request has. A draft's ID gives its step the salt."""
-        numbers = {each.hex(): number for number, each in enumerate(step_salts, 1)}
-        for line in (await self.for_party(by)).lines:
-            if line.by == by and line.salt != salt.hex() and line.status in OPEN_STATUSES:
-                for step in (await self.fetch_steps(line.id)).lines:
-                    if step.salt in numbers and step.status != "rejected":
-                        what = f"step {numbers[step.salt]} is already {step.status} in request {line.id.hex()}"
-                        raise InvalidInput(what, hint="Leave that draft out", code="name_reused")
+        unique = {draft[:16] for draft in draft_ids}
+        return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique))
 
     async def _find_first(self, by: bytes, salt: bytes) -> bytes:
         """Return the complete request with a salt's idempotency key, if any. An interrupted one is withdrawn."""
@@ -226,9 +215,18 @@ class ApprovalQueue:
         return b""
 
     async def post(
-        self, by: bytes, salt: bytes, steps: Sequence[tuple[bytes, Sequence[Operation]]], expires_ms: int, note: str
+        self,
+        by: bytes,
+        salt: bytes,
+        steps: Sequence[tuple[bytes, Sequence[Operation]]],
+        expires_ms: int,
+        note: str,
+        unique: Container[bytes] = (),
     ) -> bytes:
-        """Post a request whose steps each have a salt and operations, and return its identifier."""
+        """Post a request whose steps each have a salt and operations, and return its identifier.
+
+        The ledger refuses a step whose salt is in ``unique``, if another request has it pending or executed.
+        """
         encoded = [(step_salt, encode_operations(operations)) for step_salt, operations in steps]
         sizes, digests = [sum(map(len, operations)) for _, operations in encoded], _chain(encoded)
         if len(steps) > MAX_STEPS or max(sizes) > MAX_STEP_BYTES or any(len(x) > MAX_STEP_OPERATIONS for _, x in steps):
@@ -241,7 +239,7 @@ class ApprovalQueue:
             if size > room or len(pages[-1]) == max_count:
                 pages.append([])
                 room = MAX_STEP_BYTES
-            pages[-1].append(AddApprovalStep(request.id, by, *step, rest))
+            pages[-1].append(AddApprovalStep(request.id, by, *step, rest, step[0] in unique))
             room -= size
         for page in pages:
             outcome = await self._send(page, by)

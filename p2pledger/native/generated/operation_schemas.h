@@ -2275,8 +2275,9 @@ static const struct field FIELDS_232_0[] = {
     {FIELD_LIST, 1, 1, 33},
         {FIELD_BYTES, 0, 1, 33792},
     {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
 };
-static const struct schema SCHEMAS_232[] = {{FIELDS_232_0, 7, 5, 0}, {NULL, 0, 0, 0}};
+static const struct schema SCHEMAS_232[] = {{FIELDS_232_0, 7, 6, 0}, {NULL, 0, 0, 0}};
 
 /* decide_approval */
 static const struct field FIELDS_233_0[] = {

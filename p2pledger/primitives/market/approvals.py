@@ -89,6 +89,8 @@ class AddApprovalStep(Operation):
     """The step's operations, each in its canonical encoding."""
     rest: Digest
     """The digest of the later steps; zeros for the last step."""
+    unique: bool = False
+    """Whether the salt is an idempotency key: no other step of the account with it may be pending or executed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,7 +41,8 @@ def draw_approval(room: Room, kind: type[Operation]) -> list[Operation]:
     if kind not in (DecideApproval, ExecuteApproved) or not there:
         by = room.person()
         steps = [[Transfer(by, room.other(by), asset, 1)] for asset in (CASH, BOND)]
-        return requesting(by, steps, room.now_ms + room.pick((5_000, 9 * DAY_MS)), room.salt())
+        unique = (by[:16], by[16:]) if by[0] % 2 else ()
+        return requesting(by, steps, room.now_ms + room.pick((5_000, 9 * DAY_MS)), room.salt(), unique)
     row, number = room.pick(there), room.pick((1, 2))
     request, by = row.terms.id, room.person() if room.one_in(5) else row.terms.by
     if kind is DecideApproval:

@@ -53,6 +53,7 @@ class Operations(Generic[_T]):
         salt: str | bytes | None = None,
         operations: str | Sequence[str | bytes],
         rest: str | bytes,
+        unique: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Posts the next step of an approval request."""

@@ -19,7 +19,14 @@ _NO_UNITS: Final = NotApplicable("a step binds nobody until it is executed")
 
 APPROVALS: Final = Feature(
     name="approvals",
-    rows=(ApprovalRow, ApprovalStep, rules.AccountApproval, rules.ApprovalUsage),
+    rows=(
+        ApprovalRow,
+        ApprovalStep,
+        rules.AccountApproval,
+        rules.ApprovalUsage,
+        rules.UniqueStep,
+        rules.ExecutedUniqueStep,
+    ),
     rules={
         RequestApproval: rules.RequestApprovalRule(),
         AddApprovalStep: rules.AddApprovalStepRule(),

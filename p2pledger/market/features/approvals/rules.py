@@ -111,6 +111,25 @@ class ApprovalUsage(PartRow):
     size_bytes: int
 
 
+@dataclass(frozen=True, slots=True)
+class UniqueStep(PartRow):
+    """The newest step whose salt is an idempotency key, by account and salt."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 7
+
+    approval: bytes
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutedUniqueStep(PartRow):
+    """Keyed by request and salt. It replaces an ended request's step, so that ``UniqueStep`` ends with the request."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 8
+
+
 def clerk_account(books: Books, signed: SignedTransaction) -> tuple[bytes, ...]:
     """Return the account, if any, for which one key suffices in this transaction.
 
@@ -164,7 +183,7 @@ class AddApprovalStepRule(_SignedByOneKey):
     who may     the request's account
     signed by   one key of by
     needs       the step that the request's digest names next; well-formed operations in force, none of them about
-                approvals; room in the party's queue
+                approvals; room in the party's queue; if it is unique, no pending or executed unique step with its salt
     changes     a pending step; the last one completes the request
     refuses     unknown_approval, approval_ended, bad_approval, bad_draft, register_closed
     """
@@ -182,6 +201,8 @@ class AddApprovalStepRule(_SignedByOneKey):
         for converting in converting_assets(books):
             if _names_asset(books, step, converting):
                 raise register_closed(books, place, converting)
+        if operation.unique:
+            _claim_salt(books, operation, number)
         size, pending = _STEP_BYTES + sum(map(len, step.operations)), from_bitmap(row.pending) | 1 << number - 1
         _charge(books, row.party, size)
         row = replace(row, rest=operation.rest, posted_count=number, size_bytes=row.size_bytes + size)
@@ -238,11 +259,16 @@ def expire_approval(books: Books, place: BlockContext, reference: bytes) -> int:
     row = books.row(ApprovalRow, ApprovalRow.key(reference))
     assert row is not None, "a request outlives its task"
     steps = list(islice(books.rows(ApprovalStep, ApprovalStep.prefix(reference)), _DELETED_PER_TASK))
+    kept = islice(books.rows(ExecutedUniqueStep, ExecutedUniqueStep.prefix(reference)), _DELETED_PER_TASK)
+    salts = [] if row.size_bytes else [key[33:49] for key, _ in kept]
     if not row.ending:
         _finish(books, place, row, 0, "expired")
-    elif steps:
-        for key, _ in steps:
-            books.put(ApprovalStep, key, None)
+    elif steps or salts:
+        for key, step in steps:
+            _delete_step(books, row, key, step)
+        for salt in salts:
+            books.put(ExecutedUniqueStep, ExecutedUniqueStep.key(reference, salt), None)
+            books.put(UniqueStep, UniqueStep.key(row.terms.by, salt), None)
         schedule(books, place.time_ms + 1, DueKind.APPROVAL_EXPIRY, reference)
     elif row.size_bytes:
         _charge(books, row.party, -row.size_bytes)
@@ -252,7 +278,27 @@ def expire_approval(books: Books, place: BlockContext, reference: bytes) -> int:
         books.put(ApprovalRow, ApprovalRow.key(reference), None)
         if row.is_complete:
             books.put(AccountApproval, AccountApproval.key(row.terms.by, row.terms.salt), None)
-    return 1 + len(steps) // 8
+    return 1 + (len(steps) + len(salts)) // 4
+
+
+def _claim_salt(books: Books, operation: AddApprovalStep, number: int) -> None:
+    key = UniqueStep.key(operation.by, operation.salt)
+    if (other := books.row(UniqueStep, key)) and (row := books.row(ApprovalRow, ApprovalRow.key(other.approval))):
+        for status, steps in (("pending", row.pending), ("executed", row.executed)):
+            if from_bitmap(steps) >> other.number - 1 & 1:
+                raise Refused(Reason.BAD_APPROVAL, f"step {number} is already {status} in {other.approval.hex()[:16]}")
+    books.put(UniqueStep, key, UniqueStep(operation.approval, number))
+
+
+def _delete_step(books: Books, row: ApprovalRow, key: bytes, step: ApprovalStep) -> None:
+    """Delete a step of an ended request. An executed unique step keeps its salt."""
+    request, number, salt_key = key[1:33], int.from_bytes(key[33:35]), UniqueStep.key(row.terms.by, step.salt)
+    books.put(ApprovalStep, key, None)
+    if books.row(UniqueStep, salt_key) == UniqueStep(request, number):
+        if from_bitmap(row.executed) >> number - 1 & 1:
+            books.put(ExecutedUniqueStep, ExecutedUniqueStep.key(request, step.salt), ExecutedUniqueStep())
+        else:
+            books.put(UniqueStep, salt_key, None)
 
 
 def void_step(books: Books, place: BlockContext, change: Change, key: bytes, step: ApprovalStep) -> None:

@@ -78,6 +78,30 @@ def test_a_step_runs_once_when_enough_keys_have_signed_days_later(clerks):
     assert (shown(world, request).request.status, tasks(world, ALICE)) == ("executed", [])
 
 
+def test_a_unique_step_is_executed_once_whichever_requests_have_it():
+    world, (rent, fee, tax) = firm(), (bytes([number]) * 16 for number in range(3))
+
+    def request(*salts):
+        operations = requesting(ALICE, [[PAY]] * len(salts), world.now_ms + DAY_MS, world.height.to_bytes(16), salts)
+        return operations[0].id, send(world, "ann", *operations)
+
+    first, _ = request(rent, fee)
+    assert [request(*salts)[1] for salts in ((tax, rent), (tax, tax))] == ["bad_approval"] * 2
+    approve(world, first, steps=b"\x03")
+    assert execute(world, first, PAY) == send(world, "cat", DecideApproval(first, ALICE, False)) == "ok"
+    second, outcome = request(fee, tax)
+    assert (outcome, request(rent)[1]) == ("ok", "bad_approval")
+    world.pass_days(0.5)
+    assert request(fee)[1] == "bad_approval", "the end of the first request does not free the second's salt"
+    approve(world, second, steps=b"\x03")
+    assert execute(world, second, PAY) == "ok"
+    world.pass_days(7)
+    assert [request(salt)[1] for salt in (rent, fee, tax)] == ["bad_approval", "bad_approval", "ok"]
+    assert world.free("alice", CASH) == 49_000
+    world.pass_days(9)
+    assert not world.version.scan(Table.DRAFTS)
+
+
 def test_one_key_does_nothing_else():
     world = firm()
     request, other = prepare(world, [PAY]), requesting(ALICE, [[PAY]], world.now_ms + DAY_MS)

@@ -44,7 +44,7 @@ DELETED_WHEN_FINISHED = {
     "instruments": "Counting",
     "governance": "PendingRow TimerRow HeightRow",
     "recovery": "GuardiansChange",
-    "approvals": "ApprovalRow ApprovalStep AccountApproval ApprovalUsage",
+    "approvals": "ApprovalRow ApprovalStep AccountApproval ApprovalUsage UniqueStep ExecutedUniqueStep",
     "drafts": "DraftRow AccountDraft OpenDrafts",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"

@@ -91,7 +91,7 @@ export class Sender {
     const expires = Date.parse((await get("status")).ledger_now_at) + 3 * DAY_MS;
     const request = encodeOperation("request_approval", { by: this.by, salt: randomSalt(), digest, step_count: steps.length, expires_ms: expires, note });
     const approval = taggedHash("ap1", bytesOf(request));
-    const added = steps.map((step, at) => [encodeOperation("add_approval_step", { approval, by: this.by, ...step, rest: rests[at] })]);
+    const added = steps.map((step, at) => [encodeOperation("add_approval_step", { approval, by: this.by, ...step, rest: rests[at], unique: false })]);
     const [first, ...others] = batches([[request], ...added], Math.min(POSTED_AT_ONCE, this.network.parameters.max_operations), MAX_STEP_BYTES);
     await this.#require(first.flat());
     try {
