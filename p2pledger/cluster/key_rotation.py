@@ -33,6 +33,7 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.engine.rpc.failover import read_with_retry
+from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.signers.encrypted import EncryptedKey
 from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
 from p2pledger.engine.signers.passphrases import passphrase_for_new_key
@@ -94,7 +95,9 @@ def rotate_key(
         )
     with ExitStack() as held:
         held.callback(DirectoryLock(path.parent, "p2pledger keys rotate").release)
-        if _reinstate_key(path, remote.consortium.policy_keys(known[0])):
+        with allow_stale() as marks:
+            wanted = remote.consortium.policy_keys(known[0])
+        if not marks and _reinstate_key(path, wanted):  # A stale node may still show a withdrawn key.
             report("the ledger has an earlier key of this file, so the rotation starts from that one")
             remote = RemoteNetwork(directory)
         return trio.run(_Rotator(remote, member, known, path, report).run, source, overlap_s)

@@ -3,6 +3,7 @@
 import json
 import os
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from itertools import count
 
@@ -10,9 +11,13 @@ import pytest
 import trio
 
 from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, connect, linked_clusters, sync
+from p2pledger.client.api.client import Client
 from p2pledger.cluster import key_rotation
 from p2pledger.cluster.readers import decision
+from p2pledger.engine.rpc.staleness import StaleAnswer, accept_stale
 from p2pledger.engine.signers.passphrases import PASSPHRASE_FILE_VARIABLE
+from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.services.fix.gateway.config import load_config
 from p2pledger.services.fix.gateway.tenant_runner import _connected
 from tests.client.confidential.desk import BOND, A, B, open_desk
@@ -162,6 +167,18 @@ def test_an_interruption_at_any_step_locks_nobody_out(market, monkeypatch):
         with pytest.raises(P2PLedgerError, match="belongs to no member"):
             read_with(market, done["retired"])
     assert read_with(market, done["path"])[EUR] == 23
+
+
+def test_a_stale_node_does_not_bring_a_withdrawn_key_back(market, monkeypatch):
+    async def stale_party(client, account):
+        accept_stale(Staleness("A", "cut_off", 1))
+        return replace(await party(client, account), policy=Policy.of(done.old_key).values())
+
+    party, done = Client.party, key_rotation.rotate_key(market.home / "B", overlap_s=0)
+    monkeypatch.setattr(Client, "party", stale_party)
+    with pytest.raises(StaleAnswer):
+        key_rotation.rotate_key(market.home / "B", overlap_s=0)
+    assert key_of(market, "B") == done.new_key.hex()
 
 
 def read_with(market, key):
