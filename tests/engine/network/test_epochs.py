@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger import core
@@ -10,12 +12,12 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity
 from p2pledger.engine.node.batch_makers import BatchMakers
 from p2pledger.engine.node.batches import peek_digest
-from p2pledger.primitives.chain.blocks import sign_batch
-from p2pledger.primitives.chain.messages import BatchMessage, VoteMessage
+from p2pledger.primitives.chain.blocks import Block, sign_batch
+from p2pledger.primitives.chain.messages import BatchMessage, Chain, VoteMessage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import VoteRecord
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
-from p2pledger.primitives.chain.votes import Vote, VoteKind
+from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.changing_network import EPOCH_BLOCKS, ChangingNetwork, epochs
@@ -90,6 +92,33 @@ def test_a_node_that_slept_over_two_epochs_checks_each_piece_with_its_own_valida
     network.run(10_000)
     assert len(set(network.heights())) == 1
     assert not network.ended
+
+
+@pytest.mark.parametrize("has_old_child", [False, True])
+def test_the_validators_of_a_past_epoch_cannot_finalise_a_later_block(network: ChangingNetwork, has_old_child) -> None:
+    network.seat(1, 2, 3, 4)
+    network.run(5_000)
+    node, former = network.peers[4].node, network.genesis.validator_set
+    final, (state_root, receipts_root) = node.final_block.header, node.final_outcome.roots
+    header = replace(
+        final,
+        epoch=node.validators.epoch,
+        view=final.view + 1,
+        height=final.height + 1,
+        parent=final.id,
+        time_ms=final.time_ms + 1,
+        batches_root=core.merkle_root([]),
+        parent_state_root=state_root,
+        parent_receipts_root=receipts_root,
+    )
+    headers = [header, replace(header, epoch=0, height=header.height + 1, parent=header.id)][: 1 + has_old_child]
+    signers = {former.signer_index(key.public_key): key for key in NODE_KEYS[:3]}
+    signed = network.genesis.network_id, 0, header.view, VoteKind.FINALISE, headers[-1].id
+    certificate = Certificate.of({signer: Vote.make(*signed, signer, key) for signer, key in signers.items()})
+    network.receive(4, 1, Chain(tuple(Block(each, ()).encode() for each in headers), certificate.encode()).encode())
+    network.run(10)
+    assert node.final_height == final.height
+    assert ([ended.code for _, ended in network.ended], network.halted) == (["bad_chain"], [])
 
 
 def batch_of(network: SmallNetwork, maker: int, epoch: int) -> bytes:
