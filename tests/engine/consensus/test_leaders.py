@@ -16,6 +16,7 @@ from tests.engine.consensus.simplex_harness import (
     ROOT,
     VALIDATORS,
     SimplexHarness,
+    proposal_of,
 )
 from tests.engine.consensus.world import TIMEOUT_MS, keypairs_of, make_block, make_vote, validators_of
 
@@ -98,6 +99,18 @@ def test_other_messages_do_not_restore_the_timeout():
     node.inject(VoteArrived(KEYPAIRS[3].public_key, make_vote(KEYPAIRS, 2, NOTARISE, 1, FIRST.id)))
     node.certify(NOTARISE, 1, FIRST.id)
     assert node.wait_until(1) == [(0, NULLIFY, 2)]
+
+
+def test_a_leader_behind_a_cut_link_is_not_presumed_dead_for_good():
+    """Only its proposals arrive, through another validator."""
+    node = SimplexHarness()
+    node.work()
+    node.certify(NULLIFY, 1)
+    node.certify(NULLIFY, 2)
+    node.certify(FINALISE, 5, make_block(VALIDATORS, 5, ROOT).id)
+    detour = proposal_of(make_block(VALIDATORS, 6, ROOT))
+    node.inject(replace(detour, sender=KEYPAIRS[3].public_key))
+    assert node.wait_until(TIMEOUT_MS) == [(TIMEOUT_MS, NULLIFY, 6)]
 
 
 def test_a_skipped_leaders_late_block_is_still_notarised_and_never_finalised():

@@ -552,6 +552,7 @@ class Simplex(Engine):
                 held.check_asked, held.verdict = False, None
                 held.own.pop(VoteKind.NOTARISE, None)
             self._hold_proposal(held, proposal)
+            self._timeouts.mark_alive(vote.signer)  # Behind a cut link, nothing else of it arrives.
             self._send_detours(sender, proposal)
             self._tree.add(proposal.block)
         self._try_build_certificate(vote.view, vote.kind, vote.block)

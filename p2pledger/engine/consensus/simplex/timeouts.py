@@ -9,6 +9,9 @@ A leader counts as dead from its nullified view until it is heard again. Every l
 nullification, so that is also a roll call: whoever is not heard within the base timeout counts as dead too. Otherwise
 each of several dead leaders in a row would take twice as long as the one before. The roll call lasts at least a quarter
 of the view's timeout, so that doubling also helps a distant leader.
+
+Any number of leaders may count as dead, but no honest one for good: it broadcasts the nullification of its view, and
+its proposal counts on any route. A node never counts itself, so without finality its timeouts still double.
 """
 
 from __future__ import annotations
