@@ -43,6 +43,8 @@ class _WantedItem:
     """The number of times that all peers were asked without success."""
     paused_at_attempt: int = 0
     """The number of the attempt before which the fetcher last paused for this item."""
+    first_request: tuple[bytes, int] | None = None
+    """The peer that was asked first, and when."""
 
 
 class Fetcher:
@@ -84,6 +86,11 @@ class Fetcher:
                 del self._wanted[next(iter(self._wanted))]
                 self.abandoned_fetches += 1
             self._wanted[item] = _WantedItem(hints, due_ms=due_ms(item, hints))
+
+    def first_request(self, item: bytes) -> tuple[bytes, int] | None:
+        """Return the peer that was first asked for a wanted item, and the time."""
+        wanted = self._wanted.get(item)
+        return None if wanted is None else wanted.first_request
 
     def mark_received(self, item: bytes) -> bool:
         """Record that an item has arrived. Return whether it was wanted."""
@@ -130,6 +137,7 @@ class Fetcher:
                 wanted.round += 1
                 continue
             wanted.requested_from = order[wanted.attempt % len(order)]
+            wanted.first_request = wanted.first_request or (wanted.requested_from, now_ms)
             wanted.attempt += 1
             wanted.due_ms = now_ms + min(max_wait_ms or _TIMEOUT_MS, _TIMEOUT_MS)
             by_peer.setdefault(wanted.requested_from, []).append(item)

@@ -712,6 +712,8 @@ class Peer:
             self._trace_arrival(digest, message.data)
             if self._routes is not None and isinstance(message, BatchForLeader):
                 self._routes.mark_for_forwarding(digest)
+            if self._routes is not None and (request := self._batch_fetcher.first_request(digest)):
+                self._routes.on_batch_fetched(digest, len(message.data), *request)
         wanted = digest is not None and self._batch_fetcher.mark_received(digest)
         wanted |= digest is not None and self._prefetcher.mark_received(sender, digest, len(message.data))
         self.is_dirty |= wanted

@@ -52,6 +52,8 @@ _MAX_FORWARDED_BYTES: Final = 4 * 1_048_576
 """The bytes of batches that a leader forwards for one block, if every validator sends it the maximum allowed."""
 _MIN_ALLOWANCE_BYTES: Final = 1_024
 _MAX_TO_FORWARD: Final = 4_096
+_MIN_UPLINK_BYTES_PER_MS: Final = 4_000
+"""The rate at which a leader must supply the batches of its proposal, to all validators together."""
 
 
 class Routing(StrEnum):
@@ -100,6 +102,7 @@ class Routes:
         """The most bytes of this node's batches that may be in transit through leaders at one time."""
         self._own_batches: dict[bytes, _OwnBatch] = {}
         self._to_forward: dict[bytes, None] = {}
+        self._fetched_view = self._fetched_bytes = 0
         self.due_ms: int | None = None
 
     def poll(self) -> None:
@@ -207,6 +210,20 @@ class Routes:
         session.distance_ms = took_ms if session.distance_ms is None else min(took_ms, session.distance_ms)
         if session.is_near != (session.distance_ms <= NEAR_ROUND_TRIP_MS):
             session.is_near, self._engine = not session.is_near, None
+
+    def on_batch_fetched(self, digest: bytes, size_bytes: int, asked: bytes, asked_ms: int) -> None:
+        """Time the leader's answer to a request for a proposed batch.
+
+        The transfer is excused, since a faulty maker can give large batches to an honest leader alone.
+        """
+        engine = self._node.simplex
+        block = engine.proposed_block
+        if block is not None and block.header.proposer == asked and digest in block.digests:
+            if self._fetched_view != engine.view:
+                self._fetched_view, self._fetched_bytes = engine.view, 0
+            self._fetched_bytes += size_bytes
+            transfer_ms = self._fetched_bytes * len(engine.validators) // _MIN_UPLINK_BYTES_PER_MS
+            engine.record_batch_delay(self._host.now_ms - asked_ms - transfer_ms)
 
     # --- small batches ----------------------------------------------------------------------------------------------
 

@@ -1,5 +1,8 @@
 """Whole nodes in the timed simulator skip a half-working validator, serve its clients and take it back."""
 
+from dataclasses import replace
+from functools import partial
+
 import pytest
 
 from p2pledger.engine.network import routes
@@ -94,6 +97,40 @@ def test_a_skipped_validators_lost_batch_is_ordered_while_the_others_trade(kind,
     trial.offer(RATE, 6, 0, origins=3, limit_s=0)
     assert [each.columns.ids in network.settled_us for each in held] == [True]
     assert all(each.is_skipped for each in reports(validators, faulty))
+
+
+def delay_batches(trial, sender, delay_ms):
+    """Return the list of the validators that get them late."""
+    network, receivers = trial.network, trial.network.validators[:3]
+
+    def deliver(route, payloads):
+        late = [each for each in payloads if route.peer in receivers and isinstance(decode_message(each), BatchMessage)]
+        if late:
+            network.after(1_000 * delay_ms, partial(route.deliver, late))
+        route.deliver([each for each in payloads if each not in late])
+
+    sender._routes = {at: replace(route, deliver=partial(deliver, route)) for at, route in sender._routes.items()}
+    return receivers
+
+
+def test_a_leader_that_delays_its_batches_is_skipped_until_it_recovers():
+    """The only maker never waits for a batch, and has to learn of the delay from the other two."""
+    trial, validators = start()
+    receivers = delay_batches(trial, validators[3], 300)
+    trade(trial, 3, rate=50, origins=1)
+    assert trade(trial, 0.5, rate=50, origins=1) < 120
+    assert [(each.is_skipped, each.reason) for each in reports(validators, validators[3])] == [(True, "slow")] * 3
+    receivers.clear()
+    trade(trial, 30, rate=0.25)
+    assert not any(each.is_skipped for subject in validators for each in reports(validators, subject))
+
+
+def test_the_transfer_time_of_fetched_batches_is_excused(monkeypatch):
+    monkeypatch.setattr(routes, "_MIN_UPLINK_BYTES_PER_MS", 4)  # As if they were a thousand times as large.
+    trial, validators = start()
+    delay_batches(trial, validators[3], 300)
+    assert trade(trial, 3, rate=50, origins=1) > 300
+    assert {(each.missed_turns, each.is_skipped) for each in reports(validators, validators[3])} == {(0, False)}
 
 
 def test_a_slow_collector_is_skipped_when_views_overlap(monkeypatch):

@@ -248,6 +248,11 @@ class Simplex(Engine):
         """
         self._collectors, self._announces, self._overlaps = keys, announces, overlaps
 
+    def record_batch_delay(self, delay_ms: int) -> None:
+        """[D] Record how long this view's leader took to supply a requested batch of its proposal."""
+        if (held := self._rounds.get(self._view)) is not None:
+            held.batch_delay_ms = max(held.batch_delay_ms, delay_ms)
+
     def withhold_votes(self) -> None:
         """[D] Observe until ``release_votes``, also in later epochs."""
         self._signer, self._withholds_votes = None, True
@@ -780,9 +785,9 @@ class Simplex(Engine):
                 peers = set(range(len(self._validators))) - {self._seat, self._validators.signer_index(sender)}
                 self._timeouts.on_nullified(leader, own=leader == self._seat, peers=peers, now_ms=self._now_ms)
         if view >= self._view:
-            sent_ms = self._sent_to_collector_ms if view == self._view and kind is VoteKind.NOTARISE else None
             if view == self._view:
                 self._rate_turn(known, is_nullified=kind is VoteKind.NULLIFY)
+            sent_ms = self._sent_to_collector_ms if view == self._view and kind is VoteKind.NOTARISE else None
             self._enter_view(view + 1, collection_ms=0 if sent_ms is None else self._now_ms - sent_ms)
         # No timer for what this one has made needless: what is not among the newest never is again, for the view and
         # the final view only grow. While blocks are made, the timer moves on with each of them and never fires.
@@ -792,7 +797,15 @@ class Simplex(Engine):
     def _rate_turn(self, held: Round | None, *, is_nullified: bool) -> None:
         """[D] Rate the leader of the view that is ending."""
         began_ms = self._view_began_ms()
-        proposed_ms = self._now_ms if held is None or held.proposal is None else held.proposed_ms
+        proposed_ms, batch_delay_ms = self._now_ms, 0
+        if held is not None and held.proposal is not None:
+            proposed_ms, batch_delay_ms = held.proposed_ms, held.batch_delay_ms
+            # A node that holds the batches sees the others' wait only by their nullify votes.
+            weight, found = held.tally.verified_weight(VoteKind.NULLIFY, ZERO_HASH, self._max_faulty_weight + 1)
+            self._out.extend(found)
+            if held.proposal.block.digests and (is_nullified or weight > self._max_faulty_weight):
+                batch_delay_ms = self._now_ms - max(began_ms, proposed_ms)
+                self._sent_to_collector_ms = None  # That wait is not the next leader's fault.
         self.leaders.on_turn_ended(
             self.leader,
             max(self._collection_ms, proposed_ms - began_ms),
@@ -800,6 +813,7 @@ class Simplex(Engine):
             self._entry_block_time_ms,
             is_nullified=is_nullified,
             was_idle=began_ms > self._entered_ms,
+            batch_delay_ms=batch_delay_ms,
         )
 
     def _drop_unlinked(self, view: int) -> None:

@@ -14,6 +14,9 @@ A prompt notarise vote shows that the line, disk, signer and execution all work,
 The retries help a leader whose votes go elsewhere, or which a Byzantine predecessor delays. Block time schedules them,
 so that validators retry the same turn.
 
+Neither votes nor a proposal show that a leader supplies its batches. One that has kept this node waiting for them is
+late too, and is waited for only in the retries.
+
 Any nullify vote is safe at any time, so validators need not agree. One that has given up on a view still notarises its
 block. If too few give up, the turn takes place, and all rate it. Each skips less than a third of the weight, and nobody
 while finality stalls, so the paper's argument for progress applies.
@@ -64,6 +67,7 @@ class _Record:
     """The delays of the last two turns. A turn without a proposal counts as the timeout."""
     is_responsive: bool = False
     """Whether its last turn, or a notarise vote since then, was prompt."""
+    has_slow_batches: bool = False
     retry_period: int = 0
     slow_until_ms: int = 0
     lagging_until_ms: int = 0
@@ -112,7 +116,7 @@ class LeaderRatings:
         is_retry = record.retry_period != block_time_ms // _RETRY_MS
         if record.is_responsive and is_retry:
             return None
-        return self._limit_ms(leader) if record.is_responsive or is_retry else 0
+        return self._limit_ms(leader) if (record.is_responsive and not record.has_slow_batches) or is_retry else 0
 
     def on_proposal(self, view: int, now_ms: int) -> None:
         if self.penalised:
@@ -133,12 +137,23 @@ class LeaderRatings:
             record.is_responsive |= is_prompt and signer != self._validators.leader(view)
 
     def on_turn_ended(
-        self, leader: int, delay_ms: int, now_ms: int, block_time_ms: int, *, is_nullified: bool, was_idle: bool
+        self,
+        leader: int,
+        delay_ms: int,
+        now_ms: int,
+        block_time_ms: int,
+        *,
+        is_nullified: bool,
+        was_idle: bool,
+        batch_delay_ms: int = 0,
     ) -> None:
         """Rate a turn. If this node ``was_idle`` in it, the leader may have had work for longer than ``delay_ms``."""
         if self.pace_ms is None:
             return
         record = self._records[leader]
+        record.has_slow_batches = self._is_late(leader, batch_delay_ms) or (is_nullified and record.has_slow_batches)
+        if record.has_slow_batches and not is_nullified:
+            delay_ms = max(delay_ms, batch_delay_ms)
         is_late = leader != self._seat and self._is_late(leader, delay_ms)
         if is_nullified and is_late:
             record.points = _MAX_POINTS

@@ -47,6 +47,8 @@ class Round:
     """Whether the key was asked for a nullify vote. An external signer may have signed one and failed to deliver it."""
     proposed_ms: int = 0
     """When ``proposal`` arrived."""
+    batch_delay_ms: int = 0
+    """The longest wait for a batch that was requested from the leader."""
 
 
 class Rounds:
