@@ -8,18 +8,20 @@ from pathlib import Path
 import pytest
 import trio
 
+from p2pledger import Cluster
 from p2pledger.engine.consensus.engine import BlockBuilt, BuildBlock
 from p2pledger.engine.network.events import SignerAvailable
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server import signer_watch
+from p2pledger.engine.server.latencies import TimedKeypair
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import decode_trusted
 from p2pledger.primitives.errors import SignerFailed
-from p2pledger.primitives.hashing import VOTE_TAG
+from p2pledger.primitives.hashing import BATCH_SIGN_TAG, VOTE_TAG
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
 from tests.engine.consensus.simplex_harness import FIRST, KEYPAIRS, SimplexHarness
@@ -118,6 +120,26 @@ def test_a_validator_without_its_signer_delays_the_others_only_once(wire_version
         network.run(patience_ms)
         assert len(network.settled()) == 1
     assert len(set(network.heights())) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fails_after_admission", [False, True])
+async def test_a_client_settles_elsewhere_when_its_validators_signer_is_away(monkeypatch, fails_after_admission):
+    async with Cluster(4, seed=11, processes=False, index=False) as cluster:
+        ledger = await cluster.ledger("broker-1")
+        first, plain_sign = ledger.client.node.node_key, TimedKeypair.sign
+        troubles = {} if fails_after_admission else {first: "away"}
+
+        def sign(key: Keypair, message: bytes) -> bytes:
+            if key.public_key == first and (troubles or message.startswith(BATCH_SIGN_TAG)):
+                troubles[first] = "away"
+                raise SignerFailed("away")
+            return plain_sign(key, message)
+
+        monkeypatch.setattr(TimedKeypair, "sign", sign)
+        monkeypatch.setattr(TimedKeypair, "trouble", property(lambda key: troubles.get(key.public_key, "")))
+        assert (await ledger.transfer("broker-1", "broker-2", "CNY@ICBC", "1.00")).ok
+        assert ledger.client.node.node_key != first
 
 
 class FlakyChangingNetwork(FlakyNetwork, ChangingNetwork):
