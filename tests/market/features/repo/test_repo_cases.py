@@ -197,7 +197,7 @@ def test_pair_off_of_an_end_against_a_start(world: World) -> None:
 
 @pytest.mark.parametrize("ends_first", [False, True])
 def test_an_end_settles_alone_if_the_paired_start_is_after_a_redemption(world: World, ends_first: bool) -> None:
-    salts = (bytes([number]) * 16 for number in range(32))
+    salts = (number.to_bytes(16, "little") for number in range(2**32))
     ending, terms = traded(world), OpenRepo(ALICE, BOB, salt(), RepoKind.TITLE_TRANSFER, GILT, NOMINAL, GBP, 0, 0)
     chosen = next(each for each in salts if (replace(terms, salt=each).id > ending) == ends_first)
     starting = traded(world, salt=chosen, start_day=MARCH + 26, end_day=MARCH + 30)
