@@ -70,7 +70,7 @@ REASONS = {
         "recovery": "GuardiansRow GuardiansChange RecoveryRow RecoveredRow",
         "instruments": "HolderRules",
         "calendars": "CalendarRow",
-        "approvals": "ApprovalRow ApprovalUsage",
+        "approvals": "ApprovalRow ApprovalUsage UniqueStep",
         "drafts": "OpenDrafts",
         "settlement": "Search FailRulesRow",
         "netting": "MarketRow CycleRow CoverOutturn DefaultRow",
