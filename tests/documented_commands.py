@@ -9,6 +9,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.forking import command_folder
+
 TIME_LIMIT_S = 600
 MARKED_BLOCK = re.compile(r"^<!-- runnable -->\n+```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
@@ -48,7 +50,7 @@ def run_all(found: list[Command], folder: Path) -> tuple[int, str]:
     environment = {
         **os.environ,
         "HOME": str(folder),
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "PATH": os.pathsep.join(map(str, (command_folder(), Path(sys.executable).parent, os.environ["PATH"]))),
         "NO_COLOR": "1",
     }
     process = subprocess.Popen(

@@ -4,7 +4,8 @@
 They differ from new interpreters in their parent, their command line in /proc, their hash seed, and the modules that
 are already loaded. A test that depends on those uses the fixture ``new_interpreters``.
 
-Only ``python -m`` of the modules below is forked. The installed command, shells and full-size runs are left alone.
+Only ``python -m`` of the modules below is forked, and the command in a shell whose PATH has ``command_folder``.
+Full-size runs are left alone.
 """
 
 import fcntl
@@ -15,6 +16,7 @@ import os
 import re
 import runpy
 import select
+import shlex
 import signal
 import socket
 import subprocess
@@ -40,6 +42,8 @@ _PRELOADED = (
     "p2pledger.market.index.service",
     "p2pledger.engine.server.process",
     "p2pledger.oversight.verification.stores",
+    "p2pledger.services.web.serving",
+    "p2pledger.sync",
 )
 _READ_AT_START = re.compile("PYTHON|LD_|LC_|LANG|TZ|P2PLEDGER_(CORE|LEVEL)")
 _MAX_REQUEST_BYTES = 1 << 20
@@ -52,7 +56,7 @@ def _start_variables(environment):
 
 
 class ForkingPopen(POPEN):
-    connect = None
+    address = None
     variables = None
     _connection = None
 
@@ -91,7 +95,7 @@ class ForkingPopen(POPEN):
         standard = [number if end == -1 else end for number, end in enumerate((pipes[0], pipes[3], pipes[5]))]
         self._connection = connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         _unfinished.add(connection)
-        self.connect(connection)
+        connection.connect(self.address())
         socket.send_fds(connection, [json.dumps(self._request).encode()], standard + self._request["descriptors"][3:])
         self.pid = int(connection.recv(32))
         self._close_pipe_fds(*pipes)
@@ -141,8 +145,8 @@ def is_possible():
     return True
 
 
-def _install(connect):
-    ForkingPopen.connect, ForkingPopen.variables = staticmethod(connect), _start_variables(os.environ)
+def _install(address):
+    ForkingPopen.address, ForkingPopen.variables = staticmethod(address), _start_variables(os.environ)
     subprocess.Popen = ForkingPopen
 
 
@@ -151,7 +155,7 @@ def installed():
     """Fork the children of this process. The server starts when it is first needed, and ends with its input."""
     environment, starting, server = dict(os.environ), threading.Lock(), []
 
-    def connect(connection):
+    def start():
         with starting:
             if not server:
                 with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
@@ -160,13 +164,34 @@ def installed():
                     command = [sys.executable, "-P", __file__, str(listener.fileno())]
                     options = {"env": environment, "cwd": REPOSITORY, "pass_fds": [listener.fileno()]}
                     server.append(stack.enter_context(POPEN(command, stdin=subprocess.PIPE, **options)))
-        connection.connect(address)
+        return address
 
     with ExitStack() as stack:
         address = stack.enter_context(tempfile.TemporaryDirectory()) + "/socket"
         stack.callback(setattr, subprocess, "Popen", POPEN)
-        _install(connect)
+        _install(start)
         yield
+
+
+def command_folder():
+    """Return a folder with a ``p2pledger`` that forks the command; the installed one's folder if nothing is forked."""
+    if subprocess.Popen is not ForkingPopen:
+        return Path(sys.executable).parent
+    command = Path(address := ForkingPopen.address()).with_name("p2pledger")
+    call = f"import sys; sys.path.append({str(Path(__file__).parent)!r}); import forking; forking.relay({address!r})"
+    command.write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -PSc {shlex.quote(call)} "$@"\n')
+    command.chmod(0o755)
+    return command.parent
+
+
+def relay(address):
+    """Run this process's arguments as a forked command, pass signals on to it, and exit as it does."""
+    _install(lambda: address)
+    process = subprocess.Popen([sys.executable, "-P", "-m", "p2pledger", *sys.argv[1:]])
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda number, _: os.kill(process.pid, number))
+    code = process.wait()
+    sys.exit(code if code >= 0 else 128 - code)
 
 
 def _serve(listener):
@@ -227,7 +252,7 @@ def _main():
     gc.freeze()
     listener = socket.socket(fileno=int(sys.argv[1]))
     address = listener.getsockname()
-    _install(lambda connection: connection.connect(address))
+    _install(lambda: address)
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     connection = _serve(listener)
     data, descriptors, _, _ = socket.recv_fds(connection, _MAX_REQUEST_BYTES, 64)

@@ -12,6 +12,8 @@ import pytest
 
 from p2pledger import core
 from tests.example_programs import EXAMPLES, assert_runs
+from tests.released.history import QUICK_COMPILER
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -148,13 +150,13 @@ def test_without_a_compiler_it_installs_and_says_that_it_runs_the_reference_core
 
 
 def test_from_a_wheel_the_examples_run_and_have_types(tmp_path: Path) -> None:
-    """A compiled core, without the kernels that take a third of the compiler's time."""
+    """A compiled core, without the kernels that take a third of the compiler's time. Only a full run optimises it."""
     (tmp_path / "source").mkdir()
     source = copy_sources(tmp_path / "source")
     python = environment(tmp_path / "environment")
     subprocess.run(
         [python, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation", "-w", tmp_path, source],
-        env={**os.environ, "P2PLEDGER_WITHOUT_AVX512": "1"},
+        env={**os.environ, "P2PLEDGER_WITHOUT_AVX512": "1", **sized({"CC": QUICK_COMPILER}, full={})},
         check=True,
     )
     [wheel] = tmp_path.glob("*.whl")

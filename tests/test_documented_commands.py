@@ -42,7 +42,9 @@ def page_case(path: Path):
         if path.name not in RUN_ELSEWHERE and MARKED_BLOCK.search(path.read_text("utf-8"))
     ],
 )
-def test_marked_commands_run(path: Path, tmp_path: Path) -> None:
+def test_marked_commands_run(path: Path, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    if path.name == "README.md":
+        request.getfixturevalue("new_interpreters")
     found = commands(path.read_text(encoding="utf-8"))
     assert found, "a mark is misspelt, or stands before no block"
     status, output = run_all(found, tmp_path)

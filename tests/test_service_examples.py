@@ -79,7 +79,7 @@ def put(port, invoice, amount, failures):
     raise AssertionError(f"invoice {invoice} has no outcome: {failures}")
 
 
-@pytest.mark.parametrize("server", SERVERS)
+@pytest.mark.parametrize("server", sized(["gunicorn"], full=SERVERS))
 def test_each_invoice_is_paid_once(server, tmp_path):
     generator, log, failures, killed = random.Random(3), tmp_path / "server.log", Counter(), set()
     amounts = [Decimal(100 + number).scaleb(-2) for number in range(INVOICES)]

@@ -29,6 +29,7 @@ def replay(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.full_size  # The next test replays the first 2,000 rows.
 def test_shanghai_trades_indicative_prices_and_depth_agree_exactly(shared_data, tmp_path):
     folder, names = shared_data / "sse_600519", ("indicative", "depth")
     files = [(f"--{x}", tmp_path / x, f"--{x}-after", folder / f"{x}.csv") for x in names]

@@ -109,6 +109,7 @@ def test_the_chain_with_more_work_wins(p2pledger: Command) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.full_size  # The short run kills a validator under Simplex, and test_engines.py runs delegates.
 def test_a_delegate_is_killed(p2pledger: Command) -> None:
     done = p2pledger("demo", "--engine", "dpos", "--seconds", 3, "--rate", 30, "--kill", "--json")
     assert done.code == 0, done.talk

@@ -107,6 +107,7 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     header = "Ref,Trade Date,Value Date,B/S,Counterparty,ISIN,Qty,Amount,Ccy"
     Path("blotter.csv").write_text(f"{header}\n1,{today},{today},Buy,broker-1,{BOND},1,1,{CASH}\n")
     more["import"] = ["blotter.csv", "--dry-run"]
+    more["keys rotate"] = ["--overlap", "0"]
     special = {"draft sign": {"file": "one.draft"}, "draft post": {"file": "two.draft"}}
     with sync.connect(market) as ledger:
         entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}

@@ -113,6 +113,7 @@ def by_institution(tmp_path):
         ("trio", "by_host"),
     ],
 )
+@pytest.mark.slow
 def test_connecting_and_trading_import_no_node(request, program, way):
     options = request.getfixturevalue(way)
     everything = json.loads(run(f"import json, sys\nOPTIONS = {options!r}\n{PROGRAMS[program]}"))

@@ -146,6 +146,7 @@ def test_a_companys_settings_reach_the_pod_and_its_services(plane: ControlPlane)
 
 
 @pytest.mark.slow
+@pytest.mark.full_size  # The test of an institution runs the same chart and pods.
 def test_a_test_network_settles_the_trades_of_its_parallel_job(plane: ControlPlane, kubelet: Kubelet) -> None:
     shipped = f"--values={CHART}/values-test-network.yaml"
     plane.install("net", {}, shipped)

@@ -30,6 +30,7 @@ SEATED_AT_LAST = "Alpha Bravo Charlie Echo Foxtrot Golf Hotel"
 
 
 @pytest.mark.slow
+@pytest.mark.full_size  # Nine hosts. cluster/institutions has its steps, and the other tests here have real hosts.
 def test_a_consortium_grows_expels_a_founder_and_outlives_its_regions(tmp_path: Path) -> None:
     faulthandler.cancel_dump_traceback_later()  # It may take minutes, and each wait has a limit of its own.
     with hosts_of((HERE / "network.toml").read_text(), tmp_path) as network:

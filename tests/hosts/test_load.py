@@ -49,6 +49,7 @@ trio.run(main)
 
 
 @pytest.mark.slow
+@pytest.mark.full_size  # cli/test_bench_load.py has two generators on one host.
 def test_the_merged_counts_of_two_generators_agree_with_the_blocks(tmp_path: Path) -> None:
     with hosts_of(MANIFEST, tmp_path / "hosts") as network:
         everybody = csd, bank, alder, birch = [Institution(network, name) for name in ("CSD", "Bank", "Alder", "Birch")]

@@ -19,7 +19,7 @@ RELEASED = tuple(NEWEST_RULES_OF)
 """Commits whose users are promised that their programs and their data go on."""
 RECORDED = REPOSITORY / "tests" / "released" / "recorded"
 """One folder for each release that ``tests.released.recorder`` has recorded."""
-QUICK_COMPILER = f"""sh -c 'exec {os.environ.get("CC", "gcc")} "$@" -Og -g0' cc"""
+QUICK_COMPILER = f"""sh -c 'exec {os.environ.get("CC", "gcc")} "$@" -O0 -g0' cc"""
 """Tests ask an earlier core for its answers, not for its speed. These flags come last, so they override its own."""
 
 
@@ -54,7 +54,12 @@ def program_of(commit: str) -> Path:
                 subprocess.run(
                     [sys.executable, "setup.py", "-q", "build_ext", "--inplace"],
                     cwd=source,
-                    env={**os.environ, "P2PLEDGER_REQUIRE_CORE": "1", "CC": QUICK_COMPILER},
+                    env={
+                        **os.environ,
+                        "P2PLEDGER_REQUIRE_CORE": "1",
+                        "P2PLEDGER_WITHOUT_AVX512": "1",
+                        "CC": QUICK_COMPILER,
+                    },
                     check=True,
                 )
                 source.rename(kept)

@@ -112,7 +112,7 @@ def replay(recording: Recording, executor: str) -> list[str]:
         pytest.param("quick", "reference", marks=pytest.mark.slow),
         pytest.param("quick", "python", marks=pytest.mark.slow),
         pytest.param("long", "compiled", marks=pytest.mark.slow),
-        pytest.param("long", "python", marks=pytest.mark.slow),
+        pytest.param("long", "python", marks=[pytest.mark.slow, pytest.mark.full_size]),
         pytest.param("long", "reference", marks=[pytest.mark.slow, pytest.mark.full_size]),
     ],
 )

@@ -10,6 +10,7 @@ from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from tests.released.history import NEWEST_RULES_OF, RELEASED
 from tests.released.stored import unpacked
+from tests.sizes import sized
 
 QUORUM = ("CCDC", "CSDC", "VENUE-A")
 SHARE = "CNE100000007@CSDC"
@@ -20,7 +21,7 @@ change = [{ do = "set_parameter", name = "block_bytes", value = 8388608 }, { do 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", RELEASED)
+@pytest.mark.parametrize("commit", sized(RELEASED[1:], full=RELEASED))  # The first needs a thousand empty blocks.
 async def test_a_stored_cluster_is_governed(commit, tmp_path, p2pledger):
     directory = unpacked(commit, "simplex", tmp_path)
     genesis, rules, proposal = load_genesis(directory), tmp_path / "rules.json", tmp_path / "proposal.toml"

@@ -61,7 +61,7 @@ trio.run(main)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", RELEASED)
+@pytest.mark.parametrize("commit", sized((RELEASED[0], RELEASED[-1]), full=RELEASED))
 async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
     commit: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -6,6 +6,8 @@ Others use ``Resolver``, ``fetch_names`` or ``known_names``, which look up singl
 import ast
 import re
 
+import pytest
+
 from tests.source.modules import PACKAGE, modules, parsed
 
 DOWNLOADS = re.compile(
@@ -61,6 +63,7 @@ def downloading_functions(tree, function=""):
         yield from downloading_functions(node, function or (node.name if is_function else ""))
 
 
+@pytest.mark.slow
 def test_only_the_listed_functions_download_all_parties():
     found = set()
     for path in modules(PACKAGE):

@@ -25,6 +25,7 @@ from tests.engine.consensus.world import (
     make_vote,
     votes_on,
 )
+from tests.sizes import sized
 
 BAD_MS = 15_000
 CALM_MS = 240_000
@@ -144,8 +145,8 @@ def run_schedule(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("block", [0, 1, *(pytest.param(block, marks=pytest.mark.slow) for block in range(2, 10))])
-def test_two_hundred_schedules_agree_progress_and_become_idle(block: int) -> None:
+@pytest.mark.parametrize("block", range(sized(4, full=10)))
+def test_seeded_schedules_agree_progress_and_become_idle(block: int) -> None:
     for seed in range(block * 20, block * 20 + 20):
         try:
             run_schedule(seed)

@@ -121,6 +121,7 @@ def test_peers_that_did_not_answer_are_asked_again_when_they_announce_a_block(mo
     assert network.peers[LATE].final_height >= height
 
 
+@pytest.mark.slow
 def test_peers_whose_batches_came_late_are_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
     # As if the gap were too long for one.
     monkeypatch.setattr(heaviest.HeaviestChainExchange, "_request_branch", lambda *_: None)

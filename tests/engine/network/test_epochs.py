@@ -152,6 +152,7 @@ def order_batch_of_a_later_epoch(network: SmallNetwork, maker: int, credulous: r
     return all(peek_digest(batch) in peer.node.pool.recent for peer in network.peers)
 
 
+@pytest.mark.slow
 def test_nobody_votes_for_a_batch_whose_maker_may_still_lose_its_seat(network, monkeypatch):
     assert not order_batch_of_a_later_epoch(network, 3, range(2), monkeypatch)
     trade_is_settled(network, 2)

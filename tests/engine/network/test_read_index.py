@@ -11,6 +11,7 @@ from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, dec
 from p2pledger.primitives.chain.parameters import Parameters
 from tests.engine.network.changing_network import EPOCH_BLOCKS, ChangingNetwork
 from tests.engine.network.small_network import CLIENT_KEY, CLIENT_SESSION, SmallNetwork, chain_genesis, genesis_of
+from tests.sizes import sized
 
 FIRST_PROBE = 2**60 + 1
 
@@ -131,7 +132,7 @@ def test_a_node_that_missed_a_change_of_validators_needs_a_quorum_of_the_new_set
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(sized(1, full=3)))
 def test_no_read_misses_a_final_block_under_loss_partitions_and_restarts(seed):
     network = founded(genesis_of(4, Parameters(epoch_blocks=4)), wire_versions=dict.fromkeys(range(4), 2))
     generator, floors = random.Random(seed), []

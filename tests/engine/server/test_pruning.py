@@ -85,6 +85,7 @@ def change(config: ServerConfig, sql: str) -> None:
         assert file.execute(sql).rowcount
 
 
+@pytest.mark.slow
 def test_pruning_frees_disk_and_the_remainder_verifies_and_proves(tmp_path: Path) -> None:
     config = grown(tmp_path)
     whole, before = audit(config), usage_of(config.directory)

@@ -191,6 +191,7 @@ def test_a_power_cut_leaves_small_files_whole_and_removed_ones_gone(tmp_path: Pa
     assert disk.acknowledged == 4
 
 
+@pytest.mark.slow
 def test_a_full_disk_stops_the_store_and_keeps_what_was_acknowledged(tmp_path: Path) -> None:
     *acknowledged, first, second = finish_child(start_child("until_full", tmp_path / "node", 1_000_000))
     assert (first, second) == ("storage_failed", "storage_failed")

@@ -20,6 +20,7 @@ def measure():
     ("validators", "mbit", "seconds"),
     [(10, 10, 1.0), pytest.param(30, 100, sized(1.0, full=4.0), marks=pytest.mark.slow)],
 )
+@pytest.mark.slow
 def test_pieces_carry_four_times_the_rate_that_whole_batches_allow(measure, validators, mbit, seconds):
     run = partial(measure, validators=validators, mbit=mbit)
     whole = run("whole", 250, seconds=0.4) if validators < 16 else run("whole", 900, seconds=0.4)
@@ -33,13 +34,14 @@ def test_pieces_carry_four_times_the_rate_that_whole_batches_allow(measure, vali
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", ["withholding", "corrupting", "silent"])
+@pytest.mark.parametrize("kind", sized(["corrupting"], full=["withholding", "corrupting", "silent"]))
 def test_every_trade_settles_with_nine_faulty_validators_of_thirty(measure, kind):
     result = measure(kind, sized(1_000, full=4_000), validators=30, mbit=100, seconds=sized(0.6, full=4.0))
     assert len(result.sent) == 21
     assert result.unsettled == 0
 
 
+@pytest.mark.slow
 def test_four_validators_behave_as_before(measure):
     whole, pieces = (measure(kind, 2_000, validators=4, mbit=100, seconds=0.4) for kind in ("whole", "pieces"))
     assert whole == pieces

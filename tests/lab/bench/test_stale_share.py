@@ -24,6 +24,7 @@ from p2pledger.engine.node.effects import Stage
 from p2pledger.lab.bench.propagation import block_times, stale_share
 from p2pledger.lab.sim.run import Run
 from p2pledger.lab.sim.scenario import Scenario
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -107,9 +108,7 @@ def bound(share: float, heights: int) -> float:
     return 3 * sqrt(share * (1 - share) / heights) + log(1 - share) ** 2
 
 
-@pytest.mark.parametrize(
-    ("engine", "latency_ms"), [("pow", 150), ("pos", 20), pytest.param("pos", 150, marks=pytest.mark.full_size)]
-)
+@pytest.mark.parametrize(("engine", "latency_ms"), sized([("pos", 20)], full=[("pow", 150), ("pos", 20), ("pos", 150)]))
 def test_worlds_count_the_rivals_that_informed_weight_foretells(engine: str, latency_ms: int) -> None:
     counted = count(engine, latency_ms)
     share = counted.forked / counted.heights

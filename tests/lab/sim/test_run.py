@@ -31,9 +31,9 @@ from tests.sizes import sized
 SEEDS = [
     ("simplex", sized((0, 4, 5, 6), full=range(8))),
     ("simplex", sized((8, 9, 10, 11, 13), full=range(8, 14))),
-    *((name, range(4)) for name in ("pow", "pos", "dpos", "poa")),
+    *((name, range(sized(2, full=4))) for name in ("pow", "pos", "dpos", "poa")),
 ]
-"""The short lists draw the same kinds of faults and Byzantine nodes as the full ones. Seeds 6 and 13 have market
+"""Simplex's short lists draw the same kinds of faults and Byzantine nodes as the full ones. Seeds 6 and 13 have market
 business. `p2pledger bench sim campaign` runs more."""
 
 

@@ -137,6 +137,7 @@ def test_pruning_keeps_the_rest_and_its_pages_are_used_again(made) -> None:
 
 
 @pytest.mark.parametrize("found", [2, 5])
+@pytest.mark.slow
 def test_an_old_format_is_read_as_it_is_and_migrated_in_place(tmp_path: Path, found: int, monkeypatch) -> None:
     small_runs(monkeypatch)
     turnover = Turnover()

@@ -286,6 +286,7 @@ def test_a_parked_record_date_keeps_its_holders_and_its_turn(monkeypatch, remedy
     world.do(Transfer(ALICE, BOB, SHARE, 1), "alice")
 
 
+@pytest.mark.slow
 def test_every_block_of_late_events_under_version_5_is_a_good_place_for_the_upgrade():
     """A merger, a split of its successor, a dividend that waits for both, and a trade whose task is postponed."""
     world = market(due_per_block=3)

@@ -422,6 +422,7 @@ def test_who_has_to_sign_is_what_the_rules_say(world: World) -> None:
         seen(world, Signers, "signers", (b"\xc1",))
 
 
+@pytest.mark.slow
 def test_operations_of_right_form_and_no_meaning_need_nobody_or_somebody(world: World) -> None:
     dice = random.Random(11)
     for kind in OPERATIONS.values():

@@ -34,7 +34,7 @@ KNOWN_FAULTS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", KNOWN_FAULTS)
+@pytest.mark.parametrize("fault", sized([*KNOWN_FAULTS][:2], full=KNOWN_FAULTS))
 def test_a_random_seed_finds_a_known_fault_of_version_5(fault):
     seed, disturbance, features = KNOWN_FAULTS[fault]
     scenario, findings = shrink(draw(seed), 5)
@@ -69,7 +69,7 @@ EFFECTS = {
 @pytest.mark.slow
 def test_seeded_pairs_find_nothing_and_every_feature_takes_effect():
     """Every fourth disturbed twin starts under version 5."""
-    seeds, counts, compared = range(1, sized(100, full=1_000) + 1), Counter(), Counter()
+    seeds, counts, compared = range(1, sized(55, full=1_000) + 1), Counter(), Counter()
     for seed in seeds:
         scenario = draw(seed, upgrades=not seed % 4)
         result = play(scenario, NEWEST_RULES)

@@ -1,4 +1,4 @@
-"""One seeded walk of 10,000 transactions over all operations, without Hypothesis; and the model that watches it.
+"""One long seeded walk over all operations, without Hypothesis; and the model that watches it.
 
 What is looked at after every block is written in ``stage.py`` and ``ways.py``. Run with ``-s`` for the table of what
 occurred, or ``python -m tests.market.walk``; an operation or a refusal that never did is a failure.
@@ -18,14 +18,15 @@ from tests.market.walk.rare import complete
 from tests.market.walk.stage import ENGINES, Stage, founded
 from tests.market.walk.walker import walk
 from tests.market.walk.ways import Act, spots, trespasses
+from tests.sizes import sized
 
 SEED = 2026
-STEPS = 10_000
+STEPS = sized(5_000, full=10_000)
 ALICE, BOB = account("alice"), account("bob")
 
 
 @pytest.mark.slow
-def test_a_walk_of_ten_thousand_steps() -> None:
+def test_a_long_walk_reaches_every_operation_and_refusal() -> None:
     tally = walk(SEED, STEPS)
     assert tally.steps >= STEPS
     complete(tally)

@@ -12,11 +12,12 @@ from p2pledger.primitives.market.confidential import ReplacePoolKey
 from p2pledger.services.keeper.signing import Keeper
 from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
 from tests.services.keeper.income import announce, cash, issue, logged
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("rules", [5, 6])
+@pytest.mark.parametrize("rules", sized([6], full=[5, 6]))
 async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_files(monkeypatch, caplog, rules):
     caplog.set_level("INFO", "p2pledger.keeper")
     async with open_desk(BOND, CNY, rules=rules) as desk:

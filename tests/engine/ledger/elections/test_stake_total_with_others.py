@@ -67,6 +67,7 @@ def test_the_largest_stakes_can_be_withdrawn_before_the_longest_outage(window):
     assert amount < (1 << 256) // pos.base_target(chain.version, chain.spec.parameters) <= 64 * amount
 
 
+@pytest.mark.slow
 def test_a_small_idle_stake_does_not_halve_the_difficulty():
     """Its key never produces, so its coin-age is no part of the difficulty. It is 3 % of all stake."""
     chain = founded_with([1_000] * 100, coin_age_cap=1_000)

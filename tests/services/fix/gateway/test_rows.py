@@ -83,6 +83,7 @@ def compare(records, requests, orders):
 
 
 @pytest.mark.parametrize(("at_once", "per_unanswered", "max_bytes"), [(4, 0, 2**20), (16, 1, 2**20), (999, 4, 2_000)])
+@pytest.mark.slow
 def test_rows_agree_with_a_dictionary(tmp_path, monkeypatch, at_once, per_unanswered, max_bytes):
     monkeypatch.setattr(rows, "_MOVED_AT_ONCE", at_once)
     monkeypatch.setattr(rows, "_ROWS_PER_UNANSWERED", per_unanswered)
