@@ -241,6 +241,7 @@ def status(
             skew = "" if health.clock_skew_ms is None else f", clock skew {health.clock_skew_ms / 1_000:+,.3f} s"
             print(f"release {health.release} (rules up to {health.rules}){skew}")
         releases = {peer.name: f"{peer.release} (rules up to {peer.rules})" for peer in health.connected}
+        skipped = {peer.name: peer.skipped_as.replace("_", " ") for peer in health.performance if peer.skipped_as}
         if peers:
             shown = listing(
                 peers,
@@ -250,6 +251,7 @@ def status(
                 ("release", lambda peer: releases.get(peer.name, "")),
                 (">height", lambda peer: "" if peer.height is None else f"{peer.height:,}"),
                 ("state root", lambda peer: peer.trouble or peer.root),
+                ("skipped as" if skipped else "+skipped as", lambda peer: skipped.get(peer.name, "")),
             )
             print(f"\n{shown}")
     if not is_ok:

@@ -682,7 +682,7 @@ class Node:
         if left:
             fork = self.head.forks[-1]
             fields = (("height", fork.height), ("depth", fork.depth), ("reverted", len(fork.reverted)))
-            self.out.log("warning", "reorganisation", *fields, ("reason", reason))
+            self.out.log("warning" if fork.reverted else "info", "reorganisation", *fields, ("reason", reason))
         self.out.extend(self._progress_reporter.on_head_moved(left, joined, entry))
 
     def _try_restart(self) -> None:

@@ -193,7 +193,7 @@ class Monitor:
         if not self._may_vote and self._has_complete_vote_log:
             return "observing", "it started below its pruned votes; restart it, and it votes again"
         if not self._may_vote or self._peer.is_vote_log_incomplete:
-            return "observing", "its vote log was lost; give it a new key with: p2pledger node rekey"
+            return "observing", "its vote log was lost; stop it, and give it a new key with: p2pledger node rekey"
         return "voting", "it takes part in consensus"
 
     async def watch_for_stalls(self) -> None:

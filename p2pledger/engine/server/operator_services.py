@@ -198,9 +198,15 @@ class OperatorServices:
             self._index_height, self._export_height = await trio.to_thread.run_sync(read_heights)
 
     async def _log_health_changes(self) -> None:
-        last = ""
+        last, skipped = "", set[str]()
         while True:
             health = self._monitor.health()
+            for peer in health.performance:
+                if peer.skipped_as and peer.key not in skipped:
+                    self._journal.write("info", "leader_skipped", (("name", peer.name), ("reason", peer.skipped_as)))
+                elif peer.key in skipped and not peer.skipped_as:
+                    self._journal.write("info", "leader_restored", (("name", peer.name),))
+            skipped = {peer.key for peer in health.performance if peer.skipped_as}
             if health.sentence != last:
                 last = health.sentence
                 fields = (("state", health.state), ("sentence", last), ("height", health.height))

@@ -40,7 +40,7 @@ _SLOW_STAGES: Final = {
 """For each stage, the median in microseconds from which it is slow, and the advice."""
 _MIN_SAMPLES: Final = 16
 _NOTABLE_LAG_BLOCKS: Final = 64
-_PEERS_ADVICE: Final = "'node doctor' at that validator shows its disk, signer and execution; otherwise check the line"
+_PEERS_ADVICE: Final = "'node doctor' there shows its disk, signer and execution; else check its line and processor"
 _NOTABLE_MS: Final = 500
 _QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow 'p2pledger docs disaster-recovery'"
 

@@ -15,7 +15,7 @@ from p2pledger.engine.server.safety_stop import clear_stop, record_stop
 from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold
 from p2pledger.sync import Cluster
 from tests.cluster.institutions.alerts import DEPLOY, RULES, promtool
-from tests.cluster.institutions.market import PATIENCE_S, Market, eventually, get, ok
+from tests.cluster.institutions.market import KEEPER, PATIENCE_S, Market, eventually, get, issue_cash, ok, pay
 from tests.services.web.conftest import served
 
 
@@ -136,3 +136,24 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
             clear_stop(market.folder("A"))
         assert reporting.result(PATIENCE_S).code == 0
     promtool("check", "metrics", text=metrics)
+
+
+@pytest.mark.slow
+def test_status_and_log_name_a_skipped_validator(market: Market) -> None:
+    def shows(event: str, not_voting: list[str]) -> bool:
+        pay(market, "A", "A", "B", 1)
+        if event not in (market.folder("A") / "node.log").read_text():
+            return False
+        rows = market.tried("A", "node", "status").data.splitlines()
+        return [row.split()[0] for row in rows if row.rstrip().endswith("not voting")] == not_voting
+
+    market.init("A", *KEEPER)
+    for name in "BCD":
+        market.init(name, "--role", "bank")
+    market.found(list("ABCD"))
+    market.start(*"ABC")
+    market.healthy("A")
+    issue_cash(market)
+    eventually(lambda: shows("leader_skipped", ["D"]))
+    market.start("D")
+    eventually(lambda: shows("leader_restored", []))
