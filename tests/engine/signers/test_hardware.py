@@ -265,12 +265,12 @@ def test_a_validator_votes_from_its_token_and_survives_without_it(device: Device
             pay_and_read_at_a()
             time.sleep(1)
         market.stop("A")
+        (device.home / "pin").write_text("mistyped")  # Now, so that no login in progress has read the right one.
         market.start("A")
         eventually(lambda: "observing: its signer is away" in market.said("A"))
         pay_and_read_at_a()
 
         market.stop("D")
-        (device.home / "pin").write_text("mistyped")
         logins = device.logins
         device.insert()
         eventually(lambda: "the PIN was not tried again" in health()["sentence"])
