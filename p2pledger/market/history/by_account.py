@@ -16,6 +16,7 @@ transactions say the same. ``marks.py`` has the keys by which records are found.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
@@ -29,7 +30,16 @@ from p2pledger.market.history.causes import causes_of
 from p2pledger.market.history.execution_streams import streams_of
 from p2pledger.market.history.in_core import Rest, events_in_core
 from p2pledger.market.history.marks import Change, Mark
-from p2pledger.market.history.packed import OF_ACCOUNT, RECENT, SUBTREES, Journal, Packed, places_of, views_of
+from p2pledger.market.history.packed import (
+    OF_ACCOUNT,
+    RECENT,
+    SUBTREES,
+    Journal,
+    Packed,
+    packed_of,
+    places_of,
+    views_of,
+)
 from p2pledger.market.history.program_streams import streams_of_runs
 from p2pledger.market.history.report import movement_of, told
 from p2pledger.market.history.statuses import STATUS_EVENTS, reference_of, status_entries
@@ -40,7 +50,7 @@ from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, History
 
-__all__ = ["first_history", "history_of"]
+__all__ = ["first_history", "history_of", "stream_first_history"]
 
 _MOVEMENT: Final = 0
 _REPLAY, _INSTRUCTIONS, _SHARED = map(int, (Table.REPLAY, Table.INSTRUCTIONS, Table.SHARED))
@@ -50,18 +60,44 @@ _AFTER_MOVEMENTS: Final = 1 << 30
 _AFTER_INSTRUCTIONS: Final = 1 << 31
 """The sort position, within one transaction, of status events that follow those of instructions."""
 _PAGE: Final = 10_000
+_PIECE_BYTES: Final = 262_144
 
 
 def first_history(block: Block, state: core.Version) -> History:
     """Return the first history entry of a new index: all rows of the state after ``block``, and no events."""
-    empty, header = core.empty_state(KEY_WIDTHS), block.header
+    history, spaces = stream_first_history(block, state)
+    parts = {space: records for space, _, pieces in spaces if (records := b"".join(pieces))}
+    return replace(history, **views_of(Packed(block.height, {**parts, **packed_of(history).parts})))
+
+
+def stream_first_history(block: Block, state: core.Version) -> tuple[History, list[tuple[int, int, Iterator[bytes]]]]:
+    """Return ``first_history`` without its rows, and the rows as streams, for a state of any size.
+
+    Each stream is (key space, upper bound on its number of rows, pieces of sorted records).
+    """
+    empty, header, height = core.empty_state(KEY_WIDTHS), block.header, block.height
+
+    def read_pieces(table: int, skipped: bytes) -> Iterator[bytes]:
+        after = None
+        while found := state.export_chunk(table, after, _PIECE_BYTES):
+            chunk, after = found
+            with empty.branch() as branch:
+                branch.import_chunk(chunk)
+                piece = branch.commit()
+            yield core.changed_records(empty, piece, table, height, skipped)
+
     tables = state.changed_tables(empty)
-    return History(
-        *(block.height, block.id, header.time_ms, b"", b"", {}),
+    kept = [(table, table, _NOT_IN_SHARED if table == _SHARED else b"") for table in tables if table != _REPLAY]
+    subtrees = b"".join([changed_subtrees(empty, state, table, height, b"") for _, table, _ in kept])
+    if _SHARED in tables:
+        kept.append((RECENT, _SHARED, _NOT_IN_RECENT))
+    history = History(
+        *(height, block.id, header.time_ms, b"", b"", {}),
         header=header.encode(),
         tables=_roots(state, tables),
-        **views_of(Packed(block.height, _parts(empty, state, tables, block.height))),
+        **views_of(Packed(height, {SUBTREES: subtrees} if subtrees else {})),
     )
+    return history, [(space, state.count(table), read_pieces(table, skipped)) for space, table, skipped in kept]
 
 
 def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]) -> History:

@@ -21,7 +21,7 @@ from p2pledger.engine.ledger.tables import KEY_WIDTHS
 from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.market.history.by_account import first_history, history_of
+from p2pledger.market.history.by_account import history_of, stream_first_history
 from p2pledger.market.history.packed import packed_of
 from p2pledger.market.index.execution import Execution
 from p2pledger.market.index.store import Index
@@ -38,10 +38,11 @@ _MOST_BLOCKS: Final = 256
 _MOST_TRANSACTIONS: Final = 20_000
 """The number of transactions after which no further block is added to one write to the index."""
 _MIN_ITEMS: Final = 200_000
+_MAX_ITEMS: Final = 400_000
 _STATE_ROWS_PER_ITEM: Final = 2
 """The number of state rows for each item that one write to the index may hold in memory.
 
-A write takes no more blocks once their ``Packed.items`` reach both ``_MIN_ITEMS`` and half the state's rows.
+A write takes no more blocks once their ``Packed.items`` reach half the state's rows, within the two limits above.
 """
 _FAR_BEHIND: Final = 4
 """The lag, in snapshot intervals, beyond which the index writes its own snapshot.
@@ -100,7 +101,7 @@ class Follower:
             self._begin()
         histories: list[History] = []
         newest, transactions = self._finals.newest_height(), 0
-        room = max(_MIN_ITEMS, sum(map(self.version.count, KEY_WIDTHS)) // _STATE_ROWS_PER_ITEM)
+        room = min(max(_MIN_ITEMS, sum(map(self.version.count, KEY_WIDTHS)) // _STATE_ROWS_PER_ITEM), _MAX_ITEMS)
         while self._block.height < newest and len(histories) < _MOST_BLOCKS and transactions < _MOST_TRANSACTIONS:
             before = self.version
             block, outcome, batches = self._execution.execute_next()
@@ -158,7 +159,7 @@ class Follower:
             self._index.clear()
         execution = self._execution = Execution(self._directory, self._genesis, self._finals)
         if self._index.height < 0:
-            self._index.write([first_history(execution.block, execution.version)])
+            self._index.begin(*stream_first_history(execution.block, execution.version))
         self._own.remove(above_height=self._index.height)
         for snapshots in (execution.of_node, self._own):
             execution.skip_to_snapshot(snapshots, self._index.height)

@@ -15,6 +15,7 @@ from p2pledger import core
 from p2pledger.market.history.packed import JOURNAL, POSTINGS
 from p2pledger.market.index.queries import Queries
 from p2pledger.market.index.runs import (
+    MAX_FILTERED_RECORDS,
     NEWEST,
     PAGE_BITS,
     Gone,
@@ -70,7 +71,7 @@ _FILTER_BITS: Final = 10
 """The size of a sorted run's Bloom filter, in bits per record."""
 _PRUNED_PAGES: Final = 500
 """The maximum number of pages that one step of pruning deletes."""
-_DISCARDED: Final = -1
+DISCARDED: Final = -1
 """The placeholder key space of a sorted run that has been discarded, and whose pages are being deleted."""
 _EMPTY_PAGE: Final = bytes(5)
 
@@ -151,12 +152,12 @@ class RunWriter:
 
     def write_run(
         self, space: int, first: int, last: int, parts: Iterable[bytes], keys: int = 0, *, is_base: bool = False
-    ) -> None:
-        """Write a run from the sorted records in ``parts``.
+    ) -> int:
+        """Write a run from the sorted records in ``parts``, and return its number.
 
-        Its Bloom filter is sized for ``keys`` keys, and omitted if that is 0.
+        Its Bloom filter is sized for ``keys`` keys, and omitted if that is 0 or above ``MAX_FILTERED_RECORDS``.
         """
-        write, bits = self._write, bytearray(8 * -(-keys * _FILTER_BITS // 64))
+        write, bits = self._write, bytearray(8 * -(-keys * _FILTER_BITS // 64) if keys <= MAX_FILTERED_RECORDS else 0)
         sql = "INSERT INTO sorted_runs VALUES (NULL, ?, ?, ?, ?, 0, 0)"
         run = write.execute(sql, (space, is_base, first, last)).lastrowid or 0
         size = count = number = 0
@@ -180,6 +181,7 @@ class RunWriter:
             write.executemany("INSERT INTO pages VALUES (?, ?, ?)", rows)
         write.execute("INSERT INTO filters VALUES (?, ?)", (run, with_checksum(bytes(bits))))
         write.execute("UPDATE sorted_runs SET size = ?, records = ? WHERE run = ?", (size, count, run))
+        return run
 
     # --- pruning ------------------------------------------------------------------------------------------------------
 
@@ -189,11 +191,11 @@ class RunWriter:
         Return the number of runs marked.
         """
         sql = "UPDATE sorted_runs SET space = ?1, is_base = 0 WHERE space = ?2 AND last <= ?3 AND last + is_base <= ?3"
-        return self._write.execute(sql, (_DISCARDED, space, base)).rowcount
+        return self._write.execute(sql, (DISCARDED, space, base)).rowcount
 
     def delete_discarded(self) -> bool:
         """Delete a bounded number of pages of a discarded run, and return whether there was one."""
-        found = self._queries.rows("SELECT run FROM sorted_runs WHERE space = ? LIMIT 1", _DISCARDED)
+        found = self._queries.rows("SELECT run FROM sorted_runs WHERE space = ? LIMIT 1", DISCARDED)
         if found:
             self._delete(found[0][0], _PRUNED_PAGES)
         return bool(found)
@@ -212,7 +214,7 @@ class RunWriter:
                     parts = self._records_of(self._runs.stored_changes(space, first, last), core.NEWEST_VERSIONS)
                     rows = [(stream, last) for stream in _streams_in(parts)]
                     self._write.executemany("DELETE FROM directory WHERE stream = ? AND last = ?", rows)
-                self._write.execute("UPDATE sorted_runs SET space = ? WHERE run = ?", (_DISCARDED, run))
+                self._write.execute("UPDATE sorted_runs SET space = ? WHERE run = ?", (DISCARDED, run))
                 return True
         sql = "SELECT space, max(last) FROM sorted_runs INDEXED BY bases WHERE is_base AND last <= ? GROUP BY space"
         return any(self.discard_before(*each) for each in self._queries.rows(sql, base))

@@ -37,6 +37,8 @@ NEWEST: Final = 2**63 - 1
 """A height above every real one."""
 PAGE_BITS: Final = 32
 """A page's rowid is its run's number shifted left by this many bits, plus its page number."""
+MAX_FILTERED_RECORDS: Final = 1 << 20
+"""A run with more records is searched without a Bloom filter, so that a reader's memory does not follow the state."""
 _FILTERED_BYTES: Final = 32
 _MEMORY_PAGE_BYTES: Final = 8_192
 _CACHED_PAGES: Final = 384
@@ -103,7 +105,7 @@ class StoredRun:
     def __init__(self, runs: Runs, values: Sequence[int]) -> None:
         self._runs, self._queries = runs, runs.queries
         self.number, self.is_base, self.first, self.last, self.size, self.records = values
-        self._bits: bytes | None = None
+        self._bits = None if self.records <= MAX_FILTERED_RECORDS else b""
 
     def may_have(self, key: bytes) -> bool:
         if self._bits is None:

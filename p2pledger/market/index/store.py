@@ -70,6 +70,8 @@ _BITS: Final = (8, 12, 16)
 The largest runs, of a million transactions, are not merged, because that would delay event streams.
 """
 _CHECKPOINT_PAGES: Final = 4_000
+_KEPT_WAL_BYTES: Final = 128 << 20
+"""The size to which the write-ahead log shrinks after the merge of a large table."""
 _WRITER_CACHE_KIB: Final = 16_384
 _MAX_SUBTREES: Final = 1_024
 """An estimate of the number of Merkle subtree hashes in a market's state.
@@ -146,6 +148,7 @@ class Index(IndexReader):
                 "secure_delete = OFF",  # Some builds would overwrite the pages of each merged run.
                 f"cache_size = -{cache_kib(_WRITER_CACHE_KIB)}",
                 f"wal_autocheckpoint = {_CHECKPOINT_PAGES}",
+                f"journal_size_limit = {_KEPT_WAL_BYTES}",
             ):
                 writer.execute(f"PRAGMA {pragma}")
             self._writer = writer
@@ -207,6 +210,33 @@ class Index(IndexReader):
         return sum(part.stat().st_size for part in parts if part.exists())
 
     # --- writing ------------------------------------------------------------------------------------------------------
+
+    def begin(self, history: History, spaces: Iterable[tuple[int, int, Iterable[bytes]]]) -> None:
+        """Write the first state of an empty index, as ``stream_first_history`` returns it.
+
+        Each piece is committed, or the write-ahead log would hold a second copy of the state. The runs count as
+        discarded until the last commit. So an interrupted call leaves an empty index, and the next reuses its space.
+        """
+        assert self.height < 0, "the index has begun already"
+
+        def commit_each(pieces: Iterable[bytes]) -> Iterator[bytes]:
+            for records in pieces:
+                yield records
+                self._writer.execute("COMMIT")
+                self._writer.execute("BEGIN IMMEDIATE")
+
+        height, packed = history.height, packed_of(history)
+        with self._transaction():
+            while self._runs.delete_discarded():
+                pass
+            runs = [
+                (space, self._runs.write_run(run_writer.DISCARDED, height, height, commit_each(pieces), rows))
+                for space, rows, pieces in spaces
+            ]
+            self._writer.executemany("UPDATE sorted_runs SET space = ? WHERE run = ?", runs)
+            self._write_blocks([history], [packed])
+            self._write_records([history], [packed])
+            self._runs.flush()
 
     def write(self, histories: Sequence[History]) -> None:
         """Write the next blocks atomically. Raises StorageFailed if the disk refuses them."""
