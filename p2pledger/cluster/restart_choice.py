@@ -169,10 +169,12 @@ def choose(genesis: Genesis, base: Header, reports: Sequence[Report], sets: Mapp
             continue
         if not certificate.is_valid(genesis.network_id, validators):
             continue
+        linked = path_between(base.id, certificate.block, blocks) or []
+        if any(block.header.epoch > certificate.epoch for block in linked):
+            continue  # Former validators must prove nothing new.
         if is_final:
             is_base_final |= certificate.block == base.id
             finalised = max(finalised, (certificate.epoch, certificate.view))
-        linked = path_between(base.id, certificate.block, blocks) or []
         whole = list(takewhile(lambda block: held.issuperset(block.digests), linked))
         if whole and (position := (whole[-1].header.epoch, whole[-1].header.view)) > reach:
             reach, path = position, whole

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger import core
 from p2pledger.cluster import restarting
 from p2pledger.cluster.restart_choice import Report, restart_after
 from p2pledger.cluster.restart_plan import Plan
@@ -192,6 +193,51 @@ def test_the_new_validators_cannot_rewrite_the_blocks_below_a_restart() -> None:
     network.accept(network.plan([network.report(0), network.report(1)], (4,)))
     with pytest.raises(PeerFault, match="abandoned"):
         check_finality(rewritten_past(network), network.genesis.hash)
+
+
+def finalised_by_founders(network: Survivors, block: Block, view: int) -> Certificate:
+    subject = network.genesis.network_id, 0, view, VoteKind.FINALISE, block.id
+    signers = {network.genesis.validator_set.signer_index(key.public_key): key for key in NODE_KEYS[:3]}
+    return Certificate.of({signer: Vote.make(*subject, signer, key) for signer, key in signers.items()})
+
+
+def empty_child(final, **changes) -> Block:
+    parent, (state_root, receipts_root) = final.block.header, final.outcome.roots
+    header = replace(
+        parent,
+        view=parent.view + 1,
+        height=parent.height + 1,
+        parent=parent.id,
+        time_ms=parent.time_ms + 1,
+        batches_root=core.merkle_root([]),
+        parent_state_root=state_root,
+        parent_receipts_root=receipts_root,
+        **changes,
+    )
+    return Block(header, ())
+
+
+def test_the_replaced_validators_cannot_finalise_a_block_above_a_restart() -> None:
+    network = Survivors.founded()
+    network.stop(*range(6))
+    network.accept(network.plan([network.report(0), network.report(1)], (0, 1, 4, 5)), 0, 1)  # No quorum yet.
+    forged = empty_child(network.final(0))
+    network.restart(4)
+    network.receive(4, 1, Chain((forged.encode(),), finalised_by_founders(network, forged, 99).encode()).encode())
+    network.run(10_000)
+    assert network.disks[4].finals.get(forged.height) != forged.id
+    assert ([ended.code for _, ended in network.ended], network.halted) == (["bad_chain"], [])
+
+
+def test_the_validators_of_a_past_epoch_cannot_add_a_block_to_a_restart() -> None:
+    network = Survivors.founded(4)
+    network.stop(*range(6))
+    report, next_validators = network.report(1), network.peers[1].node.validators_of(1)
+    forged = empty_child(network.final(1), epoch=1, validators_hash=next_validators.hash)
+    certificate = finalised_by_founders(network, forged, forged.header.view)
+    report = replace(report, blocks=(*report.blocks, forged), certificates=(*report.certificates, certificate))
+    plan = network.plan([network.report(0), replace(report, signature=NODE_KEYS[1].sign(report.message))], (0, 1))
+    assert (plan.check(network.genesis).risks, plan.restart.header.parent) == ((), forged.header.parent)
 
 
 def test_a_restart_that_names_its_own_members_is_not_taken_on_trust(tmp_path: Path) -> None:

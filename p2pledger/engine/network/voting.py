@@ -205,8 +205,9 @@ class SimplexExchange(BlockExchange):
             return
         if certificate.kind is not VoteKind.FINALISE or certificate.block != blocks[-1].id:
             raise PeerFault("a chain segment is not proved by its certificate", code="bad_chain")
-        if any(block.header.epoch > certificate.epoch for block in blocks):  # Former validators must prove nothing new.
-            raise PeerFault("a chain segment has a block of a later epoch than its certificate", code="bad_chain")
+        # Validators that an epoch change or a restart has replaced must prove nothing new.
+        if any(block.header.epoch > certificate.epoch or block.header.view > certificate.view for block in blocks):
+            raise PeerFault("a chain segment has a block that is later than its certificate", code="bad_chain")
         if any(self._host.genesis.excludes(block.header) for block in blocks):
             raise PeerFault(
                 "the peer sent a chain segment that a network restart has abandoned", code="abandoned_block"
