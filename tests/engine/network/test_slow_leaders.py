@@ -125,6 +125,17 @@ def test_a_leader_that_delays_its_batches_is_skipped_until_it_recovers():
     assert not any(each.is_skipped for subject in validators for each in reports(validators, subject))
 
 
+def test_a_leader_that_delays_its_batches_is_skipped_though_some_of_its_blocks_need_no_fetch():
+    trial, validators = start()
+    receivers = delay_batches(trial, validators[3], 300)
+    trade(trial, 2, rate=50)
+    assert all(each.missed_turns for each in reports(validators, validators[3]))
+    assert trade(trial, 0.5, rate=50) < 120
+    receivers.clear()
+    trade(trial, 20, rate=1)
+    assert not any(each.is_skipped for each in reports(validators, validators[3]))
+
+
 def test_the_transfer_time_of_fetched_batches_is_excused(monkeypatch):
     monkeypatch.setattr(routes, "_MIN_UPLINK_BYTES_PER_MS", 4)  # As if they were a thousand times as large.
     trial, validators = start()

@@ -797,13 +797,14 @@ class Simplex(Engine):
     def _rate_turn(self, held: Round | None, *, is_nullified: bool) -> None:
         """[D] Rate the leader of the view that is ending."""
         began_ms = self._view_began_ms()
-        proposed_ms, batch_delay_ms = self._now_ms, 0
+        proposed_ms, batch_delay_ms, is_given_up = self._now_ms, 0, False
         if held is not None and held.proposal is not None:
             proposed_ms, batch_delay_ms = held.proposed_ms, held.batch_delay_ms
             # A node that holds the batches sees the others' wait only by their nullify votes.
             weight, found = held.tally.verified_weight(VoteKind.NULLIFY, ZERO_HASH, self._max_faulty_weight + 1)
             self._out.extend(found)
-            if held.proposal.block.digests and (is_nullified or weight > self._max_faulty_weight):
+            is_given_up = is_nullified or weight > self._max_faulty_weight
+            if held.proposal.block.digests and is_given_up:
                 batch_delay_ms = self._now_ms - max(began_ms, proposed_ms)
                 self._sent_to_collector_ms = None  # That wait is not the next leader's fault.
         self.leaders.on_turn_ended(
@@ -814,6 +815,7 @@ class Simplex(Engine):
             is_nullified=is_nullified,
             was_idle=began_ms > self._entered_ms,
             batch_delay_ms=batch_delay_ms,
+            is_given_up=is_given_up,
         )
 
     def _drop_unlinked(self, view: int) -> None:

@@ -146,8 +146,13 @@ class LeaderRatings:
         is_nullified: bool,
         was_idle: bool,
         batch_delay_ms: int = 0,
+        is_given_up: bool = False,
     ) -> None:
-        """Rate a turn. If this node ``was_idle`` in it, the leader may have had work for longer than ``delay_ms``."""
+        """Rate a turn. If this node ``was_idle`` in it, the leader may have had work for longer than ``delay_ms``.
+
+        ``is_given_up`` means that more than f voted to nullify it. A node that held the batches must then join them at
+        once, or the turns that need no fetch would cancel its points.
+        """
         if self.pace_ms is None:
             return
         record = self._records[leader]
@@ -155,7 +160,7 @@ class LeaderRatings:
         if record.has_slow_batches and not is_nullified:
             delay_ms = max(delay_ms, batch_delay_ms)
         is_late = leader != self._seat and self._is_late(leader, delay_ms)
-        if is_nullified and is_late:
+        if is_late and (is_nullified or (is_given_up and record.has_slow_batches)):
             record.points = _MAX_POINTS
         elif is_nullified or is_late:
             record.points = min(_MAX_POINTS, record.points + _LATE_POINTS)
