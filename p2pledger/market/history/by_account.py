@@ -50,7 +50,7 @@ from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, History
 
-__all__ = ["first_history", "history_of", "stream_first_history"]
+__all__ = ["first_history", "history_of"]
 
 _MOVEMENT: Final = 0
 _REPLAY, _INSTRUCTIONS, _SHARED = map(int, (Table.REPLAY, Table.INSTRUCTIONS, Table.SHARED))
