@@ -33,6 +33,7 @@ The core validates the same rows (``native/market/holders.c``): keep both in syn
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
@@ -398,26 +399,24 @@ def miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
 
 def _miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
     found: list[tuple[bytes, bytes, str, int, int]] = []
-    kept: dict[bytes, dict[bytes, HolderSum]] = {}
-    for key, row in books.rows(HolderSum):
-        kept.setdefault(key[:16], {})[key[16:]] = row
+    kept = Counter(key[:16] for key, _ in books.rows(HolderSum))
     for asset in counted_assets(books):
-        sums, expected = kept.pop(asset, {}), recount(books, asset)
-        count = sums.pop(NOBODY, _NOTHING)
-        for holder in sorted(sums.keys() | expected.keys()):
-            has, says = expected.get(holder, 0), sums.get(holder, _NOTHING).amount
-            if has != says:
-                found.append((asset, holder, "the sum of a holder is not what its accounts hold", has, says))
-        coming = sum(_is_coming(row) for row in sums.values())
+        del kept[asset]
+        expected, count = recount(books, asset), holder_count(books, asset)
+        holders, coming, wrong = len(expected), 0, []
+        for key, row in books.rows(HolderSum, asset, after=asset + NOBODY):
+            coming += _is_coming(row)
+            if (has := expected.pop(key[16:], 0)) != row.amount:
+                wrong.append((key[16:], has, row.amount))
+        for holder, has, says in sorted([*wrong, *((holder, has, 0) for holder, has in expected.items() if has)]):
+            found.append((asset, holder, "the sum of a holder is not what its accounts hold", has, says))
         for what, number, says in (
-            ("the number of holders is not how many hold", len(expected), count.amount),
+            ("the number of holders is not how many hold", holders, count.amount),
             ("the number of holders to be is not how many are promised units", coming, count.promised),
         ):
             if number != says:
                 found.append((asset, NOBODY, what, number, says))
         if not is_counted(books, asset):
             found.append((asset, NOBODY, "a counted asset has no flag", 1, 0))
-    found += [
-        (asset, NOBODY, "holders of an asset without rules are counted", 0, len(sums)) for asset, sums in kept.items()
-    ]
+    found += [(asset, NOBODY, "holders of an asset without rules are counted", 0, rows) for asset, rows in kept.items()]
     return found

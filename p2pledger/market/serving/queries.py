@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
+from itertools import chain
 from typing import Final, NamedTuple, Protocol
 
 from p2pledger.engine.application import FinalState, NoAnswer, QueryEffort
@@ -308,9 +309,9 @@ def _supply(height: int, version: Readable, root: bytes) -> answers.SupplyAnswer
     holdings = ((key, Holding.decode(row)) for key, row in ledger.rows(version, Table.HOLDINGS))
     held = _sums((key, holding.free, holding.locked) for key, holding in holdings)
     locks = _sums(
-        (
-            *((key, Lock.decode(row).amount, 0) for key, row in ledger.rows(version, Table.LOCKS)),
-            *((key, Encumbrance.decode(row).amount, 0) for key, row in ledger.rows(version, Table.ENCUMBRANCES)),
+        chain(
+            ((key, Lock.decode(row).amount, 0) for key, row in ledger.rows(version, Table.LOCKS)),
+            ((key, Encumbrance.decode(row).amount, 0) for key, row in ledger.rows(version, Table.ENCUMBRANCES)),
         )
     )
     lines = []

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from heapq import merge
+from itertools import groupby
+
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.queries import assets, rows
 from p2pledger.engine.ledger.tables import (
@@ -42,23 +46,24 @@ def check_conservation(version: Readable) -> list[Finding]:
     """
     findings: list[Finding] = []
     held: dict[bytes, int] = {}
-    locked: dict[bytes, int] = {}
-    for key, row in rows(version, Table.LOCKS):
-        locked[key[:48]] = locked.get(key[:48], 0) + Lock.decode(row).amount
-    for key, row in rows(version, Table.ENCUMBRANCES):
-        locked[key[:48]] = locked.get(key[:48], 0) + Encumbrance.decode(row).amount
-    for key, row in rows(version, Table.HOLDINGS):
-        holding = Holding.decode(row)
-        held[asset_of(key)] = held.get(asset_of(key), 0) + holding.total
-        expected = locked.pop(key, 0)
-        if expected != holding.locked:
-            findings.append(
-                Finding(
-                    asset_of(key), key[16:], "locked is not the sum of locks and encumbrances", expected, holding.locked
-                )
-            )
-    for key, amount in locked.items():
-        findings.append(Finding(asset_of(key), key[16:], "locks without a holding", 0, amount))
+    # The three tables sort by holding, and a holding's key is a prefix of the keys of its locks.
+    in_order: Iterable[tuple[bytes, Holding | int]] = merge(
+        ((key, Holding.decode(row)) for key, row in rows(version, Table.HOLDINGS)),
+        ((key, Lock.decode(row).amount) for key, row in rows(version, Table.LOCKS)),
+        ((key, Encumbrance.decode(row).amount) for key, row in rows(version, Table.ENCUMBRANCES)),
+    )
+    for key, group in groupby(in_order, lambda each: each[0][:48]):
+        asset, holding, locked = asset_of(key), None, 0
+        for _, part in group:
+            if isinstance(part, Holding):
+                holding, held[asset] = part, held.get(asset, 0) + part.total
+            else:
+                locked += part
+        if holding is None:
+            findings.append(Finding(asset, key[16:], "locks without a holding", 0, locked))
+        elif locked != holding.locked:
+            what = "locked is not the sum of locks and encumbrances"
+            findings.append(Finding(asset, key[16:], what, locked, holding.locked))
     flows: dict[bytes, Flow] = {key: Flow.decode(row) for key, row in rows(version, Table.FLOWS)}
     for asset, entry in assets(version):
         total, flow = held.pop(asset, 0), flows.get(asset, Flow())

@@ -1,0 +1,31 @@
+"""Anybody may ask a node for the supply, so its memory must not follow the number of holdings."""
+
+import tracemalloc
+
+from p2pledger import core
+from p2pledger.engine.ledger import queries
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Holding, Lock, Table
+from p2pledger.market.serving.queries import _supply
+from p2pledger.primitives.names import asset_id
+
+
+def peak_bytes(holders):
+    with core.empty_state(KEY_WIDTHS).branch() as branch:
+        for number in range(holders):
+            key = asset_id("BOND@CSD") + number.to_bytes(32, "big")
+            branch.put(Table.HOLDINGS, key, Holding(1, 2).encode())
+            branch.put(Table.LOCKS, key + bytes(32), Lock(2).encode())
+        state = branch.commit()
+    tracemalloc.start()
+    try:
+        [finding] = _supply(1, state, state.root()).findings
+        assert finding.endswith(f"unknown asset (expected 0, found {3 * holders})")
+        return tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+
+def test_locks_are_checked_in_constant_memory(monkeypatch):
+    monkeypatch.setattr(queries, "_PAGE_ROWS", 20)
+    peak_bytes(100)
+    assert peak_bytes(2_000) < 50_000
