@@ -13,6 +13,7 @@ contacts.json   the validators' addresses; only in an institution's node
 original, voted_view    distinguish the original files of an institution's validator from a copy
 ended_chain, later_vote    stop the node from voting, after a restart report or a vote that its log lacks
 votes.db-records    the newest votes and blocks; present while the node runs, and after a crash
+votes.db-newest     a list of the last votes, which reveals an overwritten votes.db; present likewise
 scrub.json    the progress and findings of the integrity check
 damaged-N/    damaged files that the node has replaced, and keeps
 chain.db-rebuild, damage_report    ask the node to rebuild chain.db at its next start, or to check a block

@@ -25,6 +25,7 @@ from p2pledger.engine.storage.database import CHAIN, LOGGING_FORMAT, Connection,
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.group_commit import GroupWriter, without_superseded, write_votes
+from p2pledger.engine.storage.newest_votes import NEWEST_VOTES_FILE, lacks_listed_votes
 from p2pledger.engine.storage.pruning import clear_logging_format
 from p2pledger.engine.storage.record_log import (
     PAGE_BYTES,
@@ -55,8 +56,8 @@ def inspect_log(directory: Path, votes: Connection) -> LogTail:
         if is_needed and not log.log_id:
             raise damaged_log_error("its header or its size is corrupt")
         highest, is_named = log.highest_sequence(), log.log_id == cursor.log_id
-        entries = list(log.entries_after(cursor)) if is_needed else []
-    last = cursor.sequence + len(entries)
+        entries = list(log.entries_after(cursor)) if log.log_id else []
+    last = cursor.sequence + (len(entries) if is_needed else 0)
     if is_needed and is_named:
         if highest > last + 1:
             raise damaged_log_error(f"entry {last + 1} cannot be read, and entry {highest} was written after it")
@@ -64,8 +65,8 @@ def inspect_log(directory: Path, votes: Connection) -> LogTail:
             return LogTail(entries, note=f"The last write to {LOG_FILE} was interrupted and is rolled back")
         if highest == last or cursor.offset == PAGE_BYTES:
             return LogTail(entries)
-    # A recovery that was cut short leaves the named log, which may end with a torn entry.
-    elif highest > (last + 1 if is_named else last) and votes.meta("may_vote") == b"\x01":
+    # A recovery that was cut short leaves the named log, which may end with a torn entry, but no intact one.
+    elif highest > (last + 1 if is_named and not entries else last) and votes.meta("may_vote") == b"\x01":
         raise DamagedStore(
             f"{VOTES_FILE} is older than {LOG_FILE}",
             where=VOTES_FILE,
@@ -93,7 +94,11 @@ def recover_log(directory: Path, chain: Connection, votes: Connection) -> list[s
             if tail.is_lost:
                 votes.set_meta("may_vote", b"\x00")
             clear_logging_format(votes)
+    if votes.meta("may_vote") == b"\x01" and lacks_listed_votes(votes):
+        votes.set_meta("may_vote", b"\x00")
+        notes.append(f"{VOTES_FILE} lacks votes that it held while the node ran")
     with translate_errors(LOG_FILE):
+        (directory / NEWEST_VOTES_FILE).unlink(missing_ok=True)
         remove_durably(directory / LOG_FILE)
     return [note for note in notes if note]
 

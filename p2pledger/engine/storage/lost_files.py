@@ -1,4 +1,4 @@
-"""Notices that a file of an open store was deleted or replaced.
+"""Notices that a file of an open store was deleted, replaced or overwritten.
 
 Writes to such a file still succeed, but no restart would find them. So the store fails, as after an error of the disk,
 and the next start applies its usual rules to the remaining files. An open ``chain.db`` may be the network's only copy,
@@ -8,14 +8,17 @@ so it is saved before it is closed, and then put back.
 from __future__ import annotations
 
 import shutil
-from contextlib import suppress
+import sqlite3
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
 from p2pledger.engine.storage.database import CHAIN, Connection, remove_orphan_wal, translate_errors
-from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import sync_directory
-from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, VOTES_FILE
+from p2pledger.engine.storage.newest_votes import NewestVotes
+from p2pledger.engine.storage.record_log import Cursor
+from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, META, VOTES_FILE
 from p2pledger.primitives.errors import P2PLedgerError
 
 _WATCHED_FILES: Final = (VOTES_FILE, CHAIN_FILE, f"{VOTES_FILE}-wal", f"{CHAIN_FILE}-wal", LOG_FILE)
@@ -28,14 +31,62 @@ def _inode(path: Path) -> int | None:
     return None
 
 
+def _checkpointed_sequence(path: Path) -> int | None:
+    """Return the cursor's sequence number in a database without its WAL; -1 if the file is no database.
+
+    Return None if it is unknown, as after a checkpoint that a reader has cut short. Only SQLite may open the file,
+    because closing any other descriptor would drop this process's locks.
+    """
+    try:
+        with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro&immutable=1", uri=True)) as file:
+            if file.execute("PRAGMA page_count").fetchone() == (0,):
+                return -1
+            row = file.execute(f"{META.select}WHERE name = 'log'").fetchone()
+    except (sqlite3.Error, UnicodeDecodeError) as error:
+        return -1 if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_NOTADB else None
+    return 0 if row is None else Cursor.decode(row[1]).sequence if META.is_intact(row) else None
+
+
+def _is_truncated(database: Connection) -> bool:
+    """Return whether a database and its WAL together are too short for the pages in use."""
+    pragmas = "pragma_page_count, pragma_freelist_count, pragma_page_size"
+    try:
+        used_bytes: int = database.rows(f"SELECT (page_count - freelist_count) * page_size FROM {pragmas}")[0][0]
+        # The WAL comes first, since another process may checkpoint it meanwhile.
+        return Path(f"{database.path}-wal").stat().st_size + database.path.stat().st_size < used_bytes
+    except (OSError, DamagedStore) as error:
+        return isinstance(error, DamagedStore)
+
+
 class FileWatch:
     """Remembers the inodes of a store's files. They are open, so no new file can have the same."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, chain: Connection, votes: Connection) -> None:
+        self._chain, directory = chain, chain.path.parent
+        self.newest_votes = NewestVotes(votes)
+        self._sequences = {directory / name: 0 for name in (VOTES_FILE, CHAIN_FILE)}
+        self.overwritten_files()
         self._inodes = {directory / name: _inode(directory / name) for name in _WATCHED_FILES}
 
     def lost_files(self) -> list[str]:
         return [path.name for path, inode in self._inodes.items() if _inode(path) != inode]
+
+    def overwritten_files(self) -> list[str]:
+        """Return the databases that were emptied or set back in place. The caller holds the store's write lock."""
+        found = set()
+        for path, before in self._sequences.items():
+            if (sequence := _checkpointed_sequence(path)) is not None:
+                self._sequences[path] = max(before, sequence)
+                if sequence < before:
+                    found.add(path.name)
+        if _is_truncated(self._chain):
+            found.add(CHAIN_FILE)
+        try:
+            if not self.newest_votes.are_stored():
+                found.add(VOTES_FILE)
+        except DamagedStore:
+            found.add(VOTES_FILE)
+        return sorted(found)
 
 
 def _checkpoint(database: Connection) -> bool:

@@ -96,7 +96,11 @@ class Cursor(NamedTuple):
     def load_from(cls, file: Connection) -> Cursor:
         """Return the position up to which a database has stored the log."""
         data = file.meta("log")
-        return cls() if data is None else cls(*_CURSOR.unpack(data))
+        return cls() if data is None else cls.decode(data)
+
+    @classmethod
+    def decode(cls, data: bytes) -> Cursor:
+        return cls(*_CURSOR.unpack(data))
 
     def store_in(self, file: Connection) -> None:
         """Save the cursor in a database, in the caller's transaction."""

@@ -24,6 +24,7 @@ from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.group_commit import GroupWriter, conflicting_vote_error, without_superseded, write_votes
 from p2pledger.engine.storage.lost_files import FileWatch, rescue_chain, rescue_votes
+from p2pledger.engine.storage.newest_votes import NEWEST_VOTES_FILE
 from p2pledger.engine.storage.pruning import clear_logging_format
 from p2pledger.engine.storage.record_log import Cursor, LogWriter, encode_records
 from p2pledger.engine.storage.tables import BLOCKS, CHAIN_FILE, FINALS, LOG_FILE, OPEN_BLOCKS, from_u64
@@ -130,7 +131,7 @@ class Writer:
                 self._votes.run(f"PRAGMA user_version = {LOGGING_FORMAT}")
             [(newest,)] = self._votes.rows("SELECT max(view) FROM votes")
             self._recent_votes, self._recent_view = {}, 0 if newest is None else from_u64(newest) + 1
-            self._watch = FileWatch(self._chain.path.parent)
+            self._watch = FileWatch(self._chain, self._votes)
 
     @property
     def is_watching(self) -> bool:
@@ -140,12 +141,22 @@ class Writer:
     def require_files(self) -> None:
         self._require_no_lost_file()
         with self._record_failure():
-            if self._log is None or self._watch is None or not (lost := self._watch.lost_files()):
+            if not (lost := self._find_lost_files()):
                 return
             if lost == [LOG_FILE]:  # Its records are still in memory, so no vote is lost.
                 self._stop_log()
         with self._write_lock, self._record_failure():
             raise rescue_votes(self._votes, lost)
+
+    def _find_lost_files(self) -> list[str]:
+        with self._write_lock:
+            if self._log is None or self._watch is None:
+                return []
+            lost = self._watch.lost_files()
+            overwritten = [name for name in self._watch.overwritten_files() if name not in lost]
+            if CHAIN_FILE in overwritten:  # It is now a mix of old and new pages.
+                request_rebuild(self._directory, "it was overwritten while the node ran")
+            return lost + overwritten
 
     def stop_log(self) -> None:
         with suppress(StorageFailed):  # The log must stay if a database is lost. The transfer reports the failure.
@@ -165,6 +176,7 @@ class Writer:
             with self._votes.transaction():
                 clear_logging_format(self._votes)
             with translate_errors(LOG_FILE):
+                (self._directory / NEWEST_VOTES_FILE).unlink(missing_ok=True)
                 remove_durably(self._directory / LOG_FILE)
 
     def close(self) -> None:
@@ -313,6 +325,8 @@ class Writer:
                 self._votes.rollback()
                 self.group_writer.reset()
                 raise
+        if votes and self._watch is not None:
+            self._watch.newest_votes.add(votes)
         if backlog:
             del self._backlog[: len(backlog)]
             self._cursor = backlog[-1][0]

@@ -2,13 +2,15 @@
 
 import shutil
 import sqlite3
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
 
-from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.store import newest_block_of
-from tests.engine.storage.workload import Chain, missing, open_store
+from tests.engine.storage.workload import NOTARISE, Chain, make_batch, missing, open_store, vote
 
 
 def fill(store):
@@ -76,3 +78,66 @@ def test_without_both_logs_of_its_votes_a_store_may_not_vote(tmp_path):
         with open_store(tmp_path) as reopened:
             assert not reopened.has_complete_vote_log
     assert "node rekey" in raised.value.hint
+
+
+def checkpoint(path):
+    with closing(sqlite3.connect(path)) as database:
+        database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+
+
+@pytest.mark.parametrize("name", ["votes.db", "chain.db"])
+@pytest.mark.parametrize("command", ["cp older {}", ": > {}", "echo text > {}", "truncate -s 8192 {}"])
+def test_a_database_that_is_overwritten_in_place_is_noticed(tmp_path, name, command):
+    open_store(tmp_path).close()
+    shutil.copy(tmp_path / name, tmp_path / "older")
+    with open_store(tmp_path) as store:
+        fill(store)
+        checkpoint(tmp_path / name)
+        (tmp_path / name).touch()
+        store.require_files()
+        subprocess.run(["sh", "-c", command.format(name)], cwd=tmp_path, check=True)
+        with pytest.raises(StorageFailed) as raised:
+            store.require_files()
+    assert (raised.value.code, raised.value.where) == ("file_lost", name)
+
+
+def test_the_check_keeps_the_locks_of_the_databases(tmp_path):
+    """Otherwise a reader would delete the WAL as it closes."""
+    read = "import sqlite3; file = sqlite3.connect('chain.db'); file.execute('PRAGMA user_version'); file.close()"
+    with open_store(tmp_path) as store:
+        fill(store)
+        store.require_files()
+        subprocess.run([sys.executable, "-c", read], cwd=tmp_path, check=True)
+        assert (tmp_path / "chain.db-wal").exists()
+
+
+@pytest.mark.parametrize(("command", "may_vote"), [("true", True), ("cp older node/votes.db", False)])
+def test_votes_that_are_overwritten_just_before_a_crash_are_missed_at_the_start(tmp_path, command, may_vote):
+    """The WAL holds the current cursor, so the older file seems to have the whole record log."""
+    open_store(node := tmp_path / "node").close()
+    with open_store(node) as store:
+        store.start_log()
+        checkpoint(node / "votes.db")
+        subprocess.run(["cp", node / "votes.db", tmp_path / "older"], check=True)
+        for record in vote(NOTARISE, 1, bytes(32)), make_batch(1, 10):
+            checkpoint(node / "votes.db")
+            store.append([record])
+            store.transfer_log()
+        subprocess.run(["sh", "-c", f"{command} && cp -r node crashed"], cwd=tmp_path, check=True)
+    for _ in range(2):
+        with open_store(tmp_path / "crashed") as reopened:
+            assert reopened.may_vote == may_vote
+
+
+def test_an_older_format_under_the_current_wal_does_not_hide_a_logged_vote(tmp_path):
+    open_store(node := tmp_path / "node").close()
+    shutil.copy(node / "votes.db", tmp_path / "older")
+    with open_store(node) as store:
+        store.start_log()
+        checkpoint(node / "votes.db")
+        store.append([make_batch(1, 10)])
+        store.transfer_log()
+        store.append([vote(NOTARISE, 1, bytes(32))])
+        subprocess.run(["sh", "-c", "cp -r node crashed && cp older crashed/votes.db"], cwd=tmp_path, check=True)
+    with pytest.raises(DamagedStore, match="is older than"):
+        open_store(tmp_path / "crashed")
