@@ -20,6 +20,9 @@ from p2pledger.primitives.responses.releases import RELEASE_QUERY, NodeRelease
 REQUEST_ID: Final = 2**62 - 1
 """The query's request number, between those of ``gaps.py`` and of ``freshness.py``."""
 _OVERDUE_MS: Final = 4_000
+_RECOVERY_MS: Final = 5_000
+_CATCHING_UP_BLOCKS: Final = 32
+"""The lag from which a peer counts as catching up. A slow disk alone keeps it some blocks behind."""
 
 
 class PeerReports(PeerProtocol):
@@ -51,6 +54,7 @@ class PeerReports(PeerProtocol):
         """
         if answer.request != REQUEST_ID or REQUEST_ID not in session.questions:
             return False
+        height = self._host.node.final_height if self._is_overdue(session) else session.release_asked_height
         session.questions.remove(REQUEST_ID)
         told = (
             NodeRelease.from_wire_version(session.identity.wire_version)
@@ -60,16 +64,28 @@ class PeerReports(PeerProtocol):
         session.release = told
         if told.time_ms is not None:
             session.clock_offsets_ms = told.time_ms - self._host.now_ms, told.time_ms - session.release_asked_ms
-            lag_blocks = max(0, session.release_asked_height - session.final_height)
+            lag_blocks = max(0, height - session.final_height)
+            if session.last_report and session.last_report[1] >= _CATCHING_UP_BLOCKS:
+                session.lagging_until_ms = self._host.now_ms + _RECOVERY_MS
             session.last_report = self._host.now_ms - session.release_asked_ms, lag_blocks
         return True
 
     def round_trip_and_lag(self, session: PeerSession) -> tuple[int, int] | None:
         """Return a peer's round trip in milliseconds and its lag in blocks. Both grow while its answer is overdue."""
         waited_ms = self._host.now_ms - session.release_asked_ms
-        if REQUEST_ID in session.questions and waited_ms > _OVERDUE_MS:
+        if self._is_overdue(session):
             return waited_ms, max(0, self._host.node.final_height - session.final_height)
         return session.last_report
+
+    def is_catching_up(self, session: PeerSession, *, is_voting: bool) -> bool:
+        """Return whether a validator lacks many final blocks, or just did, and still answers or votes."""
+        if self._is_overdue(session) and not is_voting:
+            return False
+        _, lag_blocks = self.round_trip_and_lag(session) or (0, 0)
+        return lag_blocks >= _CATCHING_UP_BLOCKS or self._host.now_ms < session.lagging_until_ms
+
+    def _is_overdue(self, session: PeerSession) -> bool:
+        return REQUEST_ID in session.questions and self._host.now_ms - session.release_asked_ms > _OVERDUE_MS
 
     def clock_offset_ms(self, session: PeerSession) -> int | None:
         """Return by how much a peer's clock is certainly ahead of this machine's; negative if it is behind.

@@ -55,6 +55,8 @@ class PeerSession:
     """The member that the session submits for, from its first submission on (``node/fairness.py``)."""
     pacer: RequestPacer = field(default_factory=RequestPacer)
     release_asked_height: int = 0
+    lagging_until_ms: int = 0
+    """Until then the peer counts as catching up, since it needs some turns to regain its rating."""
     last_report: tuple[int, int] | None = None
     """The round trip in milliseconds and the lag in blocks, at the last answer to ``release``."""
     distance_ms: int | None = None

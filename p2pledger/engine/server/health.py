@@ -114,7 +114,7 @@ class Monitor:
             clock_problem=clock_problem,
             connected=self._connected_peers(),
             latencies=self._latencies(),
-            performance=self._peer_performance(),
+            performance=self._peer_performance(state),
         )
 
     def _ledger_ahead_ms(self) -> int:
@@ -136,7 +136,7 @@ class Monitor:
         ]
         return tuple(sorted(lines, key=lambda line: (line.name, line.key)))
 
-    def _peer_performance(self) -> tuple[PeerPerformance, ...]:
+    def _peer_performance(self, state: str) -> tuple[PeerPerformance, ...]:
         """Return the validators, this node included, and the other connected nodes. Only validators report heights."""
         peer, leaders, lines = self._peer, self._peer.node.leader_reports, []
         seats = {seat.key: seat.name for seat in peer.node.validators.members}
@@ -145,8 +145,16 @@ class Monitor:
             report = peer.reports.round_trip_and_lag(peer.nodes[key]) if key in peer.nodes else None
             lag_blocks = report[1] if report and is_probed and key in seats else None
             turns = (leaders[key].missed_turns, leaders[key].reason) if key in leaders else (None, "")
+            if turns[1] and self._is_catching_up(key, turns[1], state):  # Late or missing votes are only the symptom.
+                turns = leaders[key].missed_turns, "lagging"
             lines.append(PeerPerformance(name, key.hex(), 1_000 * report[0] if report else None, lag_blocks, *turns))
         return tuple(sorted(lines, key=lambda line: (line.name, line.key)))
+
+    def _is_catching_up(self, key: bytes, reason: str, own_state: str) -> bool:
+        if key == self._peer.node.keypair.public_key:
+            return own_state == "catching_up"
+        session = self._peer.nodes.get(key)
+        return session is not None and self._peer.reports.is_catching_up(session, is_voting=reason != "not_voting")
 
     def _determine_state(
         self, heard: set[bytes], unheard: tuple[str, ...], network_height: int, silence: SilentPeers
@@ -179,6 +187,8 @@ class Monitor:
             return "stalled", f"work is waiting, and no block has become final since height {height:,}"
         if silence.reason == "behind" and not silence.has_new_session:
             return "catching_up", f"a quorum knows of blocks above height {height:,} that are not final here"
+        if not is_alone and self.heartbeat.is_unconfirmed_after_pause:
+            return "catching_up", "its process was paused, and no quorum has confirmed its height since"
         if self._config.read_only:
             return "following", "it checks every block, accepts no submissions and never votes"
         if genesis.engine in QUORUM_ENGINES and not has_seat:

@@ -3,12 +3,15 @@
 The node probes its peers every five seconds (``network/freshness.py``). A peer is *silent* if it has answered no probe
 since the last heartbeat that is at least 15 s old. That age is measured by the monotonic clock, so a clock jump makes
 no peer look silent.
+
+It also notices that this process was paused. Until a quorum confirms the node again, its own height proves nothing.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -30,6 +33,9 @@ A relayed probe is expensive, because it makes every other node probe too.
 _RELAYED_PROBES: Final = 4
 """The number of probes in a heartbeat when messages are relayed. Each probe moves confirmations one more hop."""
 _HOP_DELAY_S: Final = 0.2
+_TICK_S: Final = 0.5
+_MIN_PAUSE_S: Final = 1.5
+"""The gap between two ticks from which the process counts as paused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +66,28 @@ class Heartbeat:
     def __init__(self, peer: ReadOnlyPeer) -> None:
         self._peer = peer
         self._probes: deque[_ProbeRecord] = deque()
+        self._ticked_s, self._resumed_ms = inf, -inf
+
+    @property
+    def is_unconfirmed_after_pause(self) -> bool:
+        """Whether the process was paused since a quorum last confirmed it. A query may precede the overdue tick."""
+        return self._is_tick_overdue or self._peer.freshness.confirmed_ms < self._resumed_ms
+
+    @property
+    def _is_tick_overdue(self) -> bool:
+        return trio.current_time() - self._ticked_s > _MIN_PAUSE_S
+
+    async def watch_for_pauses(self, probe: Callable[[], Awaitable[None]], now_ms: Callable[[], int]) -> None:
+        """After each pause, probe until the node is confirmed or ``silent_peers`` can explain why it is not."""
+        while True:
+            if self._is_tick_overdue:
+                self._resumed_ms = now_ms()
+            elif now_ms() - self._resumed_ms > 1_000 * (SILENCE_TIMEOUT_S + HEARTBEAT_INTERVAL_S):
+                self._resumed_ms = -inf
+            self._ticked_s = trio.current_time()
+            if self.is_unconfirmed_after_pause:
+                await probe()
+            await trio.sleep(_TICK_S)
 
     async def run(self, probe: Callable[[], Awaitable[None]], now_ms: Callable[[], int]) -> None:
         """Probe the peers until cancelled.

@@ -132,6 +132,7 @@ class OperatorServices:
         server.health = self._monitor.health
         server.watch_refusals(self._monitor.note_refusal)
         nursery.start_soon(self._monitor.heartbeat.run, server.probe_freshness, server.steady_ms)
+        nursery.start_soon(self._monitor.heartbeat.watch_for_pauses, server.probe_freshness, server.steady_ms)
         nursery.start_soon(self._monitor.watch_for_stalls)
         nursery.start_soon(log_usage, self._config.directory, lambda: self._peer.final_version, self._journal)
         if self._config.metrics:

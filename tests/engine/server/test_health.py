@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from trio.testing import MockClock
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.network.effects import ProbeWanted
@@ -81,4 +81,25 @@ async def test_an_idle_node_notices_a_hung_quorum(engine: str, degree: int, auto
         if engine != "dpos":  # There this room would have to deliver the blocks that were sent meanwhile.
             network.down.clear()
             assert await after(3) == ("voting", ())
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_paused_node_is_not_healthy_until_a_quorum_confirms_it(mock_clock: MockClock) -> None:
+    network = SmallNetwork()
+    network.run(10)
+    monitor = Monitor(network.peers[0], ServerConfig(Path(), "v0"), may_vote=True, least_height=0)
+
+    async def probe() -> None:
+        network.step(0, ProbeWanted())
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(monitor.heartbeat.watch_for_pauses, probe, lambda: network.now_ms)
+        await wait_all_tasks_blocked()
+        assert monitor.health().state == "voting"
+        mock_clock.jump(3)
+        assert monitor.health().state == "catching_up"
+        await wait_all_tasks_blocked()
+        assert monitor.health().state == "catching_up"
+        network.run(100)
+        assert monitor.health().state == "voting"
         nursery.cancel_scope.cancel()

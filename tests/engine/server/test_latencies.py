@@ -7,6 +7,7 @@ import pytest
 
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.engine.network import peer_reports
 from p2pledger.engine.network.effects import ProbeWanted
 from p2pledger.engine.rpc.health import StageLatency
 from p2pledger.engine.server.health import Monitor
@@ -14,6 +15,7 @@ from p2pledger.engine.server.latencies import Histogram
 from p2pledger.engine.server.monitoring import Metrics, Probe
 from p2pledger.engine.storage.store import Store
 from p2pledger.oversight.verification.node_checks import _latency_checks, _peer_check
+from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from tests.engine.network import small_network
 from tests.engine.server.aged_network import FOUNDER, GENESIS, client_of, settle, started
@@ -50,7 +52,7 @@ async def test_a_slow_disk_shows_in_metrics_and_doctor(tmp_path, monkeypatch):
     assert warnings == {"disk sync time": True, "execution time": False, "finality time": False, "signing time": False}
 
 
-async def test_a_hung_validator_shows_by_its_round_trip_lag_and_missed_turns():
+async def test_a_hung_validator_shows_by_its_round_trip_lag_and_missed_turns(monkeypatch):
     network, accounts = small_network.SmallNetwork(), small_network.ACCOUNTS
     network.run(10)
     peer = network.peers[0]
@@ -69,3 +71,11 @@ async def test_a_hung_validator_shows_by_its_round_trip_lag_and_missed_turns():
     [check] = _peer_check({"v0": health})
     assert check["warning"]
     assert check["found"].startswith("v3: skipped as not voting, round trip 14,")
+
+    # Its first answer after the pause shows that it is back, and far behind.
+    monkeypatch.setattr(peer_reports, "_CATCHING_UP_BLOCKS", peer.final_height)
+    monitor = Monitor(peer, ServerConfig(Path(), "v0"), may_vote=True, least_height=0)
+    assert monitor.health().performance[3].skipped_as == "not_voting"
+    answer = network.peers[3].reports.answer(Query(peer_reports.REQUEST_ID, "release", ()))
+    peer.reports.try_handle_answer(peer.nodes[bytes.fromhex(hung.key)], answer)
+    assert [each.skipped_as for each in monitor.health().performance] == ["", "", "", "lagging"]
