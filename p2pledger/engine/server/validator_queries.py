@@ -53,6 +53,12 @@ def with_contacts(config: ServerConfig) -> ServerConfig:
     return replace(config, peers=(*config.peers, *more))
 
 
+def _other_addresses(contacts: Contacts, config: ServerConfig) -> dict[bytes, Address]:
+    """Return the contacts' addresses, except this node's own. Peers pass it on under a former key that has a seat."""
+    own = config.address.replace(".:", ":")
+    return {key: (one.host, one.port) for key, one in contacts.by_key.items() if one.address.replace(".:", ":") != own}
+
+
 async def state_root_after(node: NodeQueries, height: int) -> bytes | None:
     """Return a node's state root after a height; None if it has not reached that height, or has pruned it."""
     status = await node.status()
@@ -155,8 +161,7 @@ class ContactExchange:
             if self._sign_own_contact():
                 asked.clear()
             await self._save()
-            known = {key: (one.host, one.port) for key, one in self.contacts.by_key.items()}
-            known |= self._config.peer_addresses
+            known = _other_addresses(self.contacts, self._config) | dict(self._config.peer_addresses)
             # With seeds a node chooses its neighbours itself.
             set_peers(self._config.peer_addresses if self._config.seeds else known)
             sessions = {one.number: key for key, one in peer.nodes.items() if key in known and one.has_spoken}
