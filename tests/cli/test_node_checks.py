@@ -45,3 +45,22 @@ def test_each_stopped_export_of_a_node_that_prunes_is_reported(tmp_path: Path) -
     assert (check["name"], check["ok"], check["warning"]) == ("exports", True, True)
     assert check["found"] == "the export to stopped is not running, and holds back pruning at height 1,042"
     assert check["advice"].endswith(str(tmp_path / "holds" / "stopped" / "hold.json"))
+
+
+def test_a_lost_file_fails_until_the_node_has_run_again(tmp_path: Path) -> None:
+    configure(tmp_path)
+    (votes := tmp_path / "votes.db").touch()
+    with closing(Journal(tmp_path / "node.log", level="warning")) as journal:
+        journal.write("critical", "stopped", (("code", "file_lost"), ("sentence", "the node lost chain.db")))
+    [check] = node_checks(tmp_path)
+    assert (check["name"], check["ok"]) == ("storage stop", False)
+    assert check["found"].endswith("file_lost: the node lost chain.db")
+    os.utime(votes, (0, votes.stat().st_mtime + 60))
+    assert node_checks(tmp_path) == []
+
+
+def test_truncated_contacts_are_reported(tmp_path: Path) -> None:
+    configure(tmp_path)
+    for text in "", '{"schema": "p2pl':
+        (tmp_path / "contacts.json").write_text(text)
+        assert [(check["name"], check["warning"]) for check in node_checks(tmp_path)] == [("contacts", True)]

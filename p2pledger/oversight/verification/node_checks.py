@@ -12,11 +12,13 @@ import trio
 from p2pledger.client.access.directory import is_institution
 from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
 from p2pledger.engine.directory.config import INDEX_FOLDER, LOG_FILE, SNAPSHOTS_FOLDER, load_config
+from p2pledger.engine.directory.contacts import CONTACTS_FILE, Contacts
 from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Health, PeerPerformance
 from p2pledger.engine.server.journal import last_message, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.scrubbing import REPAIR_HINT, SCRUB_FILE, Progress
 from p2pledger.engine.storage.errors import DirectoryInUse, SnapshotFailed
+from p2pledger.engine.storage.files import VOTES_FILE
 from p2pledger.engine.storage.holds import Hold, holds_in
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.oversight.verification.headroom import node_folders
@@ -24,6 +26,9 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.display import escape_invisible
 
 _FAILING: Final = (NO_ANSWER, "connecting", "stalled")
+_STORAGE_STOPS: Final = ("file_lost", "storage_failed", "damaged_store", "old_vote_log")
+_STORAGE_ADVICE: Final = "find the cause, and start the node again: see 'p2pledger docs storage'"
+_CONTACTS_ADVICE: Final = "the node rebuilds the file at its next start"
 _MAX_SHOWN: Final = 4
 _KEPT: Final = ("damaged-*", f"{INDEX_FOLDER}/damaged-*")
 _SNAPSHOT_ADVICE: Final = "check the disk; until a snapshot succeeds, restarts take longer and pruning cannot advance"
@@ -57,6 +62,11 @@ def node_checks(directory: Path | None) -> list[dict[str, Any]]:
     checks = []
     if stops := [f"{folder.name}: {reason}" for folder in folders if (reason := stop_in_force(folder))]:
         checks.append(_check("safety stop", False, _joined(stops), STOP_HINT))
+    if stops := [f"{folder.name}: {reason}" for folder in folders if (reason := _storage_stop(folder))]:
+        checks.append(_check("storage stop", False, _joined(stops), _STORAGE_ADVICE))
+    paths = [folder / CONTACTS_FILE for folder in folders if Contacts.load_if_intact(folder) is None]
+    if unreadable := [f"{path} cannot be read" for path in paths if path.exists()]:
+        checks.append(_check("contacts", True, _joined(unreadable), _CONTACTS_ADVICE, warning=True))
     progress = {folder.name: Progress.load(folder) for folder in folders}
     if damage := [f"{name}: {one}" for name, scrubbed in progress.items() for one in scrubbed.findings]:
         checks.append(_check("damage", False, _joined(damage), REPAIR_HINT))
@@ -74,6 +84,19 @@ def node_checks(directory: Path | None) -> list[dict[str, Any]]:
         advice = f"start it again; to give it up, delete {_joined([str(hold.path) for hold in idle], ', ')}"
         checks.append(_check("exports", True, _joined(found), advice, warning=True))
     return checks + _health_check(directory, folders)
+
+
+def _storage_stop(folder: Path) -> str:
+    """Return the storage error that ended the node's last run; empty if there is none."""
+    stops = [stop for stop in logged_events(folder / LOG_FILE, "stopped") if stop[1].get("code") in _STORAGE_STOPS]
+    if not stops:
+        return ""
+    stopped_s, line = stops[-1]
+    for name in VOTES_FILE, f"{VOTES_FILE}-records":  # Every run writes them, but not every log level shows a start.
+        with suppress(OSError):
+            if (folder / name).stat().st_mtime > stopped_s + 0.001:  # The log rounds down to milliseconds.
+                return ""
+    return f"{line['code']}: {line.get('sentence', '')}"
 
 
 def _snapshot_failure(folder: Path) -> str:
