@@ -1,6 +1,6 @@
 """Measures the memory of a two-sided trade, and the cost of retiring it (docs/market/retention.md).
 
-    python benchmarks/bench_retention.py [--trades 10000] [--days 24] [--cycle 2]
+    python benchmarks/bench_retention.py [--trades 10000] [--days 24] [--cycle 2] [--rules 7]
 
 Each day has the same number of trades, which settle ``cycle`` days later. Records stay for two days, and identifiers
 for 30. Every day is a business day. Memory is the resident size of this process, which needs Linux; it includes the
@@ -20,6 +20,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.market_world import BOND, CASH, World, account, founded
 from tests.market.trading import TODAY, at, dvp, instruct
 
@@ -60,8 +61,10 @@ def main() -> None:
     parser.add_argument("--trades", type=int, default=10_000, help="Trades of one day.")
     parser.add_argument("--days", type=int, default=24)
     parser.add_argument("--cycle", type=int, default=2, help="Days from trade to settlement.")
+    parser.add_argument("--rules", type=int, default=NEWEST_RULES, help="The rules version, at least 5.")
     options = parser.parse_args()
-    world = founded(retention_days=_RETENTION_DAYS)
+    world = founded(rules_version=options.rules)
+    world.set_parameters(retention_days=_RETENTION_DAYS)
     world.checked = world.witnessed = False
     world.do([Issue(BOND, account("alice"), 10**15), Issue(CASH, account("bob"), 10**17)], "issuer", "icbc")
     enter_trades(world, TODAY, _TRADES_IN_TRANSACTION, 0)

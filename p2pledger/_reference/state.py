@@ -501,13 +501,17 @@ class Branch:
             self._tables_or_none = other._tables_or_none
 
     def sweep(
-        self, table: int, after: bytes, time_ms: int, before_ms: int, budget: int
+        self, table: int, after: bytes, time_ms: int, before_ms: int, budget: int, entries: bytes = b""
     ) -> tuple[int, bytes, int, list[bytes]]:
         """Continue the retention sweep of a table after a key, or from the start if the key is empty.
 
         It stops at a row that needs the Python rules. Return the cost, the last key that is done, the earliest end time
         of a kept row, and the retired leaves. This core leaves all rows to the Python rules.
+
+        With `entries` of the index of settled instructions, it visits their rows instead, and returns the last entry
+        that is done.
         """
+        as_bytes(entries, "entries")
         with self._owned() as tables:
             _, after = tables.check_key(table, after) if after else tables.check_prefix(table, after)
             for name, value in (("time_ms", time_ms), ("before_ms", before_ms), ("budget", budget)):

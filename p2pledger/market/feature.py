@@ -261,12 +261,14 @@ class Retention:
                      until a later pass
     ``is_in_core``   ``Branch.sweep`` visits most of these rows. Reading one costs 1 instead of ``ROW_COST``, and
                      ``retire`` returns its cost in those units
+    ``gate``         the version gate that adds this kind to the sweep
     """
 
     row: type[Row]
     finished_ms: Callable[[Books, bytes, Any], int | None]
     retire: Callable[[Books, BlockContext, bytes, Any], int]
     is_in_core: bool = False
+    gate: Gate = Gate.RETENTION
 
 
 class Stage(Enum):

@@ -7,6 +7,10 @@ The next pass over a kind is due when the period of the earliest row that was ke
 the latest at midnight UTC. So a record leaves within an hour of its time, a kind without finished rows is read once a
 day, and an idle network makes no other blocks for it.
 
+From rules version 7 on, instructions have *ordered* passes, which read them in the order in which they ended and stop
+at the first that is not due. The settled ones come from their index, and the others from ``Cancellation`` rows. The
+whole table is read once, for the cancellations that have no such row, and whenever the index is unusable.
+
 The sweep comes before the scheduled tasks, so a retired row is a row of the parent block's state: nothing can change
 and leave in the same block. It is no task, uses none of their budget, and is never a backlog.
 
@@ -19,9 +23,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cached_property
+from itertools import groupby, islice
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, decode_row
 from p2pledger.engine.ledger.outcome import NOT_SWEPT, Fault, SweepResult
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
@@ -29,14 +35,19 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.conditions.calendars import CalendarRow
-from p2pledger.market.conditions.retired import Horizon, horizon_day
+from p2pledger.market.conditions.retired import Cancellation, Horizon, RetiredIds, horizon_day
 from p2pledger.market.containment import contain, is_compiled
 from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
-from p2pledger.market.features.retention.rows import RetiredRoot, Sighting, Sweep, leaf_of, sighting_key
+from p2pledger.market.features.retention.instructions import are_listed
+from p2pledger.market.features.retention.rows import Bookmark, RetiredRoot, Sighting, Sweep, leaf_of, sighting_key
+from p2pledger.market.features.settlement.indexes import SETTLED_INSTRUCTIONS
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.packed import Page
 from p2pledger.market.reading.days import calendar_of
+from p2pledger.market.reading.indexes import SUBJECT_BYTES, stored_entries
 from p2pledger.primitives.chain.parameters import DEFAULT_WINDOW_DAYS, Parameters
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
@@ -49,9 +60,13 @@ The last row may exceed it.
 _FAULT_COST: Final = BUDGET // 16
 _MIN_INTERVAL_MS: Final = 3_600_000
 _MAX_CALENDARS: Final = 256
+_BATCH: Final = 64
+"""The positions that an ordered pass takes at a time. Its bookmark moves by whole batches."""
+_PASSES_PER_WINDOW: Final = 4
+"""How often the retired identifiers are read in one duplicate window. An expired one has no effect while it waits."""
 _SWEEP: Final = Sweep.key()
 _BOOKKEEPING: Final = frozenset(
-    {Sighting.kind, *(row.kind for feature in FEATURES for row in feature.rows if issubclass(row, Page))}
+    row.kind for feature in FEATURES for row in feature.rows if issubclass(row, (Page, Sighting, Cancellation))
 )
 """The kinds of SHARED rows that are bookkeeping, not records. A block's retirement root leaves them out."""
 
@@ -62,22 +77,28 @@ def next_work_ms(state: Readable) -> int | None:
     return due_ms if plan is None else min(*plan.due_ms, U64_MAX if due_ms is None else due_ms)
 
 
-def _plan(state: Readable, parameters: Parameters) -> Sweep | None:
+def _kinds(place: BlockContext) -> list[Retention]:
+    return [kind for kind in RETENTIONS if kind.gate is Gate.RETENTION or place.has(kind.gate)]
+
+
+def _plan(state: Readable, parameters: Parameters, place: BlockContext | None = None) -> Sweep | None:
     """Return the sweep's schedule and progress, or None if retention is off.
 
-    After the retention parameters have changed, the result is a new schedule in which every kind of row is due.
+    After the retention parameters have changed, or if the rules of ``place`` add a kind of row, the result is a new
+    schedule in which every kind is due.
     """
     if not parameters.retention_days:
         return None
-    fresh = Sweep(parameters.retention_days, parameters.duplicate_window_days, (0,) * len(RETENTIONS))
+    count = len(RETENTIONS if place is None else _kinds(place))
+    fresh = Sweep(parameters.retention_days, parameters.duplicate_window_days, (0,) * count)
     row = Books(state).row(Sweep, _SWEEP) or fresh
     is_current = (row.retention_days, row.duplicate_window_days) == (fresh.retention_days, fresh.duplicate_window_days)
-    return row if is_current and len(row.due_ms) == len(RETENTIONS) else fresh
+    return row if is_current and (place is None or len(row.due_ms) == count) else fresh
 
 
 def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> SweepResult:
     """Retire finished records of the kinds that are due at the block's time, until the block's budget is spent."""
-    plan = _plan(branch, place.spec.parameters)
+    plan = _plan(branch, place.spec.parameters, place)
     if plan is None or min(plan.due_ms) > place.time_ms:
         return NOT_SWEPT
     books = Books(branch)
@@ -119,7 +140,9 @@ class _Run:
 
     def __init__(self, branch: core.Branch, place: BlockContext, in_bulk: bool) -> None:
         self._branch, self._place, self._in_bulk = branch, place, in_bulk
+        self._kinds = _kinds(place)
         self._earliest_ms = 0
+        self._has_met_unexpired = False
         self._written: set[tuple[Table, bytes]] = set()
         self.spent = self.in_python = self.until_ms = 0
         self.retired: list[bytes] = []
@@ -141,11 +164,15 @@ class _Run:
         started_ms, due_ms = plan.started_ms, list(plan.due_ms)
         number = next(number for number, time_ms in enumerate(due_ms) if time_ms <= started_ms)
         self._earliest_ms, self.until_ms = plan.earliest_ms, max(self.until_ms, plan.before_ms)
-        after = self._walk(RETENTIONS[number], plan.after, plan.before_ms)
+        kind = self._kinds[number]
+        after = self._continue_pass(kind, plan)
         if after is not None:
             return replace(plan, earliest_ms=self._earliest_ms, after=after)
         self.spent += 1
-        due_ms[number] = min((started_ms // DAY_MS + 1) * DAY_MS, U64_MAX)
+        interval_days = 1
+        if kind.row is RetiredIds and self._place.has(Gate.ORDERED_SWEEP):
+            interval_days = max(1, (plan.duplicate_window_days or DEFAULT_WINDOW_DAYS) // _PASSES_PER_WINDOW)
+        due_ms[number] = min((started_ms // DAY_MS + interval_days) * DAY_MS, U64_MAX)
         if self._earliest_ms < started_ms:
             ends_ms = shifted_ms(self._calendar, self._earliest_ms, days)
             due_ms[number] = min(due_ms[number], max(ends_ms, started_ms + _MIN_INTERVAL_MS))
@@ -153,8 +180,22 @@ class _Run:
             return Sweep(days, plan.duplicate_window_days, tuple(due_ms))
         return replace(plan, due_ms=tuple(due_ms), earliest_ms=started_ms, after=b"")
 
+    def _continue_pass(self, kind: Retention, plan: Sweep) -> bytes | None:
+        """Continue the pass over a kind. Return the last position done if the budget ran out, or None at the end."""
+        if kind.row is Cancellation:
+            return self._walk_in_order(kind, plan)
+        if kind.row is not InstructionRow or not self._place.has(Gate.ORDERED_SWEEP):
+            return self._walk(kind, plan.after, plan.before_ms)
+        is_in_table = len(plan.after) == kind.row.table.key_width  # An entry of the index is shorter.
+        if not is_in_table and are_listed(Books(self._branch)):
+            return self._walk_in_order(kind, plan)
+        after = self._walk(kind, plan.after if is_in_table else b"", plan.before_ms)
+        if after is None:
+            self._branch.put(Bookmark.table, Bookmark.key(bytes((kind.row.table,))), Bookmark().encode())
+        return after
+
     def _walk(self, kind: Retention, after: bytes, before_ms: int) -> bytes | None:
-        """Sweep the rows of a kind after a key. Return the last key done if the budget ran out, or None at the end."""
+        """Sweep all rows of a kind after a key."""
         table, prefix = kind.row.table, kind.row.prefix() if issubclass(kind.row, PartRow) else b""
         while self.spent < BUDGET:
             if kind.is_in_core and self._in_bulk:
@@ -165,24 +206,67 @@ class _Run:
             if not page:
                 return None
             key, value = page[0]
-            self.in_python += 1
-            try:
-                books, cost = self._visit(kind, key, value, before_ms)
-            except Exception as error:
-                item, is_final = f"retention of {kind.row.__name__}", self._in_bulk or not kind.is_in_core
-                self.faults.append(contain(error, self._place, item, key, is_final=is_final))
-                books, cost = None, _FAULT_COST
-            self.spent += cost
-            if books is None:
+            if not self._in_python(kind, key, value, before_ms):  # A row that has changed is visited again.
                 after = key
-            else:  # The same row is visited again if it is still there.
-                self._post(books)
         return after
 
-    def _in_core(self, table: Table, after: bytes, before_ms: int) -> bytes:
-        """Let the compiled core sweep rows until it reaches one that needs Python. Return the last key done."""
-        budget = BUDGET - self.spent
-        cost, after, earliest_ms, retired = self._branch.sweep(table, after, self._place.time_ms, before_ms, budget)
+    def _walk_in_order(self, kind: Retention, plan: Sweep) -> bytes | None:
+        """Sweep cancellations or settled instructions, the oldest first, up to the first that is not due."""
+        key, day = Bookmark.key(bytes((kind.row.table,))), plan.started_ms // DAY_MS
+        bookmark = Books(self._branch).row(Bookmark, key) or Bookmark()
+        after = plan.after or (bookmark.after if bookmark.day == day else b"")
+        self._has_met_unexpired = False
+        while batch := self._next_positions(kind, after):
+            while batch:
+                if self.spent >= BUDGET:
+                    return after
+                after = self._sweep_positions(kind, batch, plan.before_ms)
+                if self._has_met_unexpired:
+                    return None
+                del batch[: batch.index(after) + 1]
+            if self._earliest_ms == plan.started_ms:  # No row so far needs another visit today.
+                self._branch.put(Bookmark.table, key, Bookmark(day, after).encode())
+        return None
+
+    def _next_positions(self, kind: Retention, after: bytes) -> list[bytes]:
+        """Return the next keys of cancellations, or the next distinct entries of the index of settled instructions."""
+        if kind.row is Cancellation:
+            return [key for key, _ in self._branch.scan(kind.row.table, Cancellation.prefix(), after or None, _BATCH)]
+        entries = stored_entries(self._branch, SETTLED_INSTRUCTIONS, after + b"\0")
+        return [entry for entry, _ in islice(groupby(entries), _BATCH)]
+
+    def _sweep_positions(self, kind: Retention, positions: list[bytes], before_ms: int) -> bytes:
+        """Sweep as many positions as the compiled core can, or else the first. Return the last that is done."""
+        table, first, is_key = kind.row.table, positions[0], kind.row is Cancellation
+        if kind.is_in_core and self._in_bulk and (done := self._in_core(table, b"", before_ms, b"".join(positions))):
+            return done
+        for key, _ in list(queries.rows(self._branch, table, first if is_key else first[SUBJECT_BYTES:])):
+            value = self._branch.get(table, key)  # It may have left with the previous row.
+            if value and (is_key or first in self._entries_of(key, value)):
+                self._in_python(kind, key, value, before_ms)
+        return first
+
+    def _entries_of(self, key: bytes, value: bytes) -> set[bytes]:
+        return SETTLED_INSTRUCTIONS.entries_of(Books(self._branch), key, decode_row(InstructionRow, value))
+
+    def _in_python(self, kind: Retention, key: bytes, value: bytes, before_ms: int) -> bool:
+        """Sweep one row by its feature's rules, and return whether that changed the state."""
+        self.in_python += 1
+        try:
+            books, cost = self._visit(kind, key, value, before_ms)
+        except Exception as error:
+            item, is_final = f"retention of {kind.row.__name__}", self._in_bulk or not kind.is_in_core
+            self.faults.append(contain(error, self._place, item, key, is_final=is_final))
+            books, cost = None, _FAULT_COST
+        self.spent += cost
+        if books is not None:
+            self._post(books)
+        return books is not None
+
+    def _in_core(self, table: Table, after: bytes, before_ms: int, entries: bytes = b"") -> bytes:
+        """Let the compiled core sweep rows until it reaches one that needs Python. Return the last position done."""
+        time_ms, budget = self._place.time_ms, BUDGET - self.spent
+        cost, after, earliest_ms, retired = self._branch.sweep(table, after, time_ms, before_ms, budget, entries)
         self.spent += cost
         self._earliest_ms = min(self._earliest_ms, earliest_ms)
         self.retired += retired
@@ -202,6 +286,7 @@ class _Run:
                 return books, ROW_COST
             finished_ms = sighting.time_ms
         if finished_ms > before_ms:
+            self._has_met_unexpired = True
             self._earliest_ms = min(self._earliest_ms, finished_ms)
             return None, ROW_COST if seen else unit
         cost = unit * (1 + kind.retire(books, place, key, row))

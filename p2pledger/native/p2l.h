@@ -391,6 +391,8 @@ struct p2l_sweep {
     int status;
 };
 int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sweep);
+/* The same for entries of the index of settled instructions, up to the first that is not due. `after` is an entry. */
+int p2l_sweep_entries(struct p2l_state *state, const uint8_t *entries, size_t size, struct p2l_sweep *sweep);
 
 /* Updates the indexes of instructions, offers and crossings in `state` by what differs between two hashed states
  * (instruction_indexes.c). The indexes by asset take only the rows up to `asset_cursor`, a table and key; none if it is empty.

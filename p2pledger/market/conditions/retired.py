@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.holdings.packed import Page
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS, day_text
@@ -47,7 +48,30 @@ class Horizon(PartRow):
     day: int
 
 
+@dataclass(frozen=True, slots=True)
+class Cancellation(PartRow):
+    """Lists a cancelled or rejected instruction for the sweep. The key is the time of its end, and its identifier.
+
+    ``trade_day`` distinguishes it from a later instruction that reuses the identifier.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 67
+
+    trade_day: int
+
+
 _HORIZON: Final = Horizon.key()
+
+
+def list_cancellation(books: Books, place: BlockContext, identifier: bytes, trade_day: int, time_ms: int = 0) -> None:
+    """Write a ``Cancellation`` for ``time_ms``, by default the block's time.
+
+    None is needed if retention was never on, because the sweep's first pass reads every instruction.
+    """
+    if place.has(Gate.ORDERED_SWEEP) and books.row(Horizon, _HORIZON) is not None:
+        key = Cancellation.key((time_ms or place.time_ms).to_bytes(8), identifier)
+        books.put(Cancellation, key, Cancellation(trade_day))
 
 
 def day_key(time_ms: int, days_before: int = 0) -> bytes:

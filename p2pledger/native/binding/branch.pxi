@@ -367,8 +367,11 @@ cdef class Branch(_State):
         self.state, other.state = other.state, self.state
         self.leave()
 
-    def sweep(self, table, after, time_ms, before_ms, budget):
+    def sweep(self, table, after, time_ms, before_ms, budget, entries=b""):
         """Retires rows up to the first that it cannot decide: (cost, after, earliest_ms, leaves)."""
+        cdef bytes listed = as_bytes(entries, "entries")
+        cdef const uint8_t *listed_data = pointer(listed)
+        cdef size_t listed_size = len(listed)
         cdef p2l_state *state = self.enter()
         cdef p2l_sweep sweep
         cdef unsigned number
@@ -389,7 +392,10 @@ cdef class Branch(_State):
             sweep.after_size = len(last)
             memcpy(sweep.after, pointer(last), sweep.after_size)
             with nogil:
-                status = p2l_sweep_rows(state, number, &sweep)
+                if listed_size:
+                    status = p2l_sweep_entries(state, listed_data, listed_size, &sweep)
+                else:
+                    status = p2l_sweep_rows(state, number, &sweep)
             self.finish(status)
             while at < sweep.size:
                 memcpy(&length, sweep.leaves + at, sizeof(length))

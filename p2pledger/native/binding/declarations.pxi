@@ -261,6 +261,7 @@ cdef extern from "p2l.h" nogil:
         uint8_t *leaves
         size_t size
     int p2l_sweep_rows(p2l_state *state, unsigned table, p2l_sweep *sweep)
+    int p2l_sweep_entries(p2l_state *state, const uint8_t *entries, size_t size, p2l_sweep *sweep)
     int p2l_index_instructions(p2l_state *state, const p2l_state *before, const p2l_state *after,
                                const uint8_t *asset_cursor, size_t cursor_size, int *is_done)
 

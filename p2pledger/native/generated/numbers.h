@@ -107,6 +107,7 @@ enum {
     GATE_APPROVALS = 7,
     GATE_IDEMPOTENCY_KEYS = 7,
     GATE_FACE_VALUES = 7,
+    GATE_ORDERED_SWEEP = 7,
 };
 
 /* Operations. */

@@ -195,13 +195,18 @@ static enum verdict keep_until(struct p2l_sweep *sweep, uint64_t finished_ms)
     return KEPT;
 }
 
-static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32])
+/* `height` is the subject under which the index lists the row, or NULL in a pass over the table. */
+static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32],
+                                      const uint8_t *height)
 {
     struct p2l_instruction row;
     const uint8_t *value;
     uint8_t market[16] = {0};
     int is_listed;
     if (!p2l_instruction_read(state, id, &row) || row.calendar.size > sizeof market)
+        return FOR_PYTHON;
+    if (height != NULL && (!row.is_principal || row.final.time_ms > sweep->before_ms ||
+                           row.final.height != p2l_load64(height) >> 8 * (8 - INDEX_SUBJECT_BYTES)))
         return FOR_PYTHON;
     if (!row.is_principal)
         return visit_follower(state, sweep, &row);
@@ -253,12 +258,34 @@ int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sw
         if (!p2l_cursor_next(&cursor, &found, &row))
             break;
         memcpy(key, found.data, found.size);
-        verdict = table == SHARED ? visit_page(state, sweep, key, row) : visit_instruction(state, sweep, key);
+        verdict = table == SHARED ? visit_page(state, sweep, key, row) : visit_instruction(state, sweep, key, NULL);
         if (verdict == FOR_PYTHON)
             break;
         sweep->cost++;
         if (verdict == KEPT)
             memcpy(sweep->after, key, sweep->after_size = found.size);
+    }
+    return sweep->status;
+}
+
+int p2l_sweep_entries(struct p2l_state *state, const uint8_t *entries, size_t size, struct p2l_sweep *sweep)
+{
+    enum { PART = 6, WIDTH = INDEX_SUBJECT_BYTES + PART };
+    if (!has_tables(state))
+        return P2L_OK;
+    for (; size >= WIDTH && sweep->status == P2L_OK && sweep->cost < sweep->budget; entries += WIDTH, size -= WIDTH) {
+        struct p2l_cursor cursor;
+        struct p2l_span found, row;
+        uint8_t id[32];
+        p2l_cursor_open(&cursor, state, INSTRUCTIONS, entries + INDEX_SUBJECT_BYTES, PART, NULL);
+        if (!p2l_cursor_next(&cursor, &found, &row))
+            break;
+        memcpy(id, found.data, sizeof id);
+        /* Python chooses among identifiers that begin alike. */
+        if (p2l_cursor_next(&cursor, &found, &row) || visit_instruction(state, sweep, id, entries) == FOR_PYTHON)
+            break;
+        sweep->cost++;
+        memcpy(sweep->after, entries, sweep->after_size = WIDTH);
     }
     return sweep->status;
 }

@@ -159,6 +159,7 @@ class Gate(Enum):
     APPROVALS = 7, "One key of an account can prepare steps, which its other keys approve on the ledger."
     IDEMPOTENCY_KEYS = 7, "A transaction may carry an idempotency key, whose repeats are refused for at least a day."
     FACE_VALUES = 7, "A security can have a face value, which a split divides."
+    ORDERED_SWEEP = 7, "Retention reads instructions in the order in which they ended, as far as they are due."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

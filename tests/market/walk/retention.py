@@ -37,7 +37,7 @@ from p2pledger.market.features.payments.rules import Payment, PaymentStatus
 from p2pledger.market.features.programs.rows import ProgramRow
 from p2pledger.market.features.repo.rows import DebtRow, RepoRow
 from p2pledger.market.features.restrictions.rows import SaleRow
-from p2pledger.market.features.retention.rows import Sighting, sighting_key
+from p2pledger.market.features.retention.rows import Bookmark, Sighting, Sweep, sighting_key
 from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.former_legs import FormerLeg
@@ -217,7 +217,7 @@ def _stays(books: Books, kind: type, key: bytes, value: bytes, has_business: boo
         row = books.read(Table(seen.row_table), seen.row_key)
         return row is not None and sighting_key(seen.row_table, seen.row_key, row) == key
     if kind is RetiredIds:
-        return all(int.from_bytes(day, "big") >= horizon_day(books) for _, day in kind.decode(value).items())
+        return all(int.from_bytes(day, "big") >= _horizon_of_last_pass(books) for _, day in kind.decode(value).items())
     return (
         (kind is PartialConsent and not any(key[49:]))
         or (kind is AffirmationRow and books.account(key[:32]) is not None)  # The mandate of a venue.
@@ -226,6 +226,12 @@ def _stays(books: Books, kind: type, key: bytes, value: bytes, has_business: boo
         or key == NumberRow.key()
         or (kind in _DELETED and has_business)
     )
+
+
+def _horizon_of_last_pass(books: Books) -> int:
+    """From rules version 7 on, whose sweep has bookmarks, the identifiers are read four times in a window."""
+    window = books.row(Sweep, Sweep.key()).duplicate_window_days or 30
+    return horizon_day(books) - (max(0, window // 4 - 1) if any(books.rows(Bookmark)) else 0)
 
 
 def _reads_old_values(books: Books) -> bool:

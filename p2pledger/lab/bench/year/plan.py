@@ -22,7 +22,7 @@ _OPEN_DAYS: Final = 3
 """The most business days for which a trade, repo or coupon stays open after the day on which it is entered."""
 
 # Lower bounds for one trade, in bytes.
-_STATE_BYTES: Final = 1_900
+_STATE_BYTES: Final = 2_300
 _STORE_BYTES: Final = 600
 _INDEX_BYTES: Final = 5_000
 

@@ -40,7 +40,7 @@ from p2pledger.market.features.netting.guarantees import (
     set_cost,
 )
 from p2pledger.market.features.netting.novation import Trade, is_among_members
-from p2pledger.market.features.settlement.agreement import close
+from p2pledger.market.features.settlement.agreement import terminate
 from p2pledger.market.features.settlement.former_legs import former_legs
 from p2pledger.market.features.settlement.rows import (
     NEVER,
@@ -122,7 +122,7 @@ def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade
                 return False  # It stays open until it settles or has a price.
             set_cost(books, market, debtor, trade.identifier, None)
         is_priced = _note_claims(books, place, market, trade, default)
-    close(books, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
+    terminate(books, place, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
     books.put(DefaultRow, DefaultRow.key(identifier), default)
     return True

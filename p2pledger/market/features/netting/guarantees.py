@@ -29,10 +29,11 @@ from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.markets import MarketRow, has_defaulted, market_of, member_of, next_cycle_ms
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.restrictions import is_restricted
+from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.netting.debts import carry, open_claim
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
-from p2pledger.market.features.settlement.agreement import close
+from p2pledger.market.features.settlement.agreement import terminate
 from p2pledger.market.features.settlement.fails.parts import link_piece
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.market_claims import agreed_parties
@@ -160,6 +161,7 @@ def novate_within_caps(
         if order is not None and order[0] <= trade.row.entry.height:
             return {}  # The order comes before this claim on the cover.
     sides = novate(books, market, trade, own_references=True)
+    list_cancellation(books, place, trade.identifier, trade.row.trade_day)
     for account, side in sides.items():
         link_piece(books, side.identifier, trade.identifier)
         set_cost(books, market, account, side.identifier, costs.get(account, 0))
@@ -253,7 +255,7 @@ def _review(books: Books, place: BlockContext, market: MarketRow, account: bytes
         if not is_closed_out or row.is_locked or row.due_kind == DueKind.CYCLE:
             set_cost(books, market, account, identifier, cost)
             return True
-        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
+        terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     set_cost(books, market, account, identifier, None)
     if cost and (row.is_open or row.processing is Processing.CANCELLED):
         add_debt(books, market, account, central, cost)

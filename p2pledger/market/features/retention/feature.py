@@ -9,13 +9,14 @@ from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.needed import FirstKept, Needed
-from p2pledger.market.conditions.retired import Horizon, RetiredIds, horizon_day
+from p2pledger.market.conditions.retired import Cancellation, Horizon, RetiredIds, horizon_day, list_cancellation
 from p2pledger.market.feature import LONG_AGO_MS, Feature, NotApplicable, Retention, View
 from p2pledger.market.features.retention import instructions
-from p2pledger.market.features.retention.rows import Remnant, RetiredRoot, Sighting, Sweep, sighting_key
+from p2pledger.market.features.retention.rows import Bookmark, Remnant, RetiredRoot, Sighting, Sweep, sighting_key
 from p2pledger.market.features.retention.survey import SURVEY, Survey
 from p2pledger.market.features.retention.views import retirement
 from p2pledger.market.features.settlement.fails.parts import PieceOf
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.readers import Tells
 
@@ -37,12 +38,20 @@ def _forget_expired(books: Books, place: BlockContext, key: bytes, page: Retired
     return PAGE_COST
 
 
+def _becomes_cancellation(books: Books, sighting: Sighting) -> bool:
+    return sighting.row_table == InstructionRow.table and instructions.are_listed(books)
+
+
 def _outdated_ms(books: Books, key: bytes, sighting: Sighting) -> int | None:
+    if _becomes_cancellation(books, sighting):
+        return LONG_AGO_MS
     value = books.read(Table(sighting.row_table), sighting.row_key)
     return LONG_AGO_MS if value is None or sighting_key(sighting.row_table, sighting.row_key, value) != key else None
 
 
 def _forget_sighting(books: Books, place: BlockContext, key: bytes, sighting: Sighting) -> int:
+    if _becomes_cancellation(books, sighting) and (row := books.row(InstructionRow, sighting.row_key)) is not None:
+        list_cancellation(books, place, sighting.row_key, row.trade_day, sighting.time_ms)
     books.put(Sighting, key, None)
     return 1
 
@@ -62,7 +71,10 @@ _NO_BUSINESS: Final = NotApplicable("only finished records retire")
 
 RETENTION: Final = Feature(
     name="retention",
-    rows=(RetiredIds, Horizon, Sweep, Sighting, RetiredRoot, PieceOf, Remnant, Needed, FirstKept, Survey),
+    rows=(
+        *(RetiredIds, Horizon, Sweep, Bookmark, Sighting, Cancellation, RetiredRoot),
+        *(PieceOf, Remnant, Needed, FirstKept, Survey),
+    ),
     rules={},
     scheduled_tasks={},
     views=(View("retirement", retirement, (), Tells.PUBLIC),),

@@ -12,8 +12,8 @@ The instruction's own rows go first, so no view shows half of it. Legs beyond on
 ``Remnant``. The identifiers of successors derive from the original's, so a remnant also keeps that identifier from
 expiring until they are all gone: a new instruction could otherwise overwrite them.
 
-The second half of a pair usually repeats the legs of the first. That copy is deleted at the first pass, and ``legs_of``
-then reads the principal's.
+The second half of a pair usually repeats the legs of the first. A pass over the whole table deletes that copy, and
+``legs_of`` then reads the principal's.
 
 The core retires settled instructions without successors (``native/market/retirement.c``): keep both in sync.
 """
@@ -28,12 +28,12 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import calendar_key
 from p2pledger.market.conditions.corporate_actions import MarketClaim
-from p2pledger.market.conditions.retired import LAST_DAY, remember
+from p2pledger.market.conditions.retired import LAST_DAY, Cancellation, remember
 from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
 from p2pledger.market.features.netting.cycles import CycleRow, Entry, rank_of
 from p2pledger.market.features.netting.guarantees import Guarantee
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, NOVATED, side_id
-from p2pledger.market.features.retention.rows import Remnant, Sighting, sighting_key
+from p2pledger.market.features.retention.rows import Bookmark, Remnant, Sighting, sighting_key
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces, link_piece
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.market_claims import LateLeg
@@ -45,6 +45,8 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
+from p2pledger.market.reading.indexes import is_complete
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
 
@@ -54,6 +56,15 @@ MAX_CYCLES: Final = 8
 _MAX_CORE_LEGS: Final = 16
 _BATCH: Final = 256
 _MAX_PARTS_ALONG: Final = 16
+
+
+def are_listed(books: Books) -> bool:
+    """Return whether the sweep can find every finished instruction without reading the table.
+
+    The settled ones are then in a complete index. The others have a ``Cancellation``, or a sighting that becomes one.
+    """
+    has_read_all = books.row(Bookmark, Bookmark.key(bytes((InstructionRow.table,)))) is not None
+    return has_read_all and is_complete(books, Gate.VIEW_INDEXES)
 
 
 def _exists(books: Books, identifier: bytes) -> bool:
@@ -67,7 +78,7 @@ def _finished_ms(books: Books, key: bytes, row: InstructionRow) -> int | None:
     return LONG_AGO_MS if has_legs and row.legs_digest == require_instruction(books, row.pair).legs_digest else None
 
 
-def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> int:
+def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow, cancelled_ms: int = 0) -> int:
     """Retire an instruction unless something still needs it, and return the cost against the sweep's budget.
 
     Each row costs less if the compiled core could retire the instruction.
@@ -79,7 +90,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow) 
         return ROW_COST
     is_for_core = row.final.time_ms and row.leg_count <= _MAX_CORE_LEGS and pieces is None and original is None
     unit = CORE_ROW_COST if is_for_core else ROW_COST
-    if _is_in_cycle(books, key, row):
+    if _is_in_cycle(books, key, row, row.final.time_ms or cancelled_ms):
         return unit
     pieces, sides = pieces or Pieces(), _sides_of(books, key, row)
     successors = [*sides, *(part_id(key, pieces.parts + number + 1) for number in range(pieces.allocations))]
@@ -94,6 +105,22 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow) 
     return unit * (count + _delete(books, place, key, remnant))
 
 
+def _cancelled_ms(books: Books, key: bytes, row: Cancellation) -> int:
+    return max(LONG_AGO_MS, int.from_bytes(key[1:9]))
+
+
+def _retire_cancelled(books: Books, place: BlockContext, key: bytes, listed: Cancellation) -> int:
+    """Retire a listed instruction with its ``Cancellation``. A pass over the table may have retired it already."""
+    identifier, cost = key[9:41], 1
+    row = books.row(InstructionRow, identifier)
+    if row is not None and row.trade_day == listed.trade_day and _finished_ms(books, identifier, row) == 0:
+        cost = _retire(books, place, identifier, row, _cancelled_ms(books, key, listed)) // ROW_COST
+        if _exists(books, identifier):
+            return cost
+    books.put(Cancellation, key, None)
+    return cost
+
+
 def _has_claims(books: Books, key: bytes, row: InstructionRow) -> bool:
     """Return whether a penalty, a market claim or a guarantee names the instruction."""
     if any(any(books.rows(kind, kind.prefix(key))) for kind in (Penalty, MarketClaim, LateLeg)):
@@ -105,9 +132,8 @@ def _has_claims(books: Books, key: bytes, row: InstructionRow) -> bool:
     return any(books.row(Guarantee, Guarantee.key(market, account, key)) is not None for account in accounts)
 
 
-def _is_in_cycle(books: Books, key: bytes, row: InstructionRow) -> bool:
+def _is_in_cycle(books: Books, key: bytes, row: InstructionRow, finished_ms: int) -> bool:
     """Return whether a netting cycle may list the instruction. A cycle that opened after it ended cannot."""
-    finished_ms = row.final.time_ms
     if not finished_ms:
         sighting = books.row(Sighting, sighting_key(row.table, key, row.encode()))
         assert sighting is not None, "an instruction without a time retires before it was sighted"
@@ -192,6 +218,7 @@ def _mark_pieces(books: Books, place: BlockContext, key: bytes, row: Pieces) -> 
 
 RETENTIONS: Final = (
     Retention(Pieces, _unmarked_ms, _mark_pieces),
+    Retention(Cancellation, _cancelled_ms, _retire_cancelled, gate=Gate.ORDERED_SWEEP),
     Retention(InstructionRow, _finished_ms, _retire, is_in_core=True),
     Retention(Remnant, lambda books, key, row: LONG_AGO_MS, _clear),
 )

@@ -36,6 +36,20 @@ class Sweep(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class Bookmark(PartRow):
+    """The position after which the further ordered passes of a UTC day start. The key is the table of their rows.
+
+    The rows up to it are long overdue, because other records need them.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 68
+
+    day: int = 0
+    after: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
 class Sighting(PartRow):
     """A finished row that has no finish time of its own, and when the sweep first saw it. The key is the row's hash."""
 

@@ -37,6 +37,7 @@ from p2pledger.market.conditions.parties import holder_of, same_party, signer_of
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.reorganisations import changes_since, converting_assets
 from p2pledger.market.conditions.restrictions import require_deliverable
+from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement import match_index, matching
 from p2pledger.market.features.settlement.closures import has_more_time, moved_on
@@ -182,7 +183,7 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
     if names_defaulter(books, place, identifier, row):
         # A status, not a refusal: a venue's other trades in the same transaction stand.
         place.effort.is_unusual = True
-        close(books, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
+        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
         return
     if row.origin is Origin.VENUE:
         if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
@@ -357,7 +358,7 @@ def match_affirmed(
         statement = statement_of(books, identifier, row)
         own = None if is_separate else find_own_side(books, place, identifier, row, statement)
         if own and set(differing_fields(statement, own[1])) - {"reference"}:
-            row = _supersede(books, identifier, row, own[0])
+            row = _supersede(books, place, identifier, row, own[0])
         elif own:
             match_index.remove(books, *own)
             _join(books, place, identifier, row, own[0])
@@ -366,14 +367,14 @@ def match_affirmed(
     match_instruction(books, place, identifier, row)
 
 
-def _supersede(books: Books, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
+def _supersede(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
     """Cancel the counterparty's own side. Return the affirmed row, which takes over its holds and choices of parts."""
     own_row = require_instruction(books, own)
     for account in (row.by, row.counterparty):
         row = _carry(books, identifier, row, account, require_participant(books, own, account))
         if books.row(PartialConsent, PartialConsent.key(account, identifier)) is None:
             pass_consent(books, own, own_row, account, identifier, account)
-    close(books, own, own_row, Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
+    terminate(books, place, own, own_row, Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
     return row
 
 
@@ -437,10 +438,27 @@ def _carry(
     )
 
 
+def terminate(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    processing: Processing,
+    reason: IsoReason,
+    rule: str = "",
+) -> None:
+    """Cancel or reject an instruction for good, and start its retention period."""
+    close(books, identifier, row, processing, reason, rule)
+    list_cancellation(books, place, identifier, row.trade_day)
+
+
 def close(
     books: Books, identifier: bytes, row: InstructionRow, processing: Processing, reason: IsoReason, rule: str = ""
 ) -> None:
-    """End an instruction that holds no units, and remove it from the task queue and the matching index."""
+    """End an instruction that holds no units, and remove it from the task queue and the matching index.
+
+    Rules call ``terminate``, because the retention sweep finds only the cancellations that are listed.
+    """
     read_converting_assets(books, identifier)
     free_credit(books, identifier, row)
     forget_former_legs(books, identifier, row)
@@ -468,13 +486,13 @@ def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> i
             due_ms = max(later.expires_ms, place.time_ms) + 1
             put_instruction(books, reference, with_due(books, reference, later, DueKind.INSTRUCTION_EXPIRY, due_ms))
             return 1
-    close_unmatched(books, reference, row)
+    close_unmatched(books, place, reference, row)
     return max(1, row.legs_there) if place.has(Gate.UNMATCHED_WAIT_IS_LIMITED) else 1
 
 
-def close_unmatched(books: Books, identifier: bytes, row: InstructionRow) -> None:
+def close_unmatched(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """End an instruction whose time to be completed and matched is over."""
     if row.processing is Processing.PENDING:
-        close(books, identifier, row, Processing.REJECTED, IsoReason.LATE)
+        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.LATE)
     else:
-        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")
+        terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")

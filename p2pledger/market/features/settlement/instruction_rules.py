@@ -26,6 +26,7 @@ from p2pledger.market.features.settlement.agreement import (
     names_defaulter,
     read_converting_assets,
     take_legs,
+    terminate,
     with_participant,
 )
 from p2pledger.market.features.settlement.credit.usage import use_limits
@@ -387,12 +388,12 @@ class CancelRule:
         if not said.affirmed and _may_reject(books, place, row, operation.by):
             books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
             row = replace(row, cancels=row.cancels + (not said.cancels))
-            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI, REJECTED_BY_PARTICIPANT)
+            terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, REJECTED_BY_PARTICIPANT)
             return
         if row.matched is Matched.UNMATCHED:
             if operation.by != row.by:
                 raise Refused(Reason.NOT_A_PARTICIPANT, "its maker alone cancels what is not matched")
-            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI)
+            terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI)
             return
         is_bilateral = bool(row.counterparty) and row.origin is Origin.PARTY
         if is_bilateral and operation.by not in (row.by, row.counterparty):
@@ -402,7 +403,7 @@ class CancelRule:
         books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
         row = replace(row, cancels=row.cancels + 1, reason=IsoReason.CANI)
         if row.cancels == (2 if is_bilateral else row.participants) or _sides_cancel(books, place, identifier, row):
-            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI)
+            terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI)
         else:
             put_instruction(books, identifier, row)
 

@@ -26,7 +26,7 @@ from p2pledger.market.conditions.reorganisations import Change, converting_asset
 from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import DebtCause, owe
-from p2pledger.market.features.settlement.agreement import close
+from p2pledger.market.features.settlement.agreement import terminate
 from p2pledger.market.features.settlement.credit.commitments import (
     CommitmentRow,
     Position,
@@ -83,7 +83,7 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
             outturns, is_firm = {at: {} if change.asset in each else each for at, each in owed.items()}, False
         problem = obstacle(books, identifier, row, outturns, is_firm=is_firm)
     if problem:
-        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"{change.title}: {problem}")
+        terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"{change.title}: {problem}")
         return
     row = transform(
         books, place, identifier, row, outturns, require_action(books, change.id).record_ms, change.title, {}

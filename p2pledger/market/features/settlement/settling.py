@@ -48,7 +48,7 @@ from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.reorganisations import Closure, Involved
 from p2pledger.market.conditions.trades import check_trade
 from p2pledger.market.conditions.venues import require_on
-from p2pledger.market.features.settlement.agreement import close
+from p2pledger.market.features.settlement.agreement import terminate
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.market.features.settlement.credit.usage import draw_commitments, free_credit
 from p2pledger.market.features.settlement.description import describe_instruction
@@ -526,12 +526,16 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
     if row.is_locked:
         if not _is_whole(books, identifier):
             _give_back(books, place, identifier)
-            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved")
+            terminate(
+                books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved"
+            )
             return
         row = replace(row, settlement=Settlement.PENDING)
         reason = IsoReason.SBLO if refusal.reason is Reason.QUARANTINED else reason
     elif place.time_ms > row.expires_ms:
-        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}")
+        terminate(
+            books, place, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}"
+        )
         return
     elif refusal.reason is not Reason.TOO_EARLY:
         row = replace(row, settlement=Settlement.FAILING)

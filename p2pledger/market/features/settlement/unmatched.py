@@ -16,7 +16,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.agreement import close, close_unmatched
+from p2pledger.market.features.settlement.agreement import close_unmatched, terminate
 from p2pledger.market.features.settlement.rows import (
     MAX_UNMATCHED_DAYS,
     InstructionRow,
@@ -62,7 +62,7 @@ def time_out_unaffirmed(books: Books, place: BlockContext, reference: bytes) -> 
         return 1
     if not 0 < row.entry.time_ms <= place.time_ms - MAX_UNMATCHED_DAYS * DAY_MS:
         return 1  # It reuses the identifier of a retired instruction.
-    close(books, reference, row, Processing.CANCELLED, IsoReason.CANS, "not affirmed in time")
+    terminate(books, place, reference, row, Processing.CANCELLED, IsoReason.CANS, "not affirmed in time")
     return row.leg_count
 
 
@@ -71,7 +71,7 @@ def time_out_unmatched(books: Books, place: BlockContext, reference: bytes) -> i
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or row.matched is Matched.MATCHED:
         return 1
-    close_unmatched(books, reference, row)
+    close_unmatched(books, place, reference, row)
     return max(1, row.legs_there)
 
 

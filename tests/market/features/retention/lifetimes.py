@@ -31,7 +31,7 @@ STANDING = {
     "rscoin": "Scheme",
     "contracts": "PublishedPairs",
     "repo": "AgreementRow AgreementOf",
-    "retention": "Horizon Sweep RetiredRoot Needed FirstKept Survey",
+    "retention": "Horizon Sweep Bookmark RetiredRoot Needed FirstKept Survey",
     # An invariant holds their entries equal to the rows in the state.
     "indexes": "IndexPage IndexCount IndexProgress IndexRequest",
 }

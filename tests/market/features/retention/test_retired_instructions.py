@@ -10,7 +10,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market import sweep
 from p2pledger.market.catalogue import RETENTIONS, check_invariants
 from p2pledger.market.conditions.corporate_actions import MarketClaim
-from p2pledger.market.conditions.retired import RetiredIds, is_retired
+from p2pledger.market.conditions.retired import Cancellation, RetiredIds, is_retired
 from p2pledger.market.feature import LONG_AGO_MS, Retention
 from p2pledger.market.features.netting.cycles import CycleRow
 from p2pledger.market.features.netting.novation import side_id
@@ -55,7 +55,7 @@ def stays(world, identifier):
 def is_clean(world):
     """Nothing is left of any instruction but its identifier."""
     assert check_invariants(world.version) == []
-    leftovers = [*world.books.rows(Remnant), *world.books.rows(PieceOf), *world.books.rows(Sighting)]
+    leftovers = [row for kind in (Remnant, PieceOf, Sighting, Cancellation) for row in world.books.rows(kind)]
     return not leftovers and not any(world.version.count(table) for table in TABLES[:2])
 
 
@@ -66,9 +66,9 @@ def test_both_halves_leave_when_their_period_ends_and_the_block_commits_to_them(
     before = sorted(leaf_of(table, *row) for table in TABLES for row in rows(world.version, table))
     [retired] = [outcome.due.swept.retired for outcome in world.pass_days(2 / 24) if outcome.due.swept.retired]
     assert list(retired) == before
-    assert len(before) == 2 + 2 + 4
+    assert len(before) == 2 + 4 + 4
     root = world.row(RetiredRoot, RetiredRoot.key())
-    assert (root.height, root.count, root.root) == (world.height, 8, core.merkle_root(before))
+    assert (root.height, root.count, root.root) == (world.height, 10, core.merkle_root(before))
     assert is_clean(world)
     for operation in (settle(sale.id, "alice"), Cancel(purchase.id, ALICE), affirm(sale, "alice")):
         world.refuse("retired", operation, "alice")
@@ -105,9 +105,9 @@ def test_a_cancelled_instruction_with_future_dates_is_remembered_until_they_are_
     world = founded(retention_days=1, duplicate_window_days=1)
     entered = instruct("alice", dvp(), "bob", trade_day=TODAY + 6, settle_day=TODAY + 30)
     world.do([entered, Cancel(entered.id, ALICE)], "alice")
-    world.pass_days(1.5)
+    world.pass_days(0.9)
     assert stays(world, entered.id)
-    world.pass_days(6)
+    world.pass_days(6.6)
     assert is_clean(world)
     world.refuse("identifier_used", entered, "alice")
     world.pass_days(1)
@@ -133,7 +133,8 @@ def test_a_vote_retires_what_finished_before_it_and_a_longer_period_keeps_the_re
 
 @pytest.mark.parametrize("tolerance", [0, 5])
 def test_a_second_half_drops_only_legs_that_repeat_the_first_and_reads_the_same(tolerance):
-    world = founded(retention_days=5)
+    world = founded(rules_version=6)
+    world.set_parameters(retention_days=5)
     sale = instruct("alice", dvp(), "bob", settle_day=TODAY + 3, tolerance=tolerance)
     purchase = instruct("bob", dvp(price=1_000 + tolerance), "alice", settle_day=TODAY + 3, tolerance=tolerance)
     world.do([sale, purchase], "alice", "bob")
@@ -276,9 +277,10 @@ def test_a_fault_leaves_its_row_and_the_pass_goes_on(monkeypatch):
 
     world = founded(retention_days=1)
     sale, _ = traded(world)
+    traded(world, reference="second")
     world.may_fault = True
     monkeypatch.setattr(sweep, "RETENTIONS", (Retention(InstructionRow, lambda *_: LONG_AGO_MS, faulty), *RETENTIONS))
-    [outcome] = world.pass_days(0)
+    outcome = world.outcome(())
     assert [fault.item for fault in outcome.faults] == ["retention of InstructionRow"] * 2
     assert stays(world, sale.id)
 

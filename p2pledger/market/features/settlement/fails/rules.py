@@ -14,7 +14,7 @@ from p2pledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.market.conditions.markets import has_defaulted, market_of, member_of
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import same_party
-from p2pledger.market.features.settlement.agreement import close, with_participant
+from p2pledger.market.features.settlement.agreement import terminate, with_participant
 from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit
 from p2pledger.market.features.settlement.fails.parts import (
     PartialConsent,
@@ -240,7 +240,7 @@ class AllocateBlockRule:
             for side in rest.sides:
                 pass_consent(books, identifier, row, side, piece, swap.get(side, side))
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
-        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
+        terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
 
     def _judge(self, books: Books, operation: AllocateBlock, block: bytes, row: InstructionRow, trade: Trade) -> None:
         account, delivery = operation.account, trade.delivery
