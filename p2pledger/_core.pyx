@@ -14,10 +14,13 @@ from cpython.object cimport PyObject
 from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_New, PyTuple_SET_ITEM
 from cpython.unicode cimport PyUnicode_AsUTF8AndSize, PyUnicode_DecodeUTF8
+from libc.errno cimport EBADMSG, ENOMEM
 from libc.stdint cimport SIZE_MAX, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcpy, memset
 
+from os import fsencode as _fsencode
+from os import strerror as _strerror
 from os import urandom as _urandom
 
 from p2pledger._reference import arguments as _arguments
@@ -46,6 +49,7 @@ from p2pledger._reference.values import SCAN_SIZE_MAX as _SCAN_SIZE_MAX
 from p2pledger._reference.values import UINT64_MAX as _UINT64_MAX
 from p2pledger._reference.values import VALUE_SIZE_MAX as _VALUE_SIZE_MAX
 from p2pledger._reference.values import BranchInUse, Limits, MalformedBytes, PlainMovement, Proof, StateReleased, Verdict
+from p2pledger._reference.values import StateUnreadable as _StateUnreadable
 
 # The parts share one namespace, with the imports above.
 include "native/binding/declarations.pxi"
@@ -56,6 +60,7 @@ include "native/binding/signatures.pxi"
 include "native/binding/proofs.pxi"
 include "native/binding/scanner.pxi"
 include "native/binding/receipts.pxi"
+include "native/binding/pages.pxi"
 include "native/binding/state.pxi"
 include "native/binding/branch.pxi"
 include "native/binding/programs.pxi"

@@ -31,6 +31,7 @@ from p2pledger._reference.evm import values as evm
 from p2pledger._reference.proofs import range_statement
 from p2pledger._reference.records import ALL_VERSIONS, CURRENT_ROWS, NEWEST_VERSIONS, POSTING, pack_record
 from p2pledger._reference.values import GROUP_ORDER, PROOF_DOMAIN, Flags, ProofKind
+from p2pledger._reference.values import StateUnreadable as StateUnreadable
 from p2pledger._reference.verify import verify_columns_by
 
 __all__ = [
@@ -220,6 +221,7 @@ if TYPE_CHECKING:
         verify_all,
         verify_columns,
     )
+    from p2pledger._core import PageCache as PageCache
     from p2pledger._core import ristretto_valid as _ristretto_valid
     from p2pledger._core import verify_batch as _verify_batch
     from p2pledger._core import verify_proofs as _verify_proofs
@@ -237,13 +239,16 @@ else:
         _chosen = _reference
         compiled = False
         _reason = str(error)
-    if any(not hasattr(_chosen.Branch, name) for name in vars(_reference.Branch) if not name.startswith("_")) or any(
-        not hasattr(_chosen, name) for name in set(__all__) & set(_reference.__all__) - {"verify_zip215"}
+    if (
+        any(not hasattr(_chosen.Branch, name) for name in vars(_reference.Branch) if not name.startswith("_"))
+        or any(not hasattr(_chosen, name) for name in set(__all__) & set(_reference.__all__) - {"verify_zip215"})
+        or (compiled and not hasattr(_chosen, "PageCache"))
     ):
         raise ImportError("the compiled core is older than its sources: rebuild it with `make environment`")
 
     Branch = _chosen.Branch
     Columns = _chosen.Columns
+    PageCache = _chosen.PageCache if compiled else None  # The reference core keeps every state in memory.
     Transcript = _chosen.Transcript
     Version = _chosen.Version
     batch_digest = _chosen.batch_digest

@@ -49,6 +49,10 @@ class StateReleased(ValueError):
     """A version that was released, or a branch that was committed or dropped, was used again."""
 
 
+class StateUnreadable(OSError):
+    """A page of a state on disk is damaged or cannot be read. Every later use of that cache's states raises it too."""
+
+
 class BranchInUse(RuntimeError):
     """Two threads used one branch at once. A branch has one owner at a time."""
 

@@ -57,6 +57,7 @@ enum { P2L_MAGAZINE = sizeof((struct p2l_magazine *)0)->nodes / sizeof(void *) }
 /* Free nodes by size: one magazine to take from and put into, and full ones. */
 struct p2l_store {
     struct p2l_magazine *open[P2L_CLASSES], *full[P2L_CLASSES], *last[P2L_CLASSES];
+    int64_t net_bytes; /* taken less put, since its owner last reset this */
 };
 
 /* A magazine with free nodes; NULL if there is no memory. */
@@ -85,6 +86,7 @@ static inline void *p2l_store_take(struct p2l_store *store, size_t size)
     struct p2l_magazine *open, *coming;
     if (p2l_allocation_fails())
         return NULL;
+    store->net_bytes += (int64_t)p2l_class_size(class);
     if (!P2L_SLABS || size > P2L_SLAB_SIZE_MAX)
         return malloc(size);
     if (store->full[class] == NULL && (store->open[class] == NULL || store->open[class]->count <= AHEAD)) {
@@ -115,6 +117,7 @@ static inline void p2l_store_put(struct p2l_store *store, void *memory, size_t s
 {
     size_t class = p2l_class_of(size);
     struct p2l_magazine *open;
+    store->net_bytes -= (int64_t)p2l_class_size(class);
     if (!P2L_SLABS || size > P2L_SLAB_SIZE_MAX) {
         free(memory);
         return;

@@ -231,6 +231,7 @@ const uint8_t *p2l_state_last_key(const struct p2l_state *state, unsigned table)
 struct p2l_cursor {
     const struct p2l_node *waiting[P2L_DEPTH_MAX + 1];
     size_t depth;
+    size_t misses; /* how often it has met a cold page */
 };
 void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, unsigned table,
                      const uint8_t *prefix, size_t prefix_size, const uint8_t *after);

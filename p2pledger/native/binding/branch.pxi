@@ -26,11 +26,12 @@ cdef class Branch(_State):
         if self.state == NULL:
             raise StateReleased("this branch was committed or dropped")
         self.busy = True
+        begin_call(self.cache)
         return self.state
 
     cdef int leave(self) except -1:
         self.busy = False
-        return 0
+        return end_call(self.cache)
 
     cdef void complete(self) noexcept:
         with nogil:
@@ -353,7 +354,7 @@ cdef class Branch(_State):
             copy = p2l_state_branch(state)
             if copy == NULL:
                 raise MemoryError
-            version = version_over(copy)
+            version = version_over(copy, self.cache)
             copy = NULL
             return version
         finally:
@@ -365,7 +366,9 @@ cdef class Branch(_State):
         cdef Branch other = as_version(savepoint).branch()
         self.enter()
         self.state, other.state = other.state, self.state
-        self.leave()
+        self.cache, other.cache = other.cache, self.cache
+        self.busy = False
+        end_call(other.cache)
 
     def sweep(self, table, after, time_ms, before_ms, budget, entries=b""):
         """Retires rows up to the first that it cannot decide: (cost, after, earliest_ms, leaves)."""
@@ -413,21 +416,21 @@ cdef class Branch(_State):
         cdef const uint8_t *cursor_data = pointer(cursor)
         cdef size_t cursor_size = len(cursor)
         cdef p2l_state *state = self.enter()
-        cdef p2l_state *old_rows = NULL
-        cdef p2l_state *new_rows = NULL
+        cdef p2l_state *old_rows
+        cdef p2l_state *new_rows
         cdef int status, is_done = 0
         try:
             old_rows = older.enter()
-            new_rows = newer.enter()
-            with nogil:
-                status = p2l_index_instructions(state, old_rows, new_rows, cursor_data, cursor_size, &is_done)
+            try:
+                new_rows = newer.enter()
+                with nogil:
+                    status = p2l_index_instructions(state, old_rows, new_rows, cursor_data, cursor_size, &is_done)
+                newer.leave()
+            finally:
+                older.leave()
             self.finish(status)
             return is_done != 0
         finally:
-            if new_rows != NULL:
-                newer.leave()
-            if old_rows != NULL:
-                older.leave()
             self.leave()
 
     def commit(self):
@@ -435,7 +438,7 @@ cdef class Branch(_State):
         cdef p2l_state *state = self.enter()
         cdef Version version
         try:
-            version = version_over(state)
+            version = version_over(state, self.cache)
             self.state = NULL
             return version
         finally:

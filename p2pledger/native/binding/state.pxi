@@ -97,21 +97,26 @@ cdef object state_prove(const p2l_state *state, object table, object key):
         free(proof)
 
 
-def empty_state(key_widths):
-    """A state without rows. key_widths: table (0 .. 63) -> width of its keys in bytes (1 .. 128)."""
-    cdef uint8_t widths[64]
-    cdef p2l_state *state
-    memset(widths, 0, sizeof(widths))
+cdef int read_widths(object key_widths, uint8_t *widths) except -1:
+    memset(widths, 0, P2L_TABLES)
     for table, width in key_widths.items():
         number = as_index(table, P2L_TABLES, "table")
         check_int(width, "key width")
         if not 1 <= width <= _KEY_WIDTH_MAX:
             raise ValueError(f"key width must be 1 .. {_KEY_WIDTH_MAX}, not {width}")
         widths[<unsigned> number] = width
+    return 0
+
+
+def empty_state(key_widths):
+    """A state without rows. key_widths: table (0 .. 63) -> width of its keys in bytes (1 .. 128)."""
+    cdef uint8_t widths[64]
+    cdef p2l_state *state
+    read_widths(key_widths, widths)
     state = p2l_state_create(widths)
     if state == NULL:
         raise MemoryError
-    return version_over(state)
+    return version_over(state, NULL)
 
 
 def state_verify(root, table, key, value, proof):
@@ -177,16 +182,18 @@ cdef bytearray begin_run(p2l_holder_run *run, object after, object limit, size_t
     return moved
 
 
-cdef Version version_over(p2l_state *state):
+cdef Version version_over(p2l_state *state, p2l_cache *cache):
     """Takes the state over, unless it raises. Frozen from here on."""
     global generations
     cdef Version version = Version.__new__(Version)
     with nogil:
         p2l_state_hash(state)
         p2l_state_root(state, version.root_hash)
+        p2l_pages_spill(state)
     generations += 1
     version._generation = generations
     version.state = state
+    version.cache = hold_cache(cache)
     return version
 
 
@@ -195,6 +202,7 @@ cdef class _State:
 
     cdef object __weakref__
     cdef p2l_state *state
+    cdef p2l_cache *cache
 
     def __cinit__(self, *arguments, **named):
         self.state = NULL
@@ -202,6 +210,7 @@ cdef class _State:
     def __dealloc__(self):
         with nogil:
             p2l_state_free(self.state)
+        release_cache(self.cache)
 
     cdef p2l_state *enter(self) except NULL:
         raise NotImplementedError
@@ -306,17 +315,21 @@ cdef class Version(_State):
         if self.released or self.state == NULL:
             raise StateReleased("this version of the state was released")
         self.readers += 1
+        begin_call(self.cache)
         return self.state
 
     cdef int leave(self) except -1:
-        cdef p2l_state *state
         self.readers -= 1
+        self.free_if_released()
+        return end_call(self.cache)
+
+    cdef void free_if_released(self) noexcept:
+        cdef p2l_state *state
         if self.released and self.readers == 0:
             state = self.state
             self.state = NULL
             with nogil:
                 p2l_state_free(state)
-        return 0
 
     @property
     def generation(self):
@@ -423,6 +436,7 @@ cdef class Version(_State):
         cdef p2l_state *state = self.enter()
         try:
             branch.state = p2l_state_branch(state)
+            branch.cache = hold_cache(self.cache)
         finally:
             self.leave()
         if branch.state == NULL:
@@ -432,6 +446,5 @@ cdef class Version(_State):
     def release(self):
         """Gives the memory back; every later use raises StateReleased. Releasing twice is fine."""
         if not self.released:
-            self.readers += 1
             self.released = True
-            self.leave()
+            self.free_if_released()

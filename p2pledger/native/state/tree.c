@@ -3,7 +3,7 @@
  *
  * A leaf is a key with its value. A fork at bit b has below it exactly the keys that agree on their first b bits,
  * those with bit b = 0 in child[0], the others in child[1]. Bits grow on every path downwards: no path is longer
- * than a key has bits (P2L_DEPTH_MAX), whatever keys somebody chooses, and nothing here recurses.
+ * than a key has bits (P2L_DEPTH_MAX), whatever keys somebody chooses.
  *
  * Versions. Nodes count their references, from forks above and from tops of states. A writer may change a node in
  * place if every reference on the way from its own top down to it is the only one: then nobody else can reach it.
@@ -27,153 +27,18 @@
  * Cache lines are what a large tree costs: nearly every node is far away. A fork fills exactly one, and a copy touches
  * three: the old fork, the new one, and the child that both have.
  *
+ * Pages (pages.h). A fork's children may be on disk, so `fork_open` precedes every step down, except below own forks.
+ *
  * Memory comes from allocator.h: a state keeps some free nodes of each size at hand for its writer. */
 
-#include "allocator.h"
-#include "internal.h"
-
-#include <stdatomic.h>
-#include <stdlib.h>
-
-enum { LEAF = 0x8000 }; /* in `mark` of a leaf, together with the width of its key; a fork's mark is its bit */
-enum { LARGE = 255 };   /* in `extra` of a large leaf */
-
-struct p2l_node {
-    _Atomic uint32_t references;
-    uint16_t mark;
-    uint8_t hashed;
-    uint8_t extra; /* in a leaf the size of its value, or LARGE; in a fork, bits 32 to 39 of below.bytes */
-};
-
-struct fork {
-    struct p2l_node node;
-    uint8_t hash[32];
-    struct p2l_node *child[2];
-    union {
-        struct {
-            uint32_t rows, bytes; /* bytes of keys and values */
-        } below;
-        struct p2l_node *waiting; /* in node_release, when the fork is dead */
-    };
-};
-
-/* The key and then the value follow this head. The head of a small leaf is its node alone. */
-struct large_leaf {
-    struct p2l_node node;
-    uint8_t hash[32];
-    uint32_t value_size;
-};
-
-struct p2l_state {
-    struct p2l_node *tops[P2L_TABLES];
-    uint64_t counts[P2L_TABLES];
-    uint8_t widths[P2L_TABLES];
-    /* The tree over the tables as of the last p2l_state_hash, so that only the paths of changed tables are hashed again.
-     * Node 1 is the root, node i has the children 2i and 2i + 1, and table t is leaf P2L_TABLES + t. */
-    uint8_t has_summit, table_roots[P2L_TABLES][32], summit[2 * P2L_TABLES][32];
-    struct p2l_store store;
-};
+#include "state/nodes.h"
 
 /* Nodes --------------------------------------------------------------------------------------------------------- */
-
-static inline int is_leaf(const struct p2l_node *node)
-{
-    return node->mark & LEAF;
-}
-
-static inline struct fork *as_fork(const struct p2l_node *node)
-{
-    return (struct fork *)node;
-}
-
-static inline int is_small_leaf(const struct p2l_node *node)
-{
-    return is_leaf(node) && node->extra != LARGE;
-}
-
-static inline size_t leaf_head_size(int is_large)
-{
-    return is_large ? sizeof(struct large_leaf) : sizeof(struct p2l_node);
-}
-
-static inline uint8_t *leaf_key(const struct p2l_node *leaf)
-{
-    return (uint8_t *)leaf + leaf_head_size(leaf->extra == LARGE);
-}
-
-static inline size_t leaf_width(const struct p2l_node *leaf)
-{
-    return leaf->mark & ~(unsigned)LEAF;
-}
-
-static inline struct p2l_span leaf_value(const struct p2l_node *leaf)
-{
-    size_t size = leaf->extra == LARGE ? ((const struct large_leaf *)leaf)->value_size : leaf->extra;
-    return (struct p2l_span){leaf_key(leaf) + leaf_width(leaf), size};
-}
-
-/* Bytes of the key and the value. */
-static inline size_t leaf_row_size(const struct p2l_node *leaf)
-{
-    return leaf_width(leaf) + leaf_value(leaf).size;
-}
-
-/* Of a fork or a large leaf. */
-static inline uint8_t *kept_hash(const struct p2l_node *node)
-{
-    return is_leaf(node) ? ((struct large_leaf *)node)->hash : as_fork(node)->hash;
-}
-
-/* Adds the rows and bytes of a leaf, or of a fork that has its hash. */
-static inline void size_add(const struct p2l_node *node, uint64_t *rows, uint64_t *bytes)
-{
-    if (is_leaf(node)) {
-        *rows += 1;
-        *bytes += leaf_row_size(node);
-    } else {
-        *rows += as_fork(node)->below.rows;
-        *bytes += (uint64_t)node->extra << 32 | as_fork(node)->below.bytes;
-    }
-}
-
-static inline void fork_measure(struct fork *fork)
-{
-    uint64_t rows = 0, bytes = 0;
-    size_add(fork->child[0], &rows, &bytes);
-    size_add(fork->child[1], &rows, &bytes);
-    fork->below.rows = (uint32_t)rows;
-    fork->below.bytes = (uint32_t)bytes;
-    fork->node.extra = (uint8_t)(bytes >> 32);
-}
-
-static void leaf_free(struct p2l_store *store, struct p2l_node *leaf)
-{
-    p2l_store_put(store, leaf, leaf_head_size(leaf->extra == LARGE) + leaf_row_size(leaf));
-}
-
-static struct p2l_node *leaf_make(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value,
-                                  size_t size, int is_large)
-{
-    size_t width = state->widths[table];
-    struct p2l_node *leaf = p2l_store_take(&state->store, leaf_head_size(is_large) + width + size);
-    if (leaf == NULL)
-        return NULL;
-    atomic_init(&leaf->references, 1);
-    leaf->mark = (uint16_t)(LEAF | width);
-    leaf->hashed = !is_large;
-    leaf->extra = is_large ? LARGE : (uint8_t)size;
-    if (is_large)
-        ((struct large_leaf *)leaf)->value_size = (uint32_t)size;
-    memcpy(leaf_key(leaf), key, width);
-    if (size > 0)
-        memcpy(leaf_key(leaf) + width, value, size);
-    return leaf;
-}
 
 static struct p2l_node *leaf_new(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value,
                                  size_t size)
 {
-    return leaf_make(state, table, key, value, size, size >= LARGE);
+    return leaf_make(&state->store, key, state->widths[table], value, size, size >= LARGE);
 }
 
 static int leaf_has_value(const struct p2l_node *leaf, const uint8_t *value, size_t size)
@@ -187,73 +52,35 @@ static inline void node_retain(struct p2l_node *node)
     atomic_fetch_add_explicit(&node->references, 1, memory_order_relaxed);
 }
 
-static inline int node_unreferenced(struct p2l_node *node)
-{
-    return atomic_fetch_sub_explicit(&node->references, 1, memory_order_acq_rel) == 1;
-}
-
+/* The top of a page counts as shared: with the disk. */
 static inline int node_shared(struct p2l_node *node)
 {
-    return atomic_load_explicit(&node->references, memory_order_acquire) != 1;
+    return atomic_load_explicit(&node->references, memory_order_acquire) != 1 || page_of(node) != NULL;
 }
 
-/* Gives up one reference, and frees what nobody holds then. Dead forks wait in a list through themselves. Far
- * children take long to come from memory: they are asked for some forks before they are counted down. */
-static void node_release(struct p2l_store *store, struct p2l_node *node)
+/* Loads the children of a cold fork. 0 if the cache has failed. */
+static inline int fork_open(const struct p2l_node *fork)
 {
-    enum { AHEAD = 8 };
-    struct fork *coming[AHEAD] = {NULL};
-    struct p2l_node *waiting = NULL;
-    size_t at = 0, underway = 0;
+    return !fork_is_cold(fork) || p2l_pages_load((const struct p2l_node *[]){fork}, 1);
+}
 
-    if (!node_unreferenced(node))
-        return;
-    if (is_leaf(node)) {
-        leaf_free(store, node);
-        return;
-    }
-    as_fork(node)->waiting = NULL;
-    waiting = node;
-    while (waiting != NULL || underway > 0) {
-        struct fork *due = coming[at];
-        coming[at] = NULL;
-        if (waiting != NULL) {
-            struct fork *fork = as_fork(waiting);
-            waiting = fork->waiting;
-            __builtin_prefetch(fork->child[0], 1);
-            __builtin_prefetch(fork->child[1], 1);
-            coming[at] = fork;
-            underway++;
-        }
-        at = (at + 1) % AHEAD;
-        if (due == NULL)
-            continue;
-        underway--;
-        for (int side = 0; side < 2; side++) {
-            struct p2l_node *child = due->child[side];
-            if (!node_unreferenced(child))
-                continue;
-            if (is_leaf(child)) {
-                leaf_free(store, child);
-                continue;
-            }
-            as_fork(child)->waiting = waiting;
-            waiting = child;
-        }
-        p2l_store_put(store, due, sizeof *due);
-    }
+/* The first (side 0) or last leaf of a subtree. NULL if it is empty or unreadable. */
+static const struct p2l_node *outer_leaf(const struct p2l_node *node, int side)
+{
+    while (node != NULL && !is_leaf(node))
+        node = fork_open(node) ? as_fork(node)->child[side] : NULL;
+    return node;
 }
 
 /* An own fork like this one, which is shared. It is going to change, so it has no hash. */
 static struct fork *fork_copy(struct p2l_state *state, const struct fork *fork)
 {
-    struct fork *copy = p2l_store_take(&state->store, sizeof *copy);
+    const struct p2l_page *page = page_of(&fork->node);
+    struct fork *copy = fork_open(&fork->node) ? fork_make(&state->store, fork->node.mark) : NULL;
     if (copy == NULL)
         return NULL;
-    atomic_init(&copy->node.references, 1);
-    copy->node.mark = fork->node.mark;
-    copy->node.hashed = 0;
-    copy->node.extra = 0;
+    if (page != NULL)
+        state->dirtied_bytes += page->memory_bytes;
     memcpy(copy->child, fork->child, sizeof copy->child);
     return copy;
 }
@@ -269,7 +96,7 @@ static struct fork *fork_own(struct p2l_state *state, struct p2l_node **slot)
         for (int side = 0; side < 2; side++)
             node_retain(copy->child[side]);
         *slot = &copy->node;
-        node_release(&state->store, node);
+        p2l_node_release(&state->store, node);
     }
     (*slot)->hashed = 0;
     return as_fork(*slot);
@@ -300,11 +127,12 @@ static int first_difference(const uint8_t *one, const uint8_t *other, size_t wid
     return -1;
 }
 
-/* The leaf at which the path of the key ends. */
+/* The leaf at which the path of the key ends. NULL if it is unreadable. */
 static const struct p2l_node *nearest_leaf(const struct p2l_node *node, const uint8_t *key)
 {
-    while (!is_leaf(node))
-        node = as_fork(node)->child[key_bit(key, node->mark)];
+    for (; !is_leaf(node); node = as_fork(node)->child[key_bit(key, node->mark)])
+        if (!fork_open(node))
+            return NULL;
     return node;
 }
 
@@ -355,8 +183,8 @@ void p2l_state_free(struct p2l_state *state)
         return;
     for (int table = 0; table < P2L_TABLES; table++)
         if (state->tops[table] != NULL)
-            node_release(&state->store, state->tops[table]);
-    p2l_store_empty(&state->store);
+            p2l_node_release(&state->store, state->tops[table]);
+    p2l_store_settle(&state->store, state->cache);
     free(state);
 }
 
@@ -377,7 +205,7 @@ int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *
     if (state->tops[table] == NULL)
         return 0;
     leaf = nearest_leaf(state->tops[table], key);
-    if (memcmp(leaf_key(leaf), key, width) != 0)
+    if (leaf == NULL || memcmp(leaf_key(leaf), key, width) != 0)
         return 0;
     *value = leaf_value(leaf);
     return 1;
@@ -390,7 +218,7 @@ int p2l_state_locate(const struct p2l_state *state, unsigned table, const uint8_
     const struct p2l_node *node = state->tops[table];
     for (uint8_t *sides = path->sides; node != NULL && !is_leaf(node); sides++) {
         const int side = key_bit(key, node->mark);
-        node = as_fork(node)->child[side];
+        node = fork_open(node) ? as_fork(node)->child[side] : NULL;
         *sides = (uint8_t)side;
     }
     path->table = table;
@@ -409,7 +237,7 @@ static int insert(struct p2l_state *state, const struct p2l_path *path, const ui
     const uint8_t *key = path->key, *sides = path->sides;
     int difference = first_difference(leaf_key(path->leaf), key, state->widths[table]), side;
     struct p2l_node **slot = &state->tops[table], *fresh = leaf_new(state, table, key, value, size);
-    struct fork *fork = fresh == NULL ? NULL : p2l_store_take(&state->store, sizeof *fork);
+    struct fork *fork = fresh == NULL ? NULL : fork_make(&state->store, (unsigned)difference);
 
     if (fork == NULL) {
         if (fresh != NULL)
@@ -427,10 +255,7 @@ static int insert(struct p2l_state *state, const struct p2l_path *path, const ui
         slot = &own->child[*sides++];
     }
     side = key_bit(key, (unsigned)difference);
-    atomic_init(&fork->node.references, 1);
-    fork->node.mark = (uint16_t)difference;
-    fork->node.hashed = 0;
-    fork->node.extra = 0;
+    state->dirtied_bytes += (int64_t)(sizeof *fork + leaf_memory_size(fresh));
     fork->child[side] = fresh;
     fork->child[!side] = *slot;
     *slot = &fork->node;
@@ -453,7 +278,8 @@ static int leaf_change(struct p2l_state *state, unsigned table, struct p2l_node 
     fresh = leaf_new(state, table, leaf_key(leaf), value, size);
     if (fresh == NULL)
         return P2L_NO_MEMORY;
-    node_release(&state->store, *slot);
+    state->dirtied_bytes += (int64_t)size - (int64_t)leaf_value(leaf).size;
+    p2l_node_release(&state->store, *slot);
     *slot = fresh;
     return P2L_OK;
 }
@@ -463,6 +289,8 @@ int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const
     struct p2l_node **slot = &state->tops[path->table];
 
     if (path->leaf == NULL) {
+        if (*slot != NULL)
+            return P2L_NO_MEMORY; /* the path is unreadable */
         *slot = leaf_new(state, path->table, path->key, value, size);
         if (*slot == NULL)
             return P2L_NO_MEMORY;
@@ -492,6 +320,26 @@ int p2l_state_put(struct p2l_state *state, unsigned table, const uint8_t *key, c
 
 /* Many rows at once --------------------------------------------------------------------------------------------- */
 
+/* Loads the cold forks at which searches wait. Together their hashes fill the lanes of the processor. */
+static int searches_load(const struct p2l_search *searches, size_t count)
+{
+    for (size_t i = 0; i < count;) {
+        const struct p2l_node *tops[P2L_MAX_LOADS];
+        size_t found = 0;
+        for (; i < count && found < P2L_MAX_LOADS; i++) {
+            size_t first = 0;
+            if (is_leaf(searches[i].node) || !fork_is_cold(searches[i].node))
+                continue;
+            for (tops[found] = searches[i].node; tops[first] != tops[found];)
+                first++;
+            found += first == found;
+        }
+        if (found > 0 && !p2l_pages_load(tops, found))
+            return 0;
+    }
+    return 1;
+}
+
 /* In a large table nearly every step of a path waits for memory. Many paths are walked a step at a time in turns, and
  * each node is asked for one turn before it is looked at. */
 static inline void search(const struct p2l_state *state, unsigned table, struct p2l_search *searches, size_t count,
@@ -506,18 +354,25 @@ static inline void search(const struct p2l_state *state, unsigned table, struct 
     if (state->tops[table] == NULL)
         return;
     while (walking > 0) {
+        size_t cold = 0;
         walking = 0;
         for (size_t i = 0; i < count; i++) {
             const struct p2l_node *node = searches[i].node;
             if (is_leaf(node))
                 continue;
+            walking++;
+            if (fork_is_cold(node)) {
+                cold++;
+                continue;
+            }
             if (with_neighbours)
                 __builtin_prefetch(as_fork(node)->child[!key_bit(searches[i].key, node->mark)], 0, 2);
             node = as_fork(node)->child[key_bit(searches[i].key, node->mark)];
             __builtin_prefetch(node);
             searches[i].node = node;
-            walking++;
         }
+        if (cold > 0 && cold == walking && !searches_load(searches, count))
+            return;
     }
     for (size_t i = 0; i < count; i++) {
         const struct p2l_node *leaf = searches[i].node;
@@ -600,9 +455,6 @@ struct trail {
     int broken;
 };
 
-static struct p2l_message leaf_message(struct p2l_node *leaf);
-static void forks_hash(struct p2l_node *const *forks, size_t count, unsigned table);
-
 static void trail_hash(struct trail *trail, unsigned table)
 {
     const uint8_t tag[2] = {0x02, (uint8_t)table};
@@ -611,7 +463,7 @@ static void trail_hash(struct trail *trail, unsigned table)
         return;
     trail->levels[trail->level_count] = trail->fork_count;
     for (size_t level = trail->level_count; level-- > 0;)
-        forks_hash(trail->forks + trail->levels[level], trail->levels[level + 1] - trail->levels[level], table);
+        p2l_forks_hash(trail->forks + trail->levels[level], trail->levels[level + 1] - trail->levels[level], table);
 }
 
 /* All paths go down together, level by level, so every fork is met and copied once, and what comes next can be asked
@@ -797,7 +649,7 @@ int p2l_state_change(struct p2l_state *state, unsigned table, const struct p2l_c
     state->tops[table] = top.child[0];
     retains_do(&walk.retains);
     for (size_t i = 0; i < walk.replaced_count; i++)
-        node_release(&state->store, walk.replaced[i]);
+        p2l_node_release(&state->store, walk.replaced[i]);
 out:
     free(walk.items);
     free(memory[0]);
@@ -844,7 +696,7 @@ static void fork_remove(struct p2l_state *state, struct p2l_node **slot, int sid
 {
     struct fork *fork = as_fork(*slot);
     *slot = fork->child[!side];
-    node_release(&state->store, fork->child[side]);
+    p2l_node_release(&state->store, fork->child[side]);
     p2l_store_put(&state->store, fork, sizeof *fork);
 }
 
@@ -862,7 +714,7 @@ static int subtree_remove(struct p2l_state *state, unsigned table, const uint8_t
         slot = &own->child[side];
     }
     if (above == NULL) {
-        node_release(&state->store, *slot);
+        p2l_node_release(&state->store, *slot);
         *slot = NULL;
     } else {
         fork_remove(state, above, side);
@@ -884,7 +736,7 @@ int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path)
         slot = &own->child[*side];
     }
     if (above == NULL) {
-        node_release(&state->store, *slot);
+        p2l_node_release(&state->store, *slot);
         *slot = NULL;
     } else {
         fork_remove(state, above, side[-1]);
@@ -906,11 +758,12 @@ static const struct p2l_node *prefix_subtree(const struct p2l_state *state, unsi
                                              size_t size)
 {
     const struct p2l_node *node = state->tops[table], *leaf;
+    if (size == 0)
+        return node;
     while (node != NULL && !is_leaf(node) && node->mark < 8 * size)
-        node = as_fork(node)->child[key_bit(prefix, node->mark)];
-    for (leaf = node; leaf != NULL && !is_leaf(leaf); leaf = as_fork(leaf)->child[0])
-        ;
-    return leaf != NULL && (size == 0 || memcmp(leaf_key(leaf), prefix, size) == 0) ? node : NULL;
+        node = fork_open(node) ? as_fork(node)->child[key_bit(prefix, node->mark)] : NULL;
+    leaf = outer_leaf(node, 0);
+    return leaf != NULL && memcmp(leaf_key(leaf), prefix, size) == 0 ? node : NULL;
 }
 
 int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
@@ -937,7 +790,10 @@ static const struct p2l_node *leaf_skip(const struct p2l_node *node, const uint8
                                         uint64_t *skipped)
 {
     for (; !is_leaf(node); node = as_fork(node)->child[1]) {
-        const struct p2l_node *found = leaf_skip(as_fork(node)->child[0], bound, size, skipped);
+        const struct p2l_node *found;
+        if (!fork_open(node))
+            return NULL;
+        found = leaf_skip(as_fork(node)->child[0], bound, size, skipped);
         if (found != NULL)
             return found;
     }
@@ -999,17 +855,17 @@ int p2l_state_delete_below(struct p2l_state *state, unsigned table, const uint8_
     size_t width = state->widths[table];
     uint8_t bound[P2L_KEY_WIDTH_MAX] = {0};
     struct p2l_node **slot = &state->tops[table], **above = NULL;
-    const struct p2l_node *least = *slot;
+    const struct p2l_node *least = outer_leaf(*slot, 0), *nearest;
     int difference;
 
     *deleted = 0;
     if (size > 0)
         memcpy(bound, prefix, size);
-    while (least != NULL && !is_leaf(least))
-        least = as_fork(least)->child[0];
     if (least == NULL || memcmp(leaf_key(least), bound, width) >= 0)
         return P2L_OK;
-    difference = first_difference(leaf_key(nearest_leaf(*slot, bound)), bound, width);
+    if ((nearest = nearest_leaf(*slot, bound)) == NULL)
+        return P2L_NO_MEMORY;
+    difference = first_difference(leaf_key(nearest), bound, width);
     while (!is_leaf(*slot) && (difference < 0 || (*slot)->mark < difference)) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL) {
@@ -1028,7 +884,7 @@ int p2l_state_delete_below(struct p2l_state *state, unsigned table, const uint8_
     if (difference >= 0 && key_bit(bound, (unsigned)difference)) {
         *deleted += leaves_count(*slot);
         if (above == NULL) {
-            node_release(&state->store, *slot);
+            p2l_node_release(&state->store, *slot);
             *slot = NULL;
         } else {
             fork_remove(state, above, 0);
@@ -1090,121 +946,7 @@ static int nodes_equal(const struct p2l_node *one, const struct p2l_node *other)
     return memcmp(kept_hash(one), kept_hash(other), 32) == 0;
 }
 
-/* What is missing is found from the top down, level by level, and computed from the bottom up: large leaves as they are
- * found, then the forks of each level side by side. */
-struct gaps {
-    struct p2l_node **list; /* level by level; NULL for a leaf whose hash is there or on its way */
-    size_t count, capacity;
-};
-
-static int gaps_add(struct gaps *gaps, struct p2l_node *node)
-{
-    if (gaps->count == gaps->capacity) {
-        size_t wanted = gaps->capacity > 0 ? 2 * gaps->capacity : 256;
-        struct p2l_node **memory = p2l_reallocate(gaps->list, wanted * sizeof *memory);
-        if (memory == NULL)
-            return 0;
-        gaps->list = memory;
-        gaps->capacity = wanted;
-    }
-    gaps->list[gaps->count++] = node;
-    return 1;
-}
-
-/* Hashes forks whose children count as `hashed`, and with them their small leaves; NULL in the list is nothing. */
-static void forks_hash(struct p2l_node *const *forks, size_t count, unsigned table)
-{
-    enum { AHEAD = 12, SOME = 128 };
-    const uint8_t tag[2] = {0x02, (uint8_t)table};
-    struct p2l_pair pairs[SOME];
-    struct p2l_message leaves[2 * SOME];
-    uint8_t leaf_hashes[2 * SOME][32];
-    for (size_t i = 0; i < count;) {
-        size_t some = 0, leaf_count = 0;
-        for (; i < count && some < SOME; i++) {
-            struct fork *fork = as_fork(forks[i]);
-            uint8_t *hashes[2];
-            if (i + AHEAD < count && forks[i + AHEAD] != NULL) {
-                __builtin_prefetch(as_fork(forks[i + AHEAD])->child[0]);
-                __builtin_prefetch(as_fork(forks[i + AHEAD])->child[1]);
-            }
-            if (fork == NULL)
-                continue;
-            for (int side = 0; side < 2; side++) {
-                const struct p2l_node *child = fork->child[side];
-                if (is_small_leaf(child)) {
-                    size_t size = leaf_row_size(child);
-                    for (size_t at = 0; at < size; at += P2L_LINE)
-                        __builtin_prefetch(leaf_key(child) + size - 1 - at);
-                    hashes[side] = leaf_hashes[leaf_count];
-                    leaves[leaf_count++] = (struct p2l_message){leaf_key(child), size, hashes[side]};
-                } else {
-                    hashes[side] = kept_hash(child);
-                }
-            }
-            pairs[some++] = (struct p2l_pair){hashes[0], hashes[1], fork->hash, 0x030000u | fork->node.mark};
-            fork_measure(fork);
-            fork->node.hashed = 1;
-        }
-        if (leaf_count > 0)
-            p2l_sha256_messages(tag, 2, leaves, leaf_count);
-        p2l_sha256_nodes(pairs, some, 3);
-    }
-}
-
-/* For a large leaf. */
-static struct p2l_message leaf_message(struct p2l_node *leaf)
-{
-    leaf->hashed = 1;
-    return (struct p2l_message){leaf_key(leaf), leaf_row_size(leaf), kept_hash(leaf)};
-}
-
-/* Fills all gaps from the top on. 0: no memory for the list of gaps; leaves may have got theirs. */
-static int gaps_fill(struct p2l_node *top, unsigned table)
-{
-    enum { AHEAD = 12, MESSAGES = 256 };
-    const uint8_t tag[2] = {0x02, (uint8_t)table};
-    struct gaps gaps = {NULL, 0, 0};
-    struct p2l_message messages[MESSAGES];
-    size_t levels[P2L_DEPTH_MAX + 3], depth = 0, leaves = 0; /* levels: where the gaps below `depth` forks begin */
-    int enough = gaps_add(&gaps, top);
-
-    levels[0] = 0;
-    levels[1] = gaps.count;
-    while (enough && levels[depth] < levels[depth + 1]) {
-        for (size_t at = levels[depth]; enough && at < levels[depth + 1]; at++) {
-            struct p2l_node *node = gaps.list[at];
-            if (at + AHEAD < levels[depth + 1]) {
-                struct p2l_node *coming = gaps.list[at + AHEAD];
-                if (!is_leaf(coming)) {
-                    __builtin_prefetch(as_fork(coming)->child[0], 1);
-                    __builtin_prefetch(as_fork(coming)->child[1], 1);
-                }
-            }
-            if (is_leaf(node)) {
-                messages[leaves++] = leaf_message(node);
-                gaps.list[at] = NULL;
-                if (leaves == MESSAGES) {
-                    p2l_sha256_messages(tag, 2, messages, leaves);
-                    leaves = 0;
-                }
-                continue;
-            }
-            for (unsigned side = 0; side < 2 && enough; side++)
-                if (!as_fork(node)->child[side]->hashed)
-                    enough = gaps_add(&gaps, as_fork(node)->child[side]);
-        }
-        depth++;
-        levels[depth + 1] = gaps.count;
-    }
-    p2l_sha256_messages(tag, 2, messages, leaves);
-    for (; enough && depth > 0; depth--)
-        forks_hash(gaps.list + levels[depth - 1], levels[depth] - levels[depth - 1], table);
-    free(gaps.list);
-    return enough;
-}
-
-/* The same one by one, for when there is no memory for a list. */
+/* p2l_gaps_fill one by one, for when there is no memory for a list. */
 static void gaps_fill_one_by_one(struct p2l_node *top, unsigned table)
 {
     struct p2l_node *waiting[P2L_DEPTH_MAX + 1];
@@ -1220,7 +962,7 @@ static void gaps_fill_one_by_one(struct p2l_node *top, unsigned table)
                 waiting[depth++] = child[child[0]->hashed];
                 continue;
             }
-            forks_hash(&node, 1, table);
+            p2l_forks_hash(&node, 1, table);
         }
         node->hashed = 1;
         depth--;
@@ -1250,11 +992,11 @@ void p2l_state_hash(struct p2l_state *state)
 {
     for (unsigned table = 0; table < P2L_TABLES; table++) {
         struct p2l_node *top = state->tops[table];
-        if (top != NULL && !top->hashed && !gaps_fill(top, table))
+        if (top != NULL && !top->hashed && !p2l_gaps_fill(&top, 1, table))
             gaps_fill_one_by_one(top, table);
     }
     summit_update(state);
-    p2l_store_empty(&state->store);
+    p2l_store_settle(&state->store, state->cache);
 }
 
 void p2l_state_table_root(const struct p2l_state *state, unsigned table, uint8_t root[32])
@@ -1300,22 +1042,23 @@ int p2l_state_hollow(struct p2l_state *state, unsigned table)
     struct p2l_node **slot = &state->tops[table];
     while (*slot != NULL && !is_leaf(*slot)) {
         struct fork *fork = fork_own(state, slot);
-        struct p2l_node *left, *first, *stub;
+        struct p2l_node *left, *stub;
+        const struct p2l_node *first;
         if (fork == NULL)
             return P2L_NO_MEMORY;
         slot = &fork->child[1];
         left = fork->child[0];
         if (is_leaf(left) && leaf_value(left).size == 0)
             continue;
-        for (first = left; !is_leaf(first);)
-            first = as_fork(first)->child[0];
-        stub = leaf_make(state, table, leaf_key(first), NULL, 0, 1);
+        if ((first = outer_leaf(left, 0)) == NULL)
+            return P2L_NO_MEMORY;
+        stub = leaf_make(&state->store, leaf_key(first), leaf_width(first), NULL, 0, 1);
         if (stub == NULL)
             return P2L_NO_MEMORY;
         node_hash(left, table, kept_hash(stub));
         stub->hashed = 1;
         fork->child[0] = stub;
-        node_release(&state->store, left);
+        p2l_node_release(&state->store, left);
     }
     return P2L_OK;
 }
@@ -1332,7 +1075,7 @@ void p2l_state_prove(const struct p2l_state *state, unsigned table, const uint8_
     memset(&proof->leaf_key, 0, sizeof proof->leaf_key);
     memset(&proof->leaf_value, 0, sizeof proof->leaf_value);
     proof->path_count = 0;
-    if (node == NULL)
+    if (node == NULL || nearest_leaf(node, key) == NULL)
         return;
     for (; !is_leaf(node); node = as_fork(node)->child[key_bit(key, node->mark)])
         proof->path_count++;
@@ -1394,18 +1137,16 @@ int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key
 
 const uint8_t *p2l_state_last_key(const struct p2l_state *state, unsigned table)
 {
-    const struct p2l_node *node = state->tops[table];
-    while (node != NULL && !is_leaf(node))
-        node = as_fork(node)->child[1];
+    const struct p2l_node *node = outer_leaf(state->tops[table], 1);
     return node == NULL ? NULL : leaf_key(node);
 }
 
 void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, unsigned table,
                      const uint8_t *prefix, size_t prefix_size, const uint8_t *after)
 {
-    const struct p2l_node *node = prefix_subtree(state, table, prefix, prefix_size);
+    const struct p2l_node *node = prefix_subtree(state, table, prefix, prefix_size), *nearest;
     int side = 0, difference;
-    cursor->depth = 0;
+    cursor->depth = cursor->misses = 0;
     if (node == NULL)
         return;
     if (after != NULL && prefix_size > 0)
@@ -1418,7 +1159,9 @@ void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, u
     }
     /* Keep of every fork on the path of `after` what lies right of it; then judge the subtree at which `after`
      * leaves the tree: all its keys are above it or all below it. */
-    difference = first_difference(leaf_key(nearest_leaf(node, after)), after, state->widths[table]);
+    if ((nearest = nearest_leaf(node, after)) == NULL)
+        return;
+    difference = first_difference(leaf_key(nearest), after, state->widths[table]);
     while (!is_leaf(node) && (difference < 0 || node->mark < difference)) {
         int right = key_bit(after, node->mark);
         if (!right)
@@ -1429,6 +1172,37 @@ void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, u
         cursor->waiting[cursor->depth++] = node;
 }
 
+struct read_ahead {
+    const struct p2l_node *tops[P2L_MAX_LOADS];
+    size_t count, limit, steps_left;
+};
+
+static void read_ahead_add(struct read_ahead *ahead, const struct p2l_node *node)
+{
+    if (ahead->count >= ahead->limit || ahead->steps_left == 0 || is_leaf(node))
+        return;
+    ahead->steps_left--;
+    if (!fork_is_cold(node)) {
+        read_ahead_add(ahead, as_fork(node)->child[0]);
+        read_ahead_add(ahead, as_fork(node)->child[1]);
+    } else {
+        ahead->tops[ahead->count++] = node;
+    }
+}
+
+/* Loads a cold fork, and the more of the following ones the longer the scan has gone on. A failure ends the scan. */
+static int cursor_load(struct p2l_cursor *cursor, const struct p2l_node *top)
+{
+    struct read_ahead ahead = {{top}, 1, cursor->misses, 4 * P2L_MAX_LOADS};
+    cursor->misses += cursor->misses < P2L_MAX_LOADS;
+    for (size_t at = cursor->depth; at > 0; at--)
+        read_ahead_add(&ahead, cursor->waiting[at - 1]);
+    if (p2l_pages_load(ahead.tops, ahead.count))
+        return 1;
+    cursor->depth = 0;
+    return 0;
+}
+
 int p2l_cursor_next(struct p2l_cursor *cursor, struct p2l_span *key, struct p2l_span *value)
 {
     const struct p2l_node *node;
@@ -1436,6 +1210,8 @@ int p2l_cursor_next(struct p2l_cursor *cursor, struct p2l_span *key, struct p2l_
         return 0;
     node = cursor->waiting[--cursor->depth];
     for (; !is_leaf(node); node = as_fork(node)->child[0]) {
+        if (fork_is_cold(node) && !cursor_load(cursor, node))
+            return 0;
         __builtin_prefetch(as_fork(node)->child[1]);
         cursor->waiting[cursor->depth++] = as_fork(node)->child[1];
     }
@@ -1445,11 +1221,14 @@ int p2l_cursor_next(struct p2l_cursor *cursor, struct p2l_span *key, struct p2l_
     return 1;
 }
 
-static void cursor_open_top(struct p2l_cursor *cursor)
+static int cursor_open_top(struct p2l_cursor *cursor)
 {
     const struct fork *fork = as_fork(cursor->waiting[cursor->depth - 1]);
+    if (!fork_open(&fork->node))
+        return 0;
     cursor->waiting[cursor->depth - 1] = fork->child[1];
     cursor->waiting[cursor->depth++] = fork->child[0];
+    return 1;
 }
 
 static struct p2l_span cursor_take(struct p2l_cursor *cursor, struct p2l_span *key)
@@ -1473,9 +1252,11 @@ int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, stru
             before->depth--;
             after->depth--;
         } else if (!is_leaf(old) && (is_leaf(new) || old->mark <= new->mark)) {
-            cursor_open_top(before);
+            if (!cursor_open_top(before))
+                return 0;
         } else if (!is_leaf(new)) {
-            cursor_open_top(after);
+            if (!cursor_open_top(after))
+                return 0;
         } else {
             order = memcmp(leaf_key(old), leaf_key(new), leaf_width(old));
             if (order <= 0)
@@ -1485,11 +1266,5 @@ int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, stru
             return 1;
         }
     }
-    if (before->depth > 0)
-        *was = cursor_take(before, key);
-    else if (after->depth > 0)
-        *is = cursor_take(after, key);
-    else
-        return 0;
-    return 1;
+    return before->depth > 0 ? p2l_cursor_next(before, key, was) : p2l_cursor_next(after, key, is);
 }
