@@ -2,7 +2,7 @@
 
     pip install lmdb rocksdict && python benchmarks/peer_page_stores.py [--pages 200000]
 
-Each store is filled with pages of 1 KiB. Then ten synced checkpoints each replace a random twentieth of them. A new page
+Each store is filled with pages of 1 KiB. Ten synced checkpoints each replace a random twentieth of them. A new page
 gets the next number as its key, which suits a B-tree best. The file also copies one page for each that it replaces,
 as compaction does. Reads come from the file cache. Times are CPU time of all threads, including Python's call.
 """
