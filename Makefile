@@ -146,7 +146,8 @@ IN_COPY = P2PLEDGER_CORE=compiled P2PLEDGER_DATA=$${P2PLEDGER_DATA:-$(CURDIR)/..
 PRELOAD = LD_PRELOAD=$$($${CC:-gcc} -print-file-name=$(1)) PYTHONMALLOC=malloc $(IN_COPY)
 CORE_TESTS = tests/core tests/market/execution/test_bulk_*.py \
   tests/market/features/{settlement/test_credit,indexes/test_indexes,retention/test_retired_instructions}.py \
-  tests/market/features/netting/test_{cycles,on_credit}.py tests/market/history/test_in_core.py
+  tests/market/features/netting/test_{cycles,on_credit}.py tests/market/history/test_in_core.py \
+  tests/market/walk/test_paged_state.py
 
 # The fixture `core` repeats its tests at each CPU level of this machine. CPPFLAGS adds to Python's flags; CFLAGS would
 # replace them.
@@ -193,7 +194,7 @@ model: $(INSTALL_STAMP)
 tsan: $(TOOLS_STAMP)
 	@$(call BUILD_COPY,tsan,P2PLEDGER_SANITIZE=thread)
 	cd build/tsan/tree && TSAN_OPTIONS=halt_on_error=1:report_signal_unsafe=0 $(call PRELOAD,libtsan.so) \
-	  setarch -R $(CURDIR)/$(BIN)/python -m pytest tests/core/test_threads.py -q -p no:cacheprovider -k 'not reference'
+	  setarch -R $(CURDIR)/$(BIN)/python -m pytest tests/core/test_{threads,pages}.py -q -p no:cacheprovider -k 'not reference'
 
 aarch64: $(TOOLS_STAMP)
 	@bash tests/core/aarch64.sh $(FUZZ_SECONDS) $(abspath $(CONSTRAINTS))

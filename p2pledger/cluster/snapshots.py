@@ -312,7 +312,7 @@ def finish(directory: Path, nodes: Sequence[str]) -> None:
         for path in [path for path in _stored(place) if path not in wanted]:
             (place / path).unlink()
         for path in list(_stored(place / _RESTORING)):
-            (place / path).parent.mkdir(exist_ok=True)
+            (place / path).parent.mkdir(parents=True, exist_ok=True)
             (place / _RESTORING / path).replace(place / path)
         sync_directory(place)
         shutil.rmtree(place / _RESTORING, ignore_errors=True)
@@ -363,7 +363,7 @@ def _copy(source: Path, target: Path) -> int:
     target.mkdir(mode=0o700, parents=True)
     size_bytes = 0
     for path in _stored(source):
-        (target / path).parent.mkdir(exist_ok=True)
+        (target / path).parent.mkdir(parents=True, exist_ok=True)
         if path.suffix != _NEVER_CHANGED or not _linked(source / path, target / path):
             shutil.copyfile(source / path, target / path)
             with (target / path).open("rb") as copied:

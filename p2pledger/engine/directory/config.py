@@ -86,6 +86,7 @@ _SETTING_BOUNDS: Final = {
     "max_sessions": (16, 1_024),
     "workers": (1, 64),
     "max_sessions_per_address": (1, 1_024),
+    "state_cache_mib": (0, 2**24),
 }
 _STORAGE_SETTINGS: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks", "index_keep_days")
 _OPTIONAL_SETTINGS: Final = (*_STORAGE_SETTINGS, "address", "region", "read_only", "metrics", *_SETTING_BOUNDS)
@@ -174,6 +175,8 @@ class ServerConfig:
     """The index keeps the history of at least this many days and prunes older history; 0 keeps all."""
     max_sessions_per_address: int = 256
     """The maximum number of inbound sessions from one address: 1 to 1,024. The node's own machine is exempt."""
+    state_cache_mib: int = 0
+    """The memory for the state, and as much in the index; 0 is an eighth of the machine's or container's memory."""
 
     @property
     def serves_parties(self) -> bool:

@@ -79,8 +79,13 @@ class Importer:
 
     __slots__ = ("_branch",)
 
-    def __init__(self) -> None:
-        self._branch = core.empty_state(KEY_WIDTHS).branch()
+    def __init__(self, start: core.Version | None = None) -> None:
+        """Begin with the rows of ``start``, which must precede those of the first chunk."""
+        self._branch = (start or core.empty_state(KEY_WIDTHS)).branch()
+
+    def imported(self) -> core.Version:
+        """Return the rows so far, unverified."""
+        return self._branch.savepoint()
 
     def add(self, data: bytes) -> None:
         """Import one chunk. Raises PeerFault ``malformed`` or ``too_large`` if it is invalid."""

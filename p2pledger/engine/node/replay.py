@@ -1,7 +1,7 @@
 """Rebuilds the state at a restart from the final blocks on disk.
 
-The node loads a snapshot or the genesis, and executes every later final block again. Each result must match the next
-header. Otherwise the disk or the software is faulty, and the node does not start.
+The node loads a stored state or the genesis, and executes every later final block again. Each result must match the
+next header. Otherwise the disk or the software is faulty, and the node does not start.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def replay(
 ) -> tuple[Chain, tuple[Outcome, int] | None]:
     """Replay the stored final blocks from a snapshot or the genesis, and return the chain rooted at the last one.
 
-    Also return the outcome and height of the root's parent, if the replay computed them.
+    Also return the outcome and height of the root's parent, if that state is known.
     """
     limits, spec = limits_of(genesis.parameters), Chainspec.of(genesis)
     application = application_or_default(application)
@@ -37,10 +37,10 @@ def replay(
     due = NO_TASKS_RUN
     if recovery.state is not None:
         version, height = recovery.state, recovery.state_height
-    if recovery.state is not None and height < recovery.final_height:
+    if 0 < height < recovery.final_height:
         above = _read_final_block(archive, height + 1).header  # The snapshot's own block may be lost.
         block_id, receipts_root = above.parent, above.parent_receipts_root
-    elif recovery.state is not None:
+    elif height:
         block = _read_final_block(archive, height)
         codes = archive.receipts(height) or b""
         ids = b"".join(
@@ -52,6 +52,8 @@ def replay(
             due = TASKS_POSSIBLY_RUN
     outcome = Outcome(version, b"", b"", version.root(), receipts_root, due=due)
     certified = None
+    if 0 < height == recovery.final_height and version.root() == block.header.parent_state_root:
+        certified = (Outcome(version, b"", b"", version.root(), block.header.parent_receipts_root), height - 1)
     for next_height in range(height + 1, recovery.final_height + 1):
         following = _read_final_block(archive, next_height)
         _check_against_next_header(block_id, outcome, following)

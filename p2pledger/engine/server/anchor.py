@@ -14,11 +14,12 @@ from itertools import chain, pairwise
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.finality import ValidatorSetProof
-from p2pledger.engine.ledger.snapshot import import_chunks, verified_chunks
+from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.server.pacing import iterate_with_pauses
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.snapshots import Snapshot, Snapshots
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -133,13 +134,13 @@ def load_verified_state(
     ``validators`` is None for engines without certificates.
     """
     snapshot = _check_snapshot_header(store, snapshots, height, validators, lambda: None)
-    return import_chunks(snapshot.rows(), root=snapshot.state_root)
+    return StateStore().rebuild(snapshot.rows(), root=snapshot.state_root)
 
 
 def verify_snapshot(
     store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
 ) -> None:
-    """Verify a snapshot like ``load_verified_state``, without loading it into memory.
+    """Verify a snapshot like ``load_verified_state``, without keeping its rows.
 
     ``pause`` is called between small steps.
     """

@@ -26,6 +26,7 @@ _PRINTED_EVENT_PREFIXES: Final = (
     "clock_behind",
     "snapshot_",
     "state_sync",
+    "state_damaged",
     "repair",
     "rules",
 )

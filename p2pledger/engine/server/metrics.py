@@ -26,6 +26,7 @@ from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, Progress
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.primitives.chain.blocks import Header
 
 __all__ = ["Sample", "serve_metrics"]
@@ -54,6 +55,7 @@ class Sample:
     export_height: int | None = None
     row_names: Mapping[tuple[Table, int], str] = field(default_factory=dict)
     batches_in_pieces: int = 0
+    states: StateStore | None = None
 
 
 def render_metrics(sample: Sample) -> str:
@@ -139,6 +141,13 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
         "Bytes of the state's keys and values.",
         {labels: size.size_bytes for labels, size in sizes.items()},
     )
+    if (states := sample.states) is not None:
+        cached_bytes, loads, written_bytes = states.statistics()
+        add("state_cache_bytes", "Memory that the state takes.", cached_bytes)
+        add("state_cache_limit_bytes", "Memory above which pages of the state are evicted.", states.cache_bytes)
+        add("state_page_loads_total", "Pages of the state read from the disk.", loads)
+        add("state_written_bytes_total", "Bytes of the state's pages written, with compaction.", written_bytes)
+        add("checkpoint_height", "Height from which a restart would replay blocks.", states.height)
     free_bytes, limit_bytes = read_memory()
     add("memory_free_bytes", "Memory left on the machine or in the node's control group.", free_bytes)
     add("memory_limit_bytes", "Memory of the machine, or the limit of the control group.", limit_bytes)

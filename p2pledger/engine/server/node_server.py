@@ -63,6 +63,7 @@ class NodeServer:
                 scrubber=node.scrubber,
                 now_ms=node.clock.unix_ms(),
                 latencies=node.latencies,
+                states=node.checkpoints.states,
             )
             self._max_inline_us = peer.node.inline_us
             self._epoch = peer.node.validators.epoch
@@ -172,6 +173,8 @@ class NodeServer:
             while True:
                 await trio.sleep(_FILE_CHECK_INTERVAL_S)
                 await trio.to_thread.run_sync(self._node.store.require_files)
+                if self._peer is not None:
+                    self._peer.final_version.root()  # It raises if a handshake or a scrape has met a damaged page.
         self._driver.stop()
 
     async def _on_index_port(self, port: int) -> None:

@@ -18,6 +18,7 @@ from p2pledger.engine.directory.restore_detection import (
     require_newest_votes,
 )
 from p2pledger.engine.server.addresses import AddressBookFile
+from p2pledger.engine.server.checkpoints import CheckpointWriter
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.latencies import Latencies
@@ -57,6 +58,7 @@ class OpenNode:
     scrubber: Scrubber
     peer: PeerInterface
     snapshots: SnapshotWriter
+    checkpoints: CheckpointWriter
     addresses: AddressBookFile | None
     """The address book, if the node discovers its peers."""
     tracer: Tracer | None
@@ -74,7 +76,7 @@ class OpenNode:
             nursery.start_soon(self._prune_after_start)
 
     def after_steps(self, nursery: trio.Nursery) -> None:
-        """Let the storage follow the peer: give up an incomplete vote log, and start a snapshot if one is due."""
+        """Let the storage follow the peer: give up an incomplete vote log, and start the writes that are due."""
         peer = as_standard_peer(self.peer)
         if peer is not None and peer.is_vote_log_incomplete and self.store.has_complete_vote_log:
             self.store.may_vote = self.store.has_complete_vote_log = False
@@ -82,6 +84,7 @@ class OpenNode:
                 record_later_vote(self.store.directory, self.keypair.public_key)
         if self.snapshots.is_due(self.peer):
             nursery.start_soon(self.snapshots.write, self.peer, self._prune, self._wait_until_stored)
+        self.checkpoints.start_if_due(nursery, self.peer, self._wait_until_stored)
 
     async def _record_vote_progress(self) -> None:
         """Record the progress of the vote log, so that a copy from earlier in this run is recognised after a crash."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
@@ -31,7 +30,8 @@ from p2pledger.engine.directory.restore_detection import (
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server.addresses import AddressBookFile
-from p2pledger.engine.server.archive import StoreArchive, load_recovery
+from p2pledger.engine.server.archive import StoreArchive
+from p2pledger.engine.server.checkpoints import CheckpointWriter, open_state_store
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.latencies import Latencies, TimedKeypair
@@ -46,7 +46,7 @@ from p2pledger.engine.server.safety_stop import (
 )
 from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.shaper import Shaper
-from p2pledger.engine.server.snapshots import Schedule, SnapshotWriter, load_newest_snapshot
+from p2pledger.engine.server.snapshots import SnapshotWriter
 from p2pledger.engine.server.startup_repair import repair_at_start
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer
 from p2pledger.engine.signers.stopping import stop_signers
@@ -58,7 +58,7 @@ from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.errors import BadConfiguration, NodeStopped, leaf_exceptions
+from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError, leaf_exceptions
 from p2pledger.primitives.keys import Keypair
 
 _MAX_CLOCK_LAG_MS: Final = 1_000
@@ -160,9 +160,12 @@ async def _open_once(
                 discovery=None if addresses is None else addresses.discovery,
             )
 
+        states = opened.enter_context(open_state_store(config, genesis.network_id))
+        checkpoints = CheckpointWriter(states, store, config.snapshot_every, journal)
+        restore = partial(checkpoints.restore, snapshots, application.genesis_state(genesis), restore_peer)
         while True:
             try:
-                peer, schedule = await trio.to_thread.run_sync(_replay_chain, store, snapshots, journal, restore_peer)
+                peer = await trio.to_thread.run_sync(restore)
                 break
             except NodeStopped as error:
                 if error.code not in _REPAIRABLE_CODES or is_structural(error) or is_vote_log_damage(error):
@@ -180,7 +183,9 @@ async def _open_once(
         await trio.to_thread.run_sync(store.start_log)
         _advance_clock_to_ledger(clock, archive, peer.final_height, journal)
         writer = SnapshotWriter.resume_from_newest(snapshots, config.snapshot_every, peer.final_height, journal)
-        writer.schedule = schedule
+        writer.states = states
+        if writer.last_height:
+            writer.schedule.resume(peer.final_height - writer.last_height, peer.final_version)
 
         def replace_snapshot(height: int) -> None:
             writer.is_wanted = True
@@ -188,6 +193,7 @@ async def _open_once(
                 pruner.damaged_anchor = height
 
         scrubber = Scrubber(genesis, store, RepairSources(config, genesis, keypair, journal), replace_snapshot)
+        scrubber.check_state = states.scrub
         archive.report_damage, pruner.report_damage = scrubber.report_now, scrubber.report
         tracer = _open_tracer(config, keypair) if config.trace else None
         if tracer is not None:
@@ -209,11 +215,14 @@ async def _open_once(
             scrubber=scrubber,
             peer=peer,
             snapshots=writer,
+            checkpoints=checkpoints,
             addresses=addresses,
             tracer=tracer,
             signer=signer,
             latencies=latencies,
         )
+        with trio.CancelScope(shield=True), suppress(P2PLedgerError):  # ``stop_log`` reports a failed store.
+            await trio.to_thread.run_sync(checkpoints.write_now, peer)
 
 
 def _load_node_key(config: ServerConfig, genesis: Genesis) -> Keypair:
@@ -224,16 +233,6 @@ def _load_node_key(config: ServerConfig, genesis: Genesis) -> Keypair:
     if not keypair.is_external:
         keypair.unlock()
     return keypair
-
-
-def _replay_chain(
-    store: Store, snapshots: Snapshots, journal: Journal, restore_peer: Callable[[Recovery], PeerInterface]
-) -> tuple[PeerInterface, Schedule]:
-    """Restore the peer from the newest snapshot and the later blocks. Return it with the schedule of snapshots."""
-    store.update_may_vote()
-    recovery = load_newest_snapshot(store, snapshots, load_recovery(store), journal)
-    schedule = Schedule(since_s=time.process_time())  # The replay counts as work since the last snapshot.
-    return restore_peer(recovery), schedule
 
 
 @asynccontextmanager

@@ -30,6 +30,7 @@ from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.usage_log import log_usage
 from p2pledger.engine.server.validator_queries import ContactExchange
 from p2pledger.engine.storage.holds import lowest_hold
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.errors import P2PLedgerError
@@ -57,12 +58,14 @@ class OperatorServices:
         now_ms: int,
         scrubber: Scrubber | None = None,
         latencies: Latencies | None = None,
+        states: StateStore | None = None,
     ) -> None:
         self._peer = peer
         self._config = config
         self._journal = journal
         self._contact_exchange = ContactExchange(peer, config, journal, now_ms)
         least_height = self._contact_exchange.contacts.height
+        self._states = states
         self._scrubber = scrubber or Scrubber(peer.genesis, store)
         self._index_height: int | None = None
         self._export_height: int | None = None
@@ -171,6 +174,7 @@ class OperatorServices:
             export_height=self._export_height,
             row_names=node.application.row_names,
             batches_in_pieces=self._peer.dispersed_batches,
+            states=self._states,
         )
         add_sample(metrics, sample)
         for histogram in self._latencies.histograms:

@@ -35,6 +35,7 @@ from p2pledger.engine.storage.database import translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.holds import lowest_hold
 from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -188,7 +189,7 @@ class Pruner:
         if store.proved_epoch() >= epoch:
             return
         self._has_rebuilt = True
-        state, spec = self._application.genesis_state(genesis), Chainspec.of(genesis)
+        state, spec = StateStore().adopt(self._application.genesis_state(genesis)), Chainspec.of(genesis)
         for stored in store.blocks(1, store.final_height):
             block = Block.decode(stored.data)
             header = block.header

@@ -17,6 +17,7 @@ _MEMORY_FILES: Final = {
 _QUOTA_FILES: Final = {2: ("cpu.max",), 1: ("cpu.cfs_quota_us", "cpu.cfs_period_us")}
 """By cgroup version, the files that hold the CPU quota and its period."""
 _CACHE_MEMORY_DIVISOR: Final = 64
+_STATE_MEMORY_DIVISOR: Final = 8
 
 
 class Memory(NamedTuple):
@@ -57,3 +58,8 @@ def processor_count(root: Path = Path("/")) -> int:
 def cache_kib(wanted_kib: int, root: Path = Path("/")) -> int:
     """Return the size for one database cache: as wanted, but at most 1/64 of the memory limit."""
     return min(wanted_kib, read_memory(root).limit_bytes // 1_024 // _CACHE_MEMORY_DIVISOR)
+
+
+def state_cache_bytes(state_cache_mib: int, limit_bytes: int = 0) -> int:
+    """Return the size of the state's cache for this setting and memory limit, by default that of this process."""
+    return state_cache_mib * 2**20 or (limit_bytes or read_memory().limit_bytes) // _STATE_MEMORY_DIVISOR

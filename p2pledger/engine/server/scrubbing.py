@@ -165,6 +165,8 @@ class Scrubber:
         self.progress = self._saved = Progress.load(store.directory)
         if store.is_rebuilt:
             self.progress = replace(self.progress, next_height=0)
+        self.check_state: Callable[[Callable[[], None]], None] = lambda pause: None
+        """Verifies the pages of the state at the end of a pass. Its error stops the node."""
         self._last_height = 0
         self._row_cursor = 0, 0
         """Where the check of the indexes resumes: the position in ``INDEXED_TABLES``, and the last rowid checked."""
@@ -293,6 +295,7 @@ class Scrubber:
                     self._check_and_repair(reader, *damage.item, pause)
             for height in sorted({*self._snapshots.heights(), self._store.anchor_height} - {0}, reverse=True):
                 self._check_and_repair(reader, "snapshot", height, pause)
+        self.check_state(pause)
         self._last_height, self._row_cursor = 0, (0, 0)
         self.progress = replace(self.progress, next_height=0, passed_s=int(time.time()))
 

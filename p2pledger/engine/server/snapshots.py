@@ -1,9 +1,9 @@
-"""Snapshots of the newest final state: written now and then, and read at the start instead of executing everything.
+"""Snapshots of the newest final state: whole copies for new nodes, for pruning, and for rebuilding damaged pages.
 
-A snapshot costs in proportion to the state, and saves a restart the work since the last one. The node's CPU time is an
+A snapshot costs in proportion to the state, and saves a rebuild the work since the last one. The node's CPU time is an
 upper bound on that work. So a snapshot is due after ``every`` heights or 30 s of CPU time. For a large state, the node
-must also have used 20 times the CPU time of the last snapshot. Snapshots then take 5 % of its work at most, and a
-restart replays in proportion to the state. A random delay keeps validators from writing at the same time.
+must also have used 20 times the CPU time of the last snapshot, so that snapshots take 5 % of its work at most. A random
+delay keeps validators from writing at the same time.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import trio
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.engine.ledger.snapshot import export_chunks
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server.anchor import max_start_height
@@ -27,6 +27,7 @@ from p2pledger.engine.server.pacing import Pacer, iterate_with_pauses
 from p2pledger.engine.server.running import PeerInterface
 from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.errors import NodeStopped, PeerFault
 
@@ -37,6 +38,8 @@ _MAX_LOAD_ATTEMPTS: Final = 3
 _MAX_WORK_S: Final = 30.0
 _WORK_PER_COST: Final = 20
 _MAX_STRETCH: Final = 1.5
+_COST_PER_BYTE_S: Final = 2e-8
+_WORK_PER_BLOCK_S: Final = 0.002
 _SMALL_STATE_BYTES: Final = 4 * 1_048_576
 """The size of keys and values up to which a state's snapshots are too cheap to space out."""
 
@@ -47,9 +50,15 @@ class Schedule:
 
     cpu_s: Callable[[], float] = time.process_time
     since_s: float = 0.0
-    """The value of ``cpu_s`` at the last snapshot. A restart would repeat the work since then."""
+    """The value of ``cpu_s`` at the last snapshot. A rebuild would repeat the work since then."""
     min_work_s: float = 0.0
     stretch: float = 1.0
+
+    def resume(self, heights: int, version: core.Version) -> None:
+        """Estimate the cost of a large snapshot that an earlier run wrote, and the work of the ``heights`` since."""
+        if (state_bytes := _size_bytes(version)) > _SMALL_STATE_BYTES:
+            self.min_work_s = _WORK_PER_COST * _COST_PER_BYTE_S * state_bytes
+            self.since_s -= heights * _WORK_PER_BLOCK_S
 
     def is_due(self, heights: int, every: int) -> bool:
         """Return whether a snapshot is due. ``heights`` is the number of blocks finalised since the last one."""
@@ -81,6 +90,7 @@ class SnapshotWriter:
     schedule: Schedule = field(default_factory=lambda: Schedule(since_s=time.process_time()))
     is_wanted: bool = False
     """Whether a damaged snapshot must be replaced. The limit on the cost of snapshots still applies."""
+    states: StateStore | None = None
 
     @classmethod
     def resume_from_newest(cls, snapshots: Snapshots, every: int, final_height: int, journal: Journal) -> Self:
@@ -132,6 +142,8 @@ class SnapshotWriter:
         """Write the snapshot, and return the CPU time used. A stopping node abandons a large snapshot."""
         began_s, root, size_bytes = time.thread_time(), held[0].root(), _size_bytes(held[0])
         try:
+            if self.states is not None and self.states.holds(held[0]):
+                held[0] = self.states.save(height, block_id, held[0], trio.from_thread.check_cancelled)
             chunks = iterate_with_pauses(export_chunks(held.pop()), Pacer(trio.from_thread.check_cancelled))
             self.snapshots.write(height, block_id, root, chunks)
         finally:
@@ -144,8 +156,13 @@ def _size_bytes(version: core.Version) -> int:
     return sum(version.size(table)[1] for table in Table)
 
 
-def load_newest_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal) -> Recovery:
-    """Load the newest snapshot that is intact, is on this chain and matches its root. Damaged ones are skipped."""
+def load_newest_snapshot(
+    store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal, states: StateStore | None = None
+) -> Recovery:
+    """Load the newest snapshot that is intact, is on this chain and matches its root. Damaged ones are skipped.
+
+    Its pages go to ``states``, or else to temporary files.
+    """
     at_most = min(recovery.final_height, max_start_height(store))
     for _ in range(_MAX_LOAD_ATTEMPTS):
         if at_most < 1:
@@ -157,7 +174,7 @@ def load_newest_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery,
             break
         if store.final_id(snapshot.height) == snapshot.block_id:
             try:
-                state = import_chunks(snapshot.rows(), root=snapshot.state_root)
+                state = (states or StateStore()).rebuild(snapshot.rows(), root=snapshot.state_root)
                 return replace(recovery, state=state, state_height=snapshot.height)
             except PeerFault as fault:
                 journal.write("warning", "snapshot_damaged", (("height", snapshot.height), ("sentence", str(fault))))

@@ -217,9 +217,9 @@ class StateSync:
         what = f"the peer's snapshot has {size_bytes / _MIB:,.1f} MiB"
         if self._config.has_snapshot_limit and size_bytes > self._config.max_snapshot_mib * _MIB:
             raise P2PLedgerError(f"{what}, and max_snapshot_mib is {self._config.max_snapshot_mib}", code="too_large")
-        if size_bytes > read_memory().limit_bytes:
+        if not core.compiled and size_bytes > read_memory().limit_bytes:
             raise P2PLedgerError(f"{what}, which is more than this machine's memory", code="too_large")
-        if 2 * size_bytes > shutil.disk_usage(self._config.directory).free:  # The node's next snapshot needs as much.
+        if 2 * size_bytes > shutil.disk_usage(self._config.directory).free:  # The state's pages need as much.
             raise P2PLedgerError(f"{what}, which is more than half of this node's free disk space", code="too_large")
 
     async def _install_snapshot(self, client: NodeQueries, chain: ValidatorChain, height: int, size_bytes: int) -> None:

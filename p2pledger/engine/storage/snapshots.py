@@ -23,6 +23,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import IO, Final
 
+from p2pledger import core
 from p2pledger.engine import system
 from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed, UnknownFormat, WrongStore
 from p2pledger.engine.storage.files import sync_directory
@@ -207,6 +208,8 @@ class Snapshots:
             self.remove_old()
             for damaged in self.directory.glob(f"*{_DAMAGED_SUFFIX}"):
                 damaged.unlink()
+        except core.StateUnreadable:
+            raise
         except OSError as error:
             raise SnapshotFailed(
                 f"the snapshot of height {height} cannot be written",

@@ -453,6 +453,10 @@ class Machine:
         self.has_halted = True
         self._vanish()
 
+    def final_state(self, earlier: core.Version) -> core.Version | None:
+        """Return the final state in a form that outlives the node, given an earlier such state. None if it has none."""
+        return None if self.peer is None else self.peer.final_version
+
     def _watch_state(self, peer: PeerLike) -> None:
         """Remember the state root of each final height as it is reached."""
         height = peer.final_height

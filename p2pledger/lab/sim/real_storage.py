@@ -21,7 +21,7 @@ import msgpack
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig, write_node_directory
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.queries import NodeQueries
-from p2pledger.engine.server import scrubbing, startup_repair
+from p2pledger.engine.server import checkpoints, scrubbing, startup_repair
 from p2pledger.engine.storage import database, pruning, record_log
 from p2pledger.engine.storage.store import verify_directory
 from p2pledger.lab.sim import runtime
@@ -43,6 +43,7 @@ _SETTINGS: Final = (
     (database, "CHECKPOINT_PAGES", (8, 64)),
     (pruning, "_SLICE_BLOCKS", (2, 64)),
     (scrubbing, "FIRST_PASS_DELAY_S", (0.2, 1.0, 30.0)),
+    (checkpoints, "state_cache_bytes", (lambda _: 0, lambda _: 20_000, lambda _: 200_000)),
 )
 """The storage constants to vary, as (module, name, possible values). Each run draws one value for each.
 
@@ -91,7 +92,7 @@ class RealStorage:
         values = {each.name: getattr(machine, each.name) for each in fields(machine) if each.init}
         del values["disk"]
         volume = Volume(config.directory, stream(scenario.seed, "volume", name))
-        return StoredMachine(**values, config=config, volume=volume)
+        return StoredMachine(**values, config=config, volume=volume, healed_us=scenario.healed_us)
 
     @contextmanager
     def mounted(self) -> Iterator[None]:
@@ -150,7 +151,7 @@ class RealStorage:
             case "lying disk":
                 volume.lies, machine.is_honest, world.evidence.has_villains = True, False, True
                 world.evidence.honest.pop(machine.keypair.public_key, None)  # The same disk may lie twice.
-            case "damaged row" | "damaged snapshot" | "damaged page" | "damaged vote":
+            case "damaged row" | "damaged snapshot" | "damaged state" | "damaged page" | "damaged vote":
                 what = fault.kind.removeprefix("damaged ")
                 has_struck = has_struck and "page" not in machine.damaged and self._damage(machine, what)
                 if has_struck:
@@ -178,6 +179,11 @@ class RealStorage:
         if what == "page":
             damage_pages(volume, chance)
             return True
+        if what == "state":
+            paths = [path for path in sorted(volume.directory.glob("state/*")) if path.stat().st_size]
+            for path in chance.choices(paths, k=chance.choice((1, 8))) if paths else ():
+                volume.flip(path, chance.randrange(path.stat().st_size), chance.randrange(8))
+            return bool(paths)
         stored = read_store(volume)
         if what == "vote":
             return bool(stored.votes) and damage_row(

@@ -2,9 +2,10 @@
 
     power cut          at one of the next syncs of ``CUT_PATHS[amount]``
     restart            a clean stop
-    full disk          no file can grow, or only no snapshot if ``amount`` is 1
+    full disk          no file can grow, or only no snapshot or checkpoint if ``amount`` is 1
     damaged row        a bit flips in up to three final blocks, or in their batches, receipts or certificates
     damaged snapshot   a bit flips in a snapshot
+    damaged state      bits flip in the pages or the checkpoint of the state
     damaged page       bits flip anywhere in ``chain.db``, also in its structure
     damaged vote       a bit flips in ``votes.db``
     new chain          the operator moves ``chain.db`` away and keeps the votes
@@ -20,7 +21,7 @@ import random
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-CUT_PATHS: Final = ("", "votes.db-records", "chain.db", "votes.db-wal", "snapshots", "snapshots")
+CUT_PATHS: Final = ("", "votes.db-records", "chain.db", "votes.db-wal", "snapshots", "snapshots", "state")
 LOSES_CHAIN: Final = ("new chain", "damaged page")
 LOSES_VOTES: Final = ("damaged vote", "lying disk")
 STORAGE_FAULTS: Final = (
@@ -29,6 +30,7 @@ STORAGE_FAULTS: Final = (
     "full disk",
     "damaged row",
     "damaged snapshot",
+    "damaged state",
     *LOSES_CHAIN,
     *LOSES_VOTES,
     "clock jump",
@@ -40,7 +42,7 @@ _JUMPS_MS: Final = (5_000, 3_600_000, 86_400_000, -5_000, -86_400_000)
 USUAL: Final = (
     "recovery: scrubbed",
     "recovery: record log replayed",
-    "recovery: start from snapshot",
+    "recovery: start from checkpoint",
     "recovery: snapshot",
     "recovery: pruned",
 )
@@ -50,7 +52,11 @@ EXPECTED: Final = (
     *(f"fault: {kind}" for kind in STORAGE_FAULTS),
     *(f"fault: {fate}" for fate in ("killed process", "lost write", "torn write")),
     *(f"fault: power cut in {path}" for path in ("votes.db-records", "chain.db-wal", "votes.db-wal", "snapshots")),
+    "fault: power cut in state",
     "fault: power cut at start",
+    "recovery: start from snapshot",
+    "recovery: stop on damaged state",
+    "recovery: checkpoint_failed",
     "recovery: interrupted write rolled back",
     "recovery: stop on full disk",
     "recovery: snapshot_failed",

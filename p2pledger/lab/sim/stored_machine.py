@@ -22,9 +22,11 @@ from typing import Any, Final, cast
 
 import msgpack
 
+from p2pledger import core
 from p2pledger.engine.application import application_or_default
 from p2pledger.engine.directory.config import NEVER_VOTED_FILE, ServerConfig
-from p2pledger.engine.network.effects import Effect, Halt, Log, Persist
+from p2pledger.engine.ledger.snapshot import export_chunks
+from p2pledger.engine.network.effects import Effect, Halt, Identity, Log, Persist
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
@@ -59,6 +61,7 @@ _ONLY_AFTER_DAMAGE: Final = (
     "repaired",
     "snapshot_damaged",
     "snapshot_foreign",
+    "state_damaged",
     "state_sync_peer_lied",
     "store_damaged",
 )
@@ -148,14 +151,16 @@ class StoredMachine(Machine):
 
     config: ServerConfig
     volume: Volume
+    healed_us: int = 0
+    """When the faults end."""
     disk: Acknowledged = field(init=False)
     node: OpenNode | None = None
     damaged: set[str] = field(default_factory=set)
-    """The kinds of damage injected into this machine: ``row``, ``snapshot``, ``page`` or ``vote``."""
+    """The kinds of damage injected into this machine: ``row``, ``snapshot``, ``state``, ``page`` or ``vote``."""
     first_height: int = 1
     """The oldest block that the node kept when it last ran."""
     _process: runtime.Process | None = None
-    _error: P2PLedgerError | None = None
+    _error: Exception | None = None
     """The error with which the process is ending; None if it was told to stop."""
     _is_transfer_due: bool = False
     _rebuilds: int = 0
@@ -230,7 +235,6 @@ class StoredMachine(Machine):
         self._note_finals()
         for path, is_taken in (
             ("record log replayed", has_crashed),
-            ("start from snapshot", any(height <= store.final_height for height in found.snapshots)),
             ("observer without votes", not store.has_complete_vote_log),
         ):
             if is_taken:
@@ -240,7 +244,34 @@ class StoredMachine(Machine):
         node.snapshots.schedule = Schedule(cpu_s=lambda: 0.0)
         self.node, self.peer = node, cast(Peer, node.peer)
         node.start_storage_tasks(self._nursery)
+        self._later(max(0, self.healed_us - self.world.now_us), self._find_damaged_state)
         self._begin()
+
+    def _find_damaged_state(self, node: OpenNode) -> None:
+        """Read the whole state, so that the node meets any damage before the checkers do."""
+        if "state" in self.damaged:
+            node.checkpoints.states.scrub()
+            list(export_chunks(node.peer.final_version))
+
+    def final_state(self, earlier: core.Version) -> core.Version | None:
+        if self.peer is not None:
+            with suppress(core.StateUnreadable), earlier.branch() as copy:
+                for table in self.peer.final_version.changed_tables(earlier):
+                    for key, _, value in self.peer.final_version.changes(earlier, table, None, 2**40):
+                        copy.delete(table, key) if value is None else copy.put(table, key, value)
+                return copy.commit()
+        return None
+
+    def refusal_of(self, stranger: Identity) -> tuple[str, str] | None:
+        try:
+            return Machine.refusal_of(self, stranger)
+        except core.StateUnreadable as error:
+            self._later(0, lambda _: self._after_step())
+            return "state_damaged", str(error)
+
+    def _watch_state(self, peer: PeerLike) -> None:
+        with suppress(core.StateUnreadable):  # The node stops after this step.
+            Machine._watch_state(self, peer)
 
     def _restart_when_caught_up(self) -> None:
         """Restart the node once it has caught up, as an operator would.
@@ -299,21 +330,27 @@ class StoredMachine(Machine):
             self.crash()
             self.world.after(self._storage_chance.randrange(_RESTART_US), self.start)
 
-    def _end_process(self) -> None:
+    def _end_process(self) -> list[Exception]:
         process, self.node, self._is_transfer_due = self._process, None, False
         self.disk.abandon()
         self._vanish()
         errors, self._process = [] if process is None else process.end(), None
+        errors = [error for error in errors if not isinstance(error, core.StateUnreadable)]
         for error in errors:
             if not isinstance(error, P2PLedgerError):
                 Machine._fail(self, error)
         if self.volume.is_frozen:
             self.volume.thaw()
+        return errors
 
     def _fail(self, error: Exception) -> None:
         if self.volume.is_frozen:
             self._notice_power_cut()
             return
+        if isinstance(error, core.StateUnreadable):  # The server's own code turns it into the reason for a stop.
+            self._error = error
+            error = next(iter(self._end_process()), error)
+            self._error = None
         if not isinstance(error, P2PLedgerError):
             Machine._fail(self, error)
             self._end_process()
@@ -333,6 +370,8 @@ class StoredMachine(Machine):
 
     def _apply_remedy(self, error: P2PLedgerError) -> str:
         """Do what the error asks of the operator, and return its name. Empty if the node should not have stopped."""
+        if error.code == "state_damaged":
+            return "stop on damaged state" if "state" in self.damaged or not self.is_honest else ""
         lacks_room = isinstance(error, SnapshotFailed) and error.why == os.strerror(errno.ENOSPC)  # In state sync.
         if lacks_room or (isinstance(error, StorageFailed) and self.volume.refusals):
             self.volume.refusals = 0
@@ -363,7 +402,7 @@ class StoredMachine(Machine):
 
     def wipe(self) -> None:
         self.remove_chain()
-        self._remove("votes.db*", "snapshots", "scrub.json", "rebuil*", NEVER_VOTED_FILE)
+        self._remove("votes.db*", "snapshots", "state", "scrub.json", "rebuil*", NEVER_VOTED_FILE)
         self.disk.wipe()
 
     # The driver's part
@@ -391,6 +430,8 @@ class StoredMachine(Machine):
         Machine._obey(self, Log(level, event, fields))
         sentence = str(dict(fields).get("sentence"))
         kind = dict(fields).get("kind")
+        if event == "state_loaded":
+            self._reach(f"recovery: start from {dict(fields)['source']}")
         for path in (event, f"{event} {kind}", *(path for words, path in _NOTES if words in sentence)):
             if f"recovery: {path}" in EXPECTED:
                 self._reach(f"recovery: {path}")
@@ -417,7 +458,10 @@ class StoredMachine(Machine):
         self._notice_power_cut()
         if self.node is not None:
             self.first_height = self.node.store.first_height
-            self.node.after_steps(self._nursery)
+            try:
+                self.node.after_steps(self._nursery)
+            except core.StateUnreadable as error:
+                self._fail(error)
 
     def _commit(self, records: Sequence[Record]) -> None:
         assert self.node is not None

@@ -65,7 +65,8 @@ class Business(ABC):
         """Update ``state`` and ``height`` to the newest final state that any honest node has."""
         for machine in self.world.machines.values():
             if machine.is_honest and machine.peer is not None and machine.peer.final_height > self.height:
-                self.state, self.height = machine.peer.final_version, machine.peer.final_height
+                if (state := machine.final_state(self.state)) is not None:
+                    self.state, self.height = state, machine.peer.final_height
 
     def move_clocks(self, by_ms: int) -> None:
         if by_ms > 0:

@@ -118,7 +118,7 @@ class Volume:
                 if not os.fstat(file.handle).st_nlink:
                     os.close(self._files.pop(inode).handle)
             return
-        if self.has_no_room_for_snapshots and path.parent.name == "snapshots":
+        if self.has_no_room_for_snapshots and path.parent.name in ("snapshots", "state"):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         file = self._file(path)
         data = file.read()

@@ -24,6 +24,7 @@ if __name__ == "__main__":
 
 import trio
 
+from p2pledger import core
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import OBSERVER
@@ -33,6 +34,7 @@ from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
+from p2pledger.engine.storage.state_store import STATE_FOLDER, StateStore
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
 from p2pledger.market.index.node_access import NodeAccess
@@ -200,6 +202,7 @@ async def _run(directory: Path, node_port: int) -> None:
             for note in index.notes:
                 _tell(note=note)
             index.notes.clear()
+            follower.version.root()  # It raises if a query has met a damaged page.
             begun_s = trio.current_time()
             if follower.behind:
                 service.tell(await trio.to_thread.run_sync(follower.advance))
@@ -220,6 +223,9 @@ def main() -> int:
     directory = Path(sys.argv[1])
     try:
         trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0)
+    except* core.StateUnreadable:
+        StateStore(directory / INDEX_FOLDER / STATE_FOLDER).discard_checkpoint()
+        _tell(error="its copy of the state cannot be read, and is rebuilt", code="state_damaged")
     except* P2PLedgerError as group:
         error = leaf_exceptions(group)[0]
         _tell(error=str(error), code=getattr(error, "code", ""))

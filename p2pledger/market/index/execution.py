@@ -1,22 +1,23 @@
-"""Executes a node's stored blocks again, from its oldest state or from a snapshot."""
+"""Executes a node's stored blocks again, from a checkpoint, a snapshot or the genesis."""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 
 from p2pledger import core
-from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.directory.config import INDEX_FOLDER, SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.ledger.snapshot import import_chunks
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
-from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
+from p2pledger.primitives.errors import InvalidInput, NodeStopped, PeerFault
 
 
 class Execution:
@@ -25,16 +26,40 @@ class Execution:
     ``block`` is the last one executed, and ``newest`` its height and the state after it.
     """
 
-    def __init__(self, directory: Path, genesis: Genesis, finals: FinalBlockReader) -> None:
-        """Start from the genesis, or from the anchor snapshot of a pruned store."""
+    def __init__(
+        self,
+        directory: Path,
+        genesis: Genesis,
+        finals: FinalBlockReader,
+        last: int = 0,
+        states: StateStore | None = None,
+    ) -> None:
+        """Start from the newest stored state up to height ``last``, or else from the oldest that the node has.
+
+        The state's pages go to ``states``, or else to temporary files.
+        """
         self._directory, self._genesis, self._finals = directory, genesis, finals
         self._spec, self._limits = Chainspec.of(genesis), limits_of(genesis.parameters)
         self.of_node = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
-        if anchor := finals.anchor_height():
-            snapshot = self.of_node.check(self.of_node.path_of(anchor))
-            self._stand(Block.decode(finals.block(anchor)), import_chunks(snapshot.rows(), root=snapshot.state_root))
-        else:
-            self._stand(genesis.block, genesis_state(genesis))
+        height, version = self._load(states or StateStore(), last)
+        self._stand(Block.decode(finals.block(height)) if height else genesis.block, version)
+
+    def _load(self, states: StateStore, last: int) -> tuple[int, core.Version]:
+        finals, anchor, found = self._finals, self._finals.anchor_height(), states.read_checkpoint()
+        first = finals.first_height()
+        if found is not None and first <= found.height <= last and finals.block_id(found.height) == found.block_id:
+            return found.height, states.resume(found)
+        own = Snapshots(self._directory / INDEX_FOLDER, network_id=self._genesis.network_id)  # Of releases up to 0.4.0.
+        offers = {height: each for each in (own, self.of_node) for height in each.heights() if anchor < height <= last}
+        for height in sorted(offers, reverse=True):
+            with suppress(NodeStopped, InvalidInput, PeerFault):  # The node replaces old ones meanwhile.
+                snapshot = offers[height].check(offers[height].path_of(height))
+                if finals.block_id(height) == snapshot.block_id:
+                    return height, states.rebuild(snapshot.rows(), root=snapshot.state_root)
+        if not anchor:
+            return 0, states.adopt(genesis_state(self._genesis))
+        snapshot = self.of_node.check(self.of_node.path_of(anchor))
+        return anchor, states.rebuild(snapshot.rows(), root=snapshot.state_root)
 
     def _stand(self, block: Block, version: core.Version) -> None:
         self.block = block
@@ -60,16 +85,3 @@ class Execution:
         outcome = execute_block(self.version, batches, header=header, spec=self._spec)
         self._stand(block, outcome.version)
         return block, outcome, batches
-
-    def skip_to_snapshot(self, snapshots: Snapshots, last: int) -> None:
-        """Load the newest snapshot up to a height, if it is of this chain and newer than the state in memory."""
-        if not any(self.block.height < height <= last for height in snapshots.heights()):
-            return
-        try:
-            snapshot, _ = snapshots.newest(at_most_height=last)
-            if snapshot is None or self._finals.block_id(snapshot.height) != snapshot.block_id:
-                return
-            version = import_chunks(snapshot.rows(), root=snapshot.state_root)
-        except P2PLedgerError:
-            return  # The node replaces old ones meanwhile; without one it only takes longer.
-        self._stand(Block.decode(self._finals.block(snapshot.height)), version)

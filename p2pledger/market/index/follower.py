@@ -1,8 +1,7 @@
 """Follows the final blocks of a node into its index.
 
-The state after the newest block of the index is in memory. At startup it is rebuilt from the newest snapshot at or
-below that block, or the genesis, and the later blocks. Usually that is one of the node's snapshots. If the index is far
-behind, those are all too new, so it keeps its own in ``index/`` until it has caught up.
+The state after the newest block of the index has its own pages and checkpoints, in ``index/state/``. Without a usable
+checkpoint, it is rebuilt from one of the node's snapshots or the genesis, and the later blocks.
 
 An index that is not of this chain, because the node was rolled back or resynced, is set aside and rebuilt from the
 first block. With a pruned store it starts from the anchor snapshot.
@@ -10,17 +9,19 @@ first block. With a pruned store it starts from the anchor snapshot.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
-from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig
-from p2pledger.engine.ledger.snapshot import export_chunks
+from p2pledger.engine import system
+from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import KEY_WIDTHS
+from p2pledger.engine.server.resources import state_cache_bytes
 from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.state_store import STATE_FOLDER, StateStore
 from p2pledger.market.history.by_account import history_of, stream_first_history
 from p2pledger.market.history.packed import packed_of
 from p2pledger.market.index.execution import Execution
@@ -44,11 +45,6 @@ _STATE_ROWS_PER_ITEM: Final = 2
 
 A write takes no more blocks once their ``Packed.items`` reach half the state's rows, within the two limits above.
 """
-_FAR_BEHIND: Final = 4
-"""The lag, in snapshot intervals, beyond which the index writes its own snapshot.
-
-With a smaller lag, it can restart from one of the node's snapshots.
-"""
 
 
 class Follower:
@@ -59,11 +55,9 @@ class Follower:
 
     def __init__(self, config: ServerConfig, genesis: Genesis, finals: FinalBlockReader, index: Index) -> None:
         self._directory = config.directory
-        self._own = Snapshots(config.directory / INDEX_FOLDER, network_id=genesis.network_id, keep=1)
-        self._most_again = _FAR_BEHIND * config.snapshot_every
-        """The maximum number of blocks that the index should have to re-execute when it restarts."""
-        self._refused_height = 0
-        """The height at which writing a snapshot last failed."""
+        cache_bytes = state_cache_bytes(config.state_cache_mib)
+        self._states = StateStore(index.path.parent / STATE_FOLDER, genesis.network_id, cache_bytes)
+        self._checkpoint_every = config.snapshot_every
         self._genesis = genesis
         self._finals = finals
         self._index = index
@@ -112,7 +106,7 @@ class Follower:
                 break
         if histories:
             self._index.write(histories)
-            self._keep_snapshot()
+            self._save_state()
         return {each for history in histories for each in packed_of(history).streams()}
 
     def _certified(self, history: History) -> History:
@@ -125,21 +119,20 @@ class Follower:
         self._awaits_certificate |= bool(history.retirement)
         return history
 
-    def _keep_snapshot(self) -> None:
-        """Ensure that the next start finds a recent snapshot: one of the node's, or else the index's own."""
-        height = self._block.height
-
-        def is_near(heights: Iterable[int]) -> bool:
-            return any(height - self._most_again < at <= height for at in heights)
-
-        if is_near(self._execution.of_node.heights()):
-            self._own.remove()
-        elif not is_near((0, self._refused_height, *self._own.heights())):
-            try:
-                self._own.write(height, self._block.id, self.version.root(), export_chunks(self.version))
-            except SnapshotFailed as error:  # Nothing is lost: the next start takes longer.
-                self._index.notes.append(str(error))
-                self._refused_height = height
+    def _save_state(self, *, is_needed: bool = False) -> None:
+        """Write a checkpoint if one is due."""
+        states, (height, version) = self._states, self.newest
+        if not (states.is_due(height, version, self._checkpoint_every) or (is_needed and states.holds(version))):
+            return
+        # A checkpoint above the index is useless, so a power cut must not take the index's last writes.
+        with suppress(OSError), self._index.path.with_name(f"{self._index.path.name}-wal").open("rb") as log:
+            system.sync_data(log.fileno())
+        try:
+            states.save(height, self._block.id, version)
+        except SnapshotFailed as error:  # Nothing is lost: the next start takes longer.
+            self._index.notes.append(str(error))
+        else:
+            Snapshots(self._index.path.parent, network_id=self._genesis.network_id).remove()
 
     # --- the beginning ------------------------------------------------------------------------------------------------
 
@@ -157,13 +150,12 @@ class Follower:
                 f"The index is rebuilt: the block of its height {self._index.height} is not final here"
             )
             self._index.clear()
-        execution = self._execution = Execution(self._directory, self._genesis, self._finals)
+        execution = self._execution = Execution(
+            self._directory, self._genesis, self._finals, self._index.height, self._states
+        )
         if self._index.height < 0:
             self._index.begin(*stream_first_history(execution.block, execution.version))
-        self._own.remove(above_height=self._index.height)
-        for snapshots in (execution.of_node, self._own):
-            execution.skip_to_snapshot(snapshots, self._index.height)
         while self._block.height < self._index.height:
             execution.execute_next()
-            if self._block.height % _MOST_BLOCKS == 0:
-                self._keep_snapshot()
+            self._save_state()
+        self._save_state(is_needed=self._states.height < self._block.height)

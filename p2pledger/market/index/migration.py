@@ -1,6 +1,6 @@
 """Adds business causes to the blocks of an earlier release's index, by executing them again.
 
-It works in short steps between new blocks and with a second state in memory, so the index keeps answering. The index
+It works in short steps between new blocks and with a second, temporary state, so the index keeps answering. The index
 records the progress with each step. Blocks that the node has pruned keep empty causes.
 """
 
@@ -47,6 +47,5 @@ class Migration:
 
     def _execution_from(self, anchor: int, explained: int) -> Execution:
         if self._execution is None or self._execution.block.height < anchor:
-            self._execution = Execution(self._directory, self._genesis, self._finals)
-            self._execution.skip_to_snapshot(self._execution.of_node, explained)
+            self._execution = Execution(self._directory, self._genesis, self._finals, explained)
         return self._execution

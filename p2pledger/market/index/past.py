@@ -19,10 +19,10 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.rules_in_force import rules_version_after
-from p2pledger.engine.ledger.snapshot import import_chunks
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.market.conditions.parties import SubAccount, accounts_of
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.features.retention.views import MAY_HAVE_RETIRED
@@ -150,12 +150,12 @@ class Past:
         """
         anchor = self.finals.anchor_height()
         if not anchor:
-            return 0, self.genesis.block.id, genesis_state(self.genesis)
+            return 0, self.genesis.block.id, StateStore().adopt(genesis_state(self.genesis))
         if height < anchor:
             raise Pruned("the state needed to replay these blocks", anchor + 1)
         snapshots = Snapshots(self.index.path.parent.parent / SNAPSHOTS_FOLDER, network_id=self.genesis.network_id)
         snapshot = snapshots.check(snapshots.path_of(anchor))
-        return anchor, snapshot.block_id, import_chunks(snapshot.rows(), root=snapshot.state_root)
+        return anchor, snapshot.block_id, StateStore().rebuild(snapshot.rows(), root=snapshot.state_root)
 
     def turns(self) -> list[ValidatorSetProof]:
         """Return the validator-set proofs that the node has recorded, from epoch 2 on."""

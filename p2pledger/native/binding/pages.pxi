@@ -154,9 +154,9 @@ cdef class PageCache:
         cdef p2l_cache *cache = self.opened()
         return cache.memory_bytes, cache.loads, cache.written_bytes
 
-    def check(self):
-        """Raises StateUnreadable if a page could not be read."""
-        raise_page_error(self.opened().failure, True)
+    def holds(self, version):
+        """Whether a version uses this cache."""
+        return isinstance(version, Version) and (<Version> version).cache == self.opened()
 
     def close(self):
         """Ends all writing. States stay readable while their files exist."""

@@ -73,6 +73,8 @@ static int segment_add(struct p2l_log *log, int flags)
         }
     } else {
         file = open(segment_path(log, log->end, path), O_RDWR | O_CLOEXEC | flags, 0600);
+        if (file < 0 && flags == 0)
+            file = open(path, O_RDONLY | O_CLOEXEC); /* enough to verify a read-only copy */
     }
     if (file < 0)
         return errno;

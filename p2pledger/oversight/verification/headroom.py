@@ -9,9 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger import core
 from p2pledger.engine.directory.config import CONFIG_FILE, SNAPSHOTS_FOLDER, load_config
 from p2pledger.engine.server.disk_usage import bytes_on_disk
-from p2pledger.engine.server.resources import read_memory
+from p2pledger.engine.server.resources import read_memory, state_cache_bytes
 from p2pledger.engine.server.usage_log import Usage, read_usage
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -28,7 +29,7 @@ _SNAPSHOT_FILES: Final = 3
 
 Each is smaller than the state in memory.
 """
-_MEMORY_ADVICE: Final = "add memory, or have the members vote for a shorter retention_days"
+_MEMORY_ADVICE: Final = "add memory, lower state_cache_mib, or have the members vote for a shorter retention_days"
 _DISK_ADVICE: Final = "add disk space, or prune with keep_blocks ('p2pledger node storage prune')"
 
 _History = Sequence[tuple[float, Usage]]
@@ -41,7 +42,7 @@ def headroom_checks(directory: Path | None) -> list[dict[str, Any]]:
     """
     nodes = [] if directory is None else node_folders(directory)
     free_bytes, limit_bytes = read_memory()
-    state_bytes = disk_bytes = snapshot_bytes = 0
+    state_bytes = unfilled_bytes = disk_bytes = snapshot_bytes = 0
     memory_per_day: list[float] = []
     disk_per_day: list[float] = []
     for node in nodes:
@@ -50,8 +51,10 @@ def headroom_checks(directory: Path | None) -> list[dict[str, Any]]:
         snapshot_bytes += sizes.get(SNAPSHOTS_FOLDER, 0)
         if not history:
             continue
-        (last_s, last), copies = history[-1], _copies_of_state(node)
-        state_bytes += copies * last.state_bytes
+        last_s, last = history[-1]
+        copies, cache_bytes = _state_caches(node, last.memory_limit_bytes)
+        state_bytes += copies * min(last.state_bytes, cache_bytes)
+        unfilled_bytes += copies * max(0, cache_bytes - last.state_bytes)
         if time.time() - last_s < _RECENT_S and last.memory_limit_bytes < limit_bytes:
             free_bytes, limit_bytes = min(free_bytes, last.memory_free_bytes), last.memory_limit_bytes
         week = [line for line in history if line[0] >= last_s - _WINDOW_S]
@@ -61,6 +64,8 @@ def headroom_checks(directory: Path | None) -> list[dict[str, Any]]:
             disk_per_day.append(_per_day(week, lambda usage: usage.disk_bytes) + _SNAPSHOT_FILES * state_per_day)
     used = f"; the state takes {_size(state_bytes)}" if state_bytes else ""
     is_short = free_bytes < _MIN_FREE_SHARE * limit_bytes
+    if state_bytes and unfilled_bytes < free_bytes:
+        used, memory_per_day = f"{used}, and its cache fits", [0.0]
     checks = [_check("memory", state_bytes, free_bytes, limit_bytes, used, memory_per_day, is_short, _MEMORY_ADVICE)]
     if nodes:
         disk = shutil.disk_usage(nodes[0])
@@ -77,10 +82,12 @@ def node_folders(directory: Path) -> list[Path]:
     return sorted(path.parent for pattern in patterns for path in directory.glob(pattern))
 
 
-def _copies_of_state(node: Path) -> int:
+def _state_caches(node: Path, limit_bytes: int) -> tuple[int, int]:
+    """Return how many copies of the state a node has, and the most memory that each takes."""
     with suppress(P2PLedgerError):
-        return 2 if load_config(node).index else 1
-    return 1
+        config = load_config(node)
+        return 1 + config.index, state_cache_bytes(config.state_cache_mib, limit_bytes) if core.compiled else 2**62
+    return 1, 2**62
 
 
 def _per_day(history: _History, value: Callable[[Usage], int]) -> float:

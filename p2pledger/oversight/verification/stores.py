@@ -12,11 +12,15 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from p2pledger import core
 from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.server.store_copies import readable_store_directory
+from p2pledger.engine.storage.errors import DirectoryInUse
+from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.store import Store, verify_directory
 from p2pledger.oversight.verification.walk import closing_of, genesis_step, walk
 from p2pledger.primitives.chain.genesis import Genesis
@@ -76,7 +80,8 @@ def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[s
         try:
             audit = audit_store(genesis, store, node_key=seats[name].key, name=name)
             sound += [] if audit.findings else [audit]  # Its blocks are compared, whatever its snapshots are.
-            audits.append(replace(audit, findings=(*audit.findings, *_damaged_snapshots(genesis, store))))
+            damage = (*_damaged_snapshots(genesis, store), *_damaged_pages(genesis, store))
+            audits.append(replace(audit, findings=audit.findings + damage))
         except P2PLedgerError as error:
             if error.code not in ("damaged_store", "wrong_store", "unknown_format", "storage_failed"):
                 raise
@@ -100,6 +105,23 @@ def _damaged_snapshots(genesis: Genesis, directory: Path) -> Iterator[str]:
         except P2PLedgerError as error:
             if path.exists():  # A running node deletes its old snapshots.
                 yield str(error)
+
+
+def _damaged_pages(genesis: Genesis, directory: Path) -> Iterator[str]:
+    """Check the state on disk of a stopped node. A running node compacts these files, and scrubs them itself."""
+    try:
+        lock = DirectoryLock(directory, _HOLDER, reading=True)
+    except DirectoryInUse:
+        return
+    states = StateStore(directory / STATE_FOLDER, genesis.network_id)
+    try:
+        if (checkpoint := states.read_checkpoint()) is not None:
+            states.resume(checkpoint, is_read_only=True)
+            states.scrub()
+    except core.StateUnreadable as error:
+        yield f"{states.directory}: {error.strerror}. The node rebuilds this folder"
+    finally:
+        lock.release()
 
 
 def audit_store(

@@ -22,6 +22,7 @@ from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.proposals import find_batches_fault
 from p2pledger.engine.server.anchor import check_blocks, final_block, load_verified_state
 from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
@@ -48,9 +49,9 @@ class Step:
     """The block's own finality certificate, if one is stored. Only Simplex has such certificates."""
 
 
-def genesis_step(genesis: Genesis) -> Step:
-    """Return the step of the genesis block."""
-    version = genesis_state(genesis)
+def genesis_step(genesis: Genesis, states: StateStore | None = None) -> Step:
+    """Return the step of the genesis block. Without ``states``, its state and all later ones stay in memory."""
+    version = genesis_state(genesis) if states is None else states.adopt(genesis_state(genesis))
     outcome = Outcome(version, b"", b"", version.root(), core.merkle_root([]))
     return Step(genesis.block, outcome, outcome, None)
 
@@ -75,7 +76,7 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
 
     Raises PeerFault for an invalid one.
     """
-    step = _anchor_step(genesis, store) if store.anchor_height else genesis_step(genesis)
+    step = _anchor_step(genesis, store) if store.anchor_height else genesis_step(genesis, StateStore())
     makers, spec = BatchMakers(genesis, Epochs(genesis)), Chainspec.of(genesis)
     for stored in store.blocks(step.block.height + 1, store.load().height):
         where = f"block {stored.id.hex()} at height {stored.height}"

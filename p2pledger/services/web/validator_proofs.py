@@ -10,6 +10,7 @@ import threading
 
 from p2pledger import core
 from p2pledger.engine.ledger.finality import ValidatorSetProof, build_validator_proof
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.oversight.reports.blocks import block_at
@@ -46,7 +47,7 @@ class Turns:
     def _execute(self, look: ReadContext, count: int) -> None:
         past = look.past
         if self._state is None or past.finals.block_id(self._height) != self._block:
-            self._state, self._height, self._turns = genesis_state(past.genesis), 0, []
+            self._state, self._height, self._turns = StateStore().adopt(genesis_state(past.genesis)), 0, []
         while len(self._turns) < count:
             if look.is_late or self._height >= past.finals.newest_height():
                 raise self._busy()

@@ -123,9 +123,14 @@ def _grown(base: Path) -> Path:
     return base / "grown"
 
 
-def grown(tmp_path: Path, index: int = VALIDATOR, /, **settings: Any) -> ServerConfig:
-    """A copy of one node's directory, an archive of about 100 blocks. The network is made once for all tests."""
+def grown(tmp_path: Path, index: int = VALIDATOR, /, *, has_checkpoint: bool = False, **settings: Any) -> ServerConfig:
+    """A copy of one node's directory, an archive of about 100 blocks. The network is made once for all tests.
+
+    Without its checkpoint, the node needs its snapshots and blocks to start.
+    """
     directory = shutil.copytree(_grown(tmp_path.parent) / f"node-{index}", tmp_path / f"node-{index}")
+    if not has_checkpoint:
+        shutil.rmtree(directory / "state", ignore_errors=True)
     (directory / "node.log").write_bytes(b"")
     (directory / "scrub.json").unlink(missing_ok=True)  # A slow machine gets as far as the first pass.
     config = replace(load_config(directory), **settings)

@@ -116,6 +116,7 @@ async def test_snapshots_are_written_and_read_and_a_damaged_one_is_passed_over(t
         return Peer(genesis, keypair, name=name, archive=archive, recovery=recovery)
 
     async def start_again() -> None:
+        (config.directory / "state" / "checkpoint").unlink(missing_ok=True)
         async with trio.open_nursery() as nursery:
 
             async def run(*, task_status: trio.TaskStatus[RunningServer]) -> None:

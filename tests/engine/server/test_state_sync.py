@@ -114,7 +114,7 @@ def test_one_peer_cannot_end_the_wait_for_admission(tmp_path: Path, monkeypatch:
     [
         (2**30 + 1, {}, None),
         (2**30 + 1, {"max_snapshot_mib": 1_024}, "max_snapshot_mib is 1024"),
-        (2**50, {}, "more than this machine's memory"),
+        (2**50, {}, "more than half of this node's free disk space"),
     ],
 )
 async def test_the_machine_limits_the_size_of_a_snapshot_unless_a_limit_is_set(

@@ -17,7 +17,9 @@ from p2pledger.client.api.index import connect_index
 from p2pledger.client.api.queries import Queries, Viewed
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.storage import state_store
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
+from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.store import Index
@@ -94,8 +96,9 @@ async def test_a_waiting_reader_gets_a_block_without_the_timers_of_the_store(
         assert (await index.wait_for_height(height + 1_000, wait_ms=10)).height < height + 1_000
 
 
-async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_again(tmp_path: Path) -> None:
+async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_again(tmp_path: Path, monkeypatch) -> None:
     """The node has replaced all snapshots that are old enough for it."""
+    monkeypatch.setattr(state_store, "_WORK_PER_COST", 0)  # Only heights decide.
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, snapshot_every=10)
     async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
@@ -121,7 +124,7 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
         return Follower(config, genesis, finals, index)
 
     def kept() -> list[int]:
-        return [int(path.stem) for path in index.path.parent.glob("*.snapshot")]
+        return [StateStore(index.path.with_name("state"), genesis.network_id).read_checkpoint().height]
 
     started().advance()
     assert 0 < index.height < min(int(path.stem) for path in (config.directory / "snapshots").iterdir())
@@ -130,7 +133,7 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
     assert read == [index.height]
 
     # One that is lost is made anew on the way, for whoever is stopped again before he has caught up.
-    index.path.with_name(f"{index.height:020d}.snapshot").unlink()
+    (index.path.with_name("state") / "checkpoint").unlink()
     follower = started()
     assert (read[0], len(kept())) == (1, 1)
     while follower.behind:
@@ -138,7 +141,7 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
     again = started()
     assert again.version.root() == follower.version.root()
     assert len(read) < 2 * config.snapshot_every
-    assert kept() == []
+    assert not list(index.path.parent.glob("*.snapshot"))
     index.close()
     finals.close()
 

@@ -1,0 +1,88 @@
+"""A node starts from its checkpoint, and rebuilds a state that is missing, outdated or damaged."""
+
+import shutil
+
+import pytest
+import trio
+
+from p2pledger import core
+from p2pledger.cluster.proofs import fetch_holding_proof
+from p2pledger.engine.server import scrubbing, serve
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.state_store import StateStore
+from p2pledger.market.proofs.holding_proof import check_holding
+from p2pledger.oversight.verification.stores import _damaged_pages
+from tests.engine.server.aged_network import GENESIS, client_of, events, grown, started, trade, until
+from tests.engine.server.small_node import BANK, CASH
+
+pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core keeps its state in memory")
+
+
+def last_start(config):
+    line = events(config, "state_loaded")[-1]
+    return line["source"], line["blocks_to_replay"]
+
+
+def zero_pages(folder):
+    for path in folder.glob("*.pages"):
+        path.write_bytes(bytes(path.stat().st_size))
+
+
+async def test_a_start_after_a_clean_stop_replays_nothing_and_proves_its_state(tmp_path):
+    config = grown(tmp_path, snapshot_every=1_000)
+    async with started(config) as server:
+        await trade(server, 3)
+        root = server._peer.final_version.root()
+    assert last_start(config)[0] == "snapshot"
+    async with started(config) as server, client_of(server) as client:
+        assert (last_start(config), server._peer.final_version.root()) == (("checkpoint", 0), root)
+        assert check_holding(await fetch_holding_proof(client, GENESIS, BANK, CASH), GENESIS.hash).free > 1_000_000
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        zero_pages,
+        lambda folder: max(folder.glob("*.pages")).unlink(),
+        lambda folder: max(folder.glob("*.pages")).write_bytes(b""),
+        lambda folder: (folder / "checkpoint").write_bytes((folder / "checkpoint").read_bytes()[:-1]),
+    ],
+    ids=["zeros", "deleted", "truncated", "checkpoint"],
+)
+async def test_a_start_rebuilds_a_damaged_state(tmp_path, damage):
+    config = grown(tmp_path, has_checkpoint=True)
+    root = StateStore(config.directory / "state", GENESIS.network_id).read_checkpoint().state_root
+    damage(config.directory / "state")
+    assert len(list(_damaged_pages(GENESIS, config.directory))) == 1
+    async with started(config) as server:
+        assert server._peer.final_version.root() == root
+    assert (len(events(config, "state_damaged")), last_start(config)[0]) == (1, "snapshot")
+    assert not list(_damaged_pages(GENESIS, config.directory))
+
+
+async def test_the_scrub_stops_a_node_with_damaged_pages_and_the_next_start_rebuilds_them(tmp_path, monkeypatch):
+    config, scrub = grown(tmp_path, has_checkpoint=True), StateStore.scrub
+    with monkeypatch.context() as patch:
+        patch.setattr(scrubbing, "FIRST_PASS_DELAY_S", 0)
+        patch.setattr(scrubbing, "_SLEEP_FACTOR", 0)
+        patch.setattr(StateStore, "scrub", lambda self, pause: (zero_pages(self.directory), scrub(self, pause)))
+        with trio.fail_after(60), pytest.raises(StorageFailed, match="start the node again") as caught:
+            await serve(config)
+    assert caught.value.code == "state_damaged"
+    async with started(config) as server:
+        await trade(server, 2)
+    assert last_start(config)[0] == "snapshot"
+
+
+async def test_a_snapshot_above_the_checkpoint_is_preferred(tmp_path):
+    """An earlier release leaves the folder as it was."""
+    config = grown(tmp_path, has_checkpoint=True)
+    old = shutil.copytree(config.directory / "state", tmp_path / "old")
+    async with started(config) as server:
+        await trade(server, 12)
+        await until(lambda: events(config, "snapshot"))
+    shutil.rmtree(config.directory / "state")
+    old.rename(config.directory / "state")
+    async with started(config) as server:
+        await trade(server, 2)
+    assert last_start(config)[0] == "snapshot"

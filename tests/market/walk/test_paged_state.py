@@ -1,0 +1,55 @@
+"""The walk's blocks give the same roots from pages on disk, or none at all if a page that they need is damaged."""
+
+import random
+from collections import Counter
+
+import pytest
+
+from p2pledger import core
+from p2pledger.engine.ledger.tables import KEY_WIDTHS
+from p2pledger.market.execution.transition import execute_block
+from tests.market.walk import stage
+from tests.market.walk.walker import walk
+from tests.sizes import sized
+
+
+@pytest.mark.skipif(not core.compiled, reason="the reference core keeps its state in memory")
+def test_neither_the_cache_nor_damage_changes_a_result(tmp_path, monkeypatch):
+    cache, rng, seen = core.PageCache(str(tmp_path), KEY_WIDTHS, 0, range(0)), random.Random(1), Counter()
+    paged = cache.open_state()
+
+    def execute_damaged(batches, expected, **block):
+        segments, _, roots, _ = cache.write(paged, 2**40)
+        path = tmp_path / f"{rng.choice(segments):010d}.pages"
+        intact = path.read_bytes()
+        with path.open("r+b", buffering=0) as file:
+            file.seek(rng.randrange(len(intact)))
+            file.write(bytes(min(4_000, len(intact) - file.tell())))
+            damaged = core.PageCache(str(tmp_path), KEY_WIDTHS, 2**30, segments).open_state(roots, spills=False)
+            try:
+                assert execute_block(damaged, batches, **block).roots == expected.roots
+            except core.StateUnreadable:
+                seen["unreadable"] += 1
+            file.seek(0)
+            file.write(intact)
+
+    def execute_both(before, batches, **block):
+        nonlocal paged
+        expected = execute_block(before, batches, **block)
+        if isinstance(before, core.Version):
+            with paged.branch() as branch:  # The walk also goes back to earlier states.
+                for table in before.changed_tables(paged):
+                    for key, _, value in before.changes(paged, table, None, 2**40):
+                        branch.delete(table, key) if value is None else branch.put(table, key, value)
+                paged = branch.commit()
+            execute_damaged(batches, expected, **block)
+            outcome = execute_block(paged, batches, **block)
+            assert (outcome.roots, outcome.codes) == (expected.roots, expected.codes)
+            paged = outcome.version
+            seen["blocks"] += 1
+        return expected
+
+    monkeypatch.setattr(stage, "execute_block", execute_both)
+    walk(11, sized(200, full=10_000))
+    assert seen["blocks"] > seen["unreadable"] > 0
+    assert cache.statistics()[1] > 10 * seen["blocks"]
