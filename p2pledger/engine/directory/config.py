@@ -18,6 +18,7 @@ scrub.json    the progress and findings of the integrity check
 damaged-N/    damaged files that the node has replaced, and keeps
 chain.db-rebuild, damage_report    ask the node to rebuild chain.db at its next start, or to check a block
 chain.db-rescued    a chain.db that was deleted while the node ran, until it is put back
+state/    the pages and the checkpoint of the state; the node can rebuild them
 votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      created by the node
 """
 
@@ -132,7 +133,7 @@ class ServerConfig:
     peers: tuple[PeerAddress, ...] = ()
     """Other nodes to connect to. In config.json: {"NODE_KEY": ["HOST", PORT]}."""
     snapshot_every: int = 2_000
-    """Heights between snapshots of the state. Those of a large state are further apart."""
+    """Heights between checkpoints and snapshots of the state. Those of a large state are further apart."""
     log_level: str = "info"
     """The level of node.log: debug, info, warning or error."""
     network: str = ""
@@ -152,7 +153,7 @@ class ServerConfig:
     from_snapshot: bool = False
     """Whether a node without blocks starts from a peer's snapshot instead of the genesis."""
     max_snapshot_mib: int = UNSET
-    """If set, the largest snapshot that the node fetches. If left out, only memory and disk limit the size."""
+    """If set, the largest snapshot that the node fetches. If left out, only the disk limits the size."""
     keep_blocks: int = 0
     """The node keeps at least this many of the newest blocks and prunes older ones; 0 keeps all (an archive)."""
     address: str = ""

@@ -39,10 +39,12 @@ def open_state_store(config: ServerConfig, network_id: bytes) -> Iterator[StateS
         except BaseException as error:
             causes = leaf_exceptions(error)
             unreadable = next((one for one in causes if isinstance(one, core.StateUnreadable)), None)
+            stop = next((one for one in causes if isinstance(one, NodeStopped)), None)
+            if unreadable is not None or (stop is not None and stop.code == "foreign_state_root"):
+                states.discard_checkpoint()
             if unreadable is None:
                 raise
-            states.discard_checkpoint()
-            raise next((one for one in causes if isinstance(one, NodeStopped)), None) or StorageFailed(
+            raise stop or StorageFailed(
                 "the state on disk cannot be read",
                 where=str(states.directory),
                 why=str(unreadable.strerror),

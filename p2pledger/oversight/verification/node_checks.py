@@ -26,7 +26,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.display import escape_invisible
 
 _FAILING: Final = (NO_ANSWER, "connecting", "stalled")
-_STORAGE_STOPS: Final = ("file_lost", "storage_failed", "damaged_store", "old_vote_log")
+_STORAGE_STOPS: Final = ("file_lost", "storage_failed", "damaged_store", "old_vote_log", "state_damaged")
 _STORAGE_ADVICE: Final = "find the cause, and start the node again: see 'p2pledger docs storage'"
 _CONTACTS_ADVICE: Final = "the node rebuilds the file at its next start"
 _MAX_SHOWN: Final = 4
