@@ -31,7 +31,7 @@ def _inode(path: Path) -> int | None:
     return None
 
 
-def _checkpointed_sequence(path: Path) -> int | None:
+def _checkpointed_sequence(path: Path, start: Cursor) -> int | None:
     """Return the cursor's sequence number in a database without its WAL; -1 if the file is no database.
 
     Return None if it is unknown, as after a checkpoint that a reader has cut short. Only SQLite may open the file,
@@ -41,10 +41,15 @@ def _checkpointed_sequence(path: Path) -> int | None:
         with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro&immutable=1", uri=True)) as file:
             if file.execute("PRAGMA page_count").fetchone() == (0,):
                 return -1
-            row = file.execute(f"{META.select}WHERE name = 'log'").fetchone()
+            # A stale page also hides the cursor, so it is absent only if its neighbour in the index is found.
+            row = file.execute(f"{META.select}WHERE name IN ('log', 'network_id') ORDER BY name LIMIT 1").fetchone()
     except (sqlite3.Error, UnicodeDecodeError) as error:
         return -1 if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_NOTADB else None
-    return 0 if row is None else Cursor.decode(row[1]).sequence if META.is_intact(row) else None
+    if row is None or not META.is_intact(row):
+        return None
+    cursor = Cursor.decode(row[1]) if row[0] == "log" else Cursor()
+    # An earlier run's number may exceed this run's ``start``, since a new votes.db counts from zero again.
+    return cursor.sequence if cursor.log_id == start.log_id else min(cursor.sequence, start.sequence)
 
 
 def _is_truncated(database: Connection) -> bool:
@@ -64,6 +69,7 @@ class FileWatch:
     def __init__(self, chain: Connection, votes: Connection) -> None:
         self._chain, directory = chain, chain.path.parent
         self.newest_votes = NewestVotes(votes)
+        self._start = Cursor.load_from(votes)
         self._sequences = {directory / name: 0 for name in (VOTES_FILE, CHAIN_FILE)}
         self.overwritten_files()
         self._inodes = {directory / name: _inode(directory / name) for name in _WATCHED_FILES}
@@ -75,7 +81,7 @@ class FileWatch:
         """Return the databases that were emptied or set back in place. The caller holds the store's write lock."""
         found = set()
         for path, before in self._sequences.items():
-            if (sequence := _checkpointed_sequence(path)) is not None:
+            if (sequence := _checkpointed_sequence(path, self._start)) is not None:
                 self._sequences[path] = max(before, sequence)
                 if sequence < before:
                     found.add(path.name)

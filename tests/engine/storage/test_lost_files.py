@@ -8,9 +8,11 @@ from contextlib import closing
 
 import pytest
 
+from p2pledger.engine.storage.copies import reassign_store
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.store import newest_block_of
-from tests.engine.storage.workload import NOTARISE, Chain, make_batch, missing, open_store, vote
+from p2pledger.engine.storage.tables import META, validator_proof_key
+from tests.engine.storage.workload import NETWORK, NOTARISE, Chain, make_batch, missing, open_store, vote
 
 
 def fill(store):
@@ -141,3 +143,34 @@ def test_an_older_format_under_the_current_wal_does_not_hide_a_logged_vote(tmp_p
         subprocess.run(["sh", "-c", "cp -r node crashed && cp older crashed/votes.db"], cwd=tmp_path, check=True)
     with pytest.raises(DamagedStore, match="is older than"):
         open_store(tmp_path / "crashed")
+
+
+def test_a_new_vote_log_does_not_make_the_chain_look_overwritten(tmp_path):
+    """Its sequence numbers begin again, below the one in chain.db."""
+    with open_store(tmp_path) as store:
+        fill(store)
+    (tmp_path / "votes.db").unlink()
+    reassign_store(tmp_path, NETWORK, new_key := b"k" * 32)
+    with open_store(tmp_path, node_key=new_key) as store:
+        store.start_log()
+        checkpoint(tmp_path / "chain.db")
+        store.require_files()
+
+
+def test_a_checkpoint_that_a_backup_cuts_short_does_not_make_the_chain_look_overwritten(tmp_path):
+    """The cursor's index grows into freed pages, and the file still has the former contents of one."""
+    path = tmp_path / "chain.db"
+    with open_store(tmp_path) as store, closing(sqlite3.connect(path)) as chain:
+        fill(store)
+        chain.executescript("PRAGMA secure_delete = OFF; CREATE TABLE pruned (key PRIMARY KEY) WITHOUT ROWID")
+        chain.executemany("INSERT INTO pruned VALUES (?)", [(b"%100d" % key,) for key in range(1_000)])
+        chain.executescript("DROP TABLE pruned")
+        checkpoint(path)
+        store.require_files()
+        with chain:
+            chain.executemany(META.replace, [META.add_checksum(validator_proof_key(n), b"") for n in range(400)])
+        with open_reader(path, is_in_transaction=True):
+            store.append([make_batch(99, 10)])
+            store.transfer_log()
+            chain.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+            store.require_files()
