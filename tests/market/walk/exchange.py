@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.exchange.rows import BookRow, OpenOrder, TradingOrder
+from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import AuthoriseVenue
@@ -127,9 +128,12 @@ def _replacement(room: Room, row: BookRow, identifier: bytes, old: TradingOrder)
     return replace(made, quantity=quantity, price=price, replaces=identifier)
 
 
-def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation]) -> None:
+def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation], rules_version: int) -> None:
     """A new order reserves what it needs. A reserve goes back to its owner, or to the owner of an opposite order in
-    the same book. ``books/exchange.py`` checks the amounts."""
+    the same book. ``books/exchange.py`` checks the amounts.
+
+    From rules version 7 on, a venue's order for an account may take its reserve from their committed position.
+    """
     orders = [(key[1:33], row.order, row.order.account) for key, row in before.rows(OpenOrder)]
     orders += [(act.id, act, act.account or act.by) for act in acts if isinstance(act, EnterTradingOrder)]
     for identifier, order, owner in orders:
@@ -137,5 +141,9 @@ def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation])
         given, taken = (row.money, row.security) if order.side is Side.BUY else (row.security, row.money)
         if isinstance(order, EnterTradingOrder):
             ways.set_aside(given, owner, Bucket.ESCROWED, U64_MAX, identifier)
+            if rules_version >= 7 and order.by == row.venue != owner:
+                cost = row.value_of(order.quantity, order.price or row.highest)
+                needed = cost if order.side is Side.BUY else order.quantity
+                ways.leave(given, owner, Bucket.COMMITTED, needed, Position(owner, given, row.venue).reference)
         ways.leave(given, owner, Bucket.ESCROWED, U64_MAX, identifier)
         ways.gains.add((taken, owner))

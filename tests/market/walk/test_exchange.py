@@ -10,6 +10,7 @@ from p2pledger.primitives.frozen_records import replace
 from tests.market.walk import sessions, stage
 from tests.market.walk.session_runs import play
 from tests.market.walk.tally import Tally
+from tests.market.walk.walker import walk_leg
 
 ENDS = (
     "book_closed", "expelled", "expired", "expired at the close", "holder_limit", "ineligible", "not_filled",
@@ -37,6 +38,11 @@ def test_sessions_meet_every_fill_auction_and_cancellation():
 @pytest.mark.slow
 def test_a_coupon_is_announced_and_paid_in_one_block():
     play(1168, Tally())
+
+
+@pytest.mark.slow
+def test_a_venues_order_takes_its_reserve_from_committed_cash():
+    walk_leg(75, 1, 500, Tally(), is_fast=True)
 
 
 def _newest_first(_):

@@ -45,3 +45,8 @@ def test_a_retired_record_that_is_made_again_is_found(monkeypatch):
     with pytest.raises(AssertionError, match="a retired record was made again"):  # noqa: PT012
         for leg in range(1, 20, 2):
             walk_leg(2026, leg, 500, Tally(), is_fast=True)
+
+
+@pytest.mark.slow
+def test_guarantees_retire_after_a_grace_period_that_ends_in_a_full_block():
+    walk_leg(76, 11, 500, Tally(), is_fast=True)

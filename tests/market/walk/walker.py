@@ -136,8 +136,11 @@ class Walker:
 
     def pause(self, days: int) -> None:
         """Make no block for so long, and then blocks until the tasks and the sweep have caught up."""
+        self.send([], self.stage.now_ms + days * DAY_MS)
+        self._catch_up()
+
+    def _catch_up(self) -> None:
         stage = self.stage
-        self.send([], stage.now_ms + days * DAY_MS)
         for _ in range(_MAX_CATCH_UP):
             if (due_ms := next_work_ms(stage.version)) is None or due_ms > stage.now_ms + 1:
                 break
@@ -157,6 +160,7 @@ class Walker:
             end_ms = max((row.grace_end_ms for _, row in stage.books.rows(Closure)), default=0)
             while stage.now_ms < end_ms:
                 self.send([], max(stage.now_ms + 1, min(end_ms, next_work_ms(stage.version) or end_ms)))
+            self._catch_up()  # Other tasks of that moment may have used up the last block's budget.
             self.pause(days)
         assert not (leaks := retention.leaks(stage)), f"finished rows stay in the state: {dict(leaks)}"
         self.tally.others["legs that left no finished row"] += 1

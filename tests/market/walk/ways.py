@@ -24,7 +24,7 @@ won, and adds up what the operations that succeeded, and the scheduled tasks tha
                                                                               then; the owner's free units
     pledged     release_collateral, end_contract, a task on its contract      the owner's free units; the other side's
     committed   release_units, the end of the day; a trade of its venue;      the owner's free units; the taker; the
-                clawback and forced transfer                                  order's target
+                clawback and forced transfer; a trading order of its venue    order's target; escrowed
 
 What is not in this list is a trespass. An account may hold more of an asset only if one of these ways leads to it, or
 an order that takes what comes in elsewhere names it as its target.
@@ -220,7 +220,7 @@ class _Walked:
         board.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         cap_table.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         cross_ledger.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], self._earned)
-        exchange.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
+        exchange.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], self.rules_version)
         offerings.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         programs.add_ways(self.found, self.before, [act.operation for act in self.acts], due)
         reorganisations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
