@@ -71,9 +71,12 @@ _BOOKKEEPING: Final = frozenset(
 """The kinds of SHARED rows that are bookkeeping, not records. A block's retirement root leaves them out."""
 
 
-def next_work_ms(state: Readable) -> int | None:
-    """Return when the ledger next needs a block without transactions: for a scheduled task, or for the sweep."""
-    due_ms, plan = next_due_ms(state), _plan(state, parameters_in_force(state))
+def next_work_ms(state: Readable, place: BlockContext | None = None) -> int | None:
+    """Return when the ledger next needs a block without transactions: for a scheduled task, or for the sweep.
+
+    With the next block's ``place``, this includes the sweep that an upgrade of the rules starts in that block.
+    """
+    due_ms, plan = next_due_ms(state), _plan(state, parameters_in_force(state), place)
     return due_ms if plan is None else min(*plan.due_ms, U64_MAX if due_ms is None else due_ms)
 
 

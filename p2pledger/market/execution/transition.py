@@ -324,7 +324,8 @@ def simulate(
     place = BlockContext(height, time_ms, spec, rules_version, gas=gas)
     # Sooner or later a block has some left for it.
     budget = DueBudget(place.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
-    due_ms, faults = next_work_ms(version), _Faults([], core_declines=True)  # A forecast cannot fork the chain.
+    due_ms = next_work_ms(version, place)
+    faults = _Faults([], core_declines=True)  # A forecast cannot fork the chain.
     is_due = due_ms is not None and due_ms <= time_ms
     reads_total = spec.engine == "pos" and place.has(Gate.LAST_STAKE_STAYS)
     reads_total = reads_total and any(isinstance(each, Unstake) for each in signed.transaction.operations)

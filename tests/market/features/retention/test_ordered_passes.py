@@ -199,3 +199,12 @@ def test_an_expired_identifier_is_free_at_once_and_leaves_within_a_quarter_of_th
     assert not is_retired(world.books, identifier)
     world.pass_days(2)
     assert not any(world.books.rows(RetiredIds))
+
+
+def test_a_simulation_of_the_first_block_after_the_upgrade_includes_its_sweep():
+    world = market(6, retention_days=1)
+    [key] = enter(world, "settled")
+    world.pass_days(1 + HOUR / 2)  # It is due, but the pass at midnight was less than an hour ago.
+    assert remaining(world) == {key}
+    world.rules_version = 7
+    world.refuse("retired", settle(key, "alice"), "alice")
