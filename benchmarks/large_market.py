@@ -15,8 +15,8 @@ from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, ServerConfig, write_node_directory
 from p2pledger.engine.ledger.snapshot import export_chunks
 from p2pledger.engine.ledger.tables import Asset, Table
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.sandbox import Sandbox
 from p2pledger.market.sweep import next_work_ms

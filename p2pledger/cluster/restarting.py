@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -22,9 +22,11 @@ from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.replay import replay
 from p2pledger.engine.server.anchor import scan_stored_batch
 from p2pledger.engine.server.archive import StoreArchive, load_recovery
+from p2pledger.engine.server.checkpoints import load_checkpoint
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.safety_stop import mark_chain_ended, require_no_stop
 from p2pledger.engine.server.snapshots import load_newest_snapshot
+from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -76,6 +78,10 @@ def _hinting() -> Iterator[None]:
 
 def _final_entry(genesis: Genesis, store: Store) -> Entry:
     snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+    with suppress(core.StateUnreadable):
+        states = StateStore(store.directory / STATE_FOLDER, genesis.network_id)
+        if recovery := load_checkpoint(store, snapshots, load_recovery(store), states, is_read_only=True):
+            return replay(genesis, StoreArchive(store), recovery)[0].root
     with closing(Journal(store.directory / LOG_FILE, level="warning")) as journal:
         recovery = load_newest_snapshot(store, snapshots, load_recovery(store), journal)
     return replay(genesis, StoreArchive(store), recovery)[0].root

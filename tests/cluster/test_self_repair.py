@@ -81,7 +81,12 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
 
         # All start together, and each lacks blocks that it has to execute.
         for folder in folders:
-            for path in (folder / SCRUB_FILE, folder / "node.log", *folder.glob("snapshots/*")):
+            for path in (
+                folder / SCRUB_FILE,
+                folder / "node.log",
+                *folder.glob("state/*"),
+                *folder.glob("snapshots/*"),
+            ):
                 path.unlink(missing_ok=True)
             write_config(replace(load_config(folder), snapshot_every=BLOCKS // 2))
         damage_all(folders, heights, chance)

@@ -156,8 +156,8 @@ class Node:
         self._evidence_reporter = EvidenceReporter(genesis, keypair)
         self._attester = Attester(genesis, keypair)
         self._adopt_parameters()
-        self._next_task_cache: tuple[core.Version, int | None] | None = None
-        """The cached time of the first scheduled task, with the state version for which it was computed."""
+        self._next_task_cache: tuple[int, int | None] | None = None
+        """The cached time of the first scheduled task, by the state's generation: a version would pin its pages."""
         self._skipped_time: SkippedTime | None = None
         self._build_request: consensus.BuildBlock | None = None
         """The engine's pending request for a block."""
@@ -836,8 +836,8 @@ class Node:
     def _next_task_ms(self, tip: Entry) -> int | None:
         """Return the time of the ledger's next scheduled task; None if there is none."""
         version = (tip.outcome or self.final_outcome).version
-        if self._next_task_cache is None or self._next_task_cache[0] is not version:
-            self._next_task_cache = version, self.application.next_task_ms(version)
+        if self._next_task_cache is None or self._next_task_cache[0] != version.generation:
+            self._next_task_cache = version.generation, self.application.next_task_ms(version)
         due_ms, skipped = self._next_task_cache[1], self._skipped_time
         if skipped is None or self.final_block.header.time_ms >= skipped.end_ms:
             return due_ms

@@ -6,6 +6,8 @@ next header. Otherwise the disk or the software is faulty, and the node does not
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import pairwise
 from typing import Any
 
 from p2pledger import core
@@ -57,14 +59,37 @@ def replay(
     for next_height in range(height + 1, recovery.final_height + 1):
         following = _read_final_block(archive, next_height)
         _check_against_next_header(block_id, outcome, following)
-        columns = [
-            core.scan_batch(_read_final_batch(archive, digest), genesis.network_id, limits)
-            for digest in following.digests
-        ]
         certified = (outcome, next_height - 1)
-        outcome = application.execute(outcome.version, columns, following.header, spec)
+        outcome = _execute_block(genesis, spec, archive, application, outcome.version, following)
         block, block_id = following, following.id
     return Chain(block, outcome), certified
+
+
+def verified_states(
+    genesis: Genesis, archive: Archive, application: Application[Any], version: core.Version, heights: range
+) -> Iterator[tuple[Block, core.Version]]:
+    """Execute the blocks at these heights, and yield each with its state once the next header has confirmed it.
+
+    Unlike ``replay``, it keeps no earlier state, whose pages could not be deleted.
+    """
+    spec = Chainspec.of(genesis)
+    for block, following in pairwise(_read_final_block(archive, at) for at in range(heights.start, heights.stop + 1)):
+        outcome = _execute_block(genesis, spec, archive, application, version, block)
+        _check_against_next_header(block.id, outcome, following)
+        yield block, (version := outcome.version)
+
+
+def _execute_block(
+    genesis: Genesis,
+    spec: Chainspec,
+    archive: Archive,
+    application: Application[Any],
+    version: core.Version,
+    block: Block,
+) -> Outcome:
+    limits = limits_of(genesis.parameters)
+    columns = [core.scan_batch(_read_final_batch(archive, one), genesis.network_id, limits) for one in block.digests]
+    return application.execute(version, columns, block.header, spec)
 
 
 def _check_against_next_header(block_id: bytes, outcome: Outcome, following: Block) -> None:

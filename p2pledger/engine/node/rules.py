@@ -19,7 +19,6 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import validators_in_force
@@ -56,7 +55,7 @@ class RulesVersions:
         """The activation in this node's rules file."""
         self._version_cache: tuple[bytes, int] | None = None
         """A cached version by block identifier. Caching the entry instead would keep a whole state in memory."""
-        self._activation_cache: tuple[core.Version, tuple[int, int] | None] | None = None
+        self._activation_cache: tuple[int, tuple[int, int] | None] | None = None
         """The cached next activation of a rules version, as (version, epoch), with the state that it was read from."""
         self._approval_cache: tuple[int, bool] | None = None
         """The epoch against whose validators the file was checked, and the result."""
@@ -151,9 +150,9 @@ class RulesVersions:
             # as it was, until this is executed too
             return self._activation_cache[1] if self._activation_cache is not None else None
         state, header = entry.outcome.version, entry.block.header
-        if self._activation_cache is None or self._activation_cache[0] is not state:
+        if self._activation_cache is None or self._activation_cache[0] != state.generation:
             signed = self._file_activation if self._is_approved(entry) else None
-            self._activation_cache = state, next_activation(state, header.protocol_version, signed)
+            self._activation_cache = state.generation, next_activation(state, header.protocol_version, signed)
             if self._activation_cache[1] is not None:
                 self._warn_unsupported(*self._activation_cache[1])
         return self._activation_cache[1]

@@ -25,7 +25,6 @@ from collections.abc import Iterator, Sequence, Set
 from dataclasses import replace
 from typing import Final
 
-from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.simplex import Simplex
@@ -86,7 +85,7 @@ class SimplexFamily(ConsensusFamily):
                 code="abandoned_block",
             )
         self._make_engine()
-        self._pending_change_cache: tuple[core.Version, int, bool] | None = None
+        self._pending_change_cache: tuple[int, int, bool] | None = None
         """A state and an epoch, with the cached result of ``has_pending_change``."""
 
     def _make_engine(self) -> None:
@@ -296,8 +295,8 @@ class SimplexFamily(ConsensusFamily):
             return True  # Proofs need a finalisation above the restart block.
         version = self._host.final_version if entry.outcome is None else entry.outcome.version
         epoch = self.validators.epoch
-        if self._pending_change_cache is None or self._pending_change_cache[:2] != (version, epoch):
-            self._pending_change_cache = version, epoch, self._host.epochs.has_pending_change(version, epoch)
+        if self._pending_change_cache is None or self._pending_change_cache[:2] != (version.generation, epoch):
+            self._pending_change_cache = version.generation, epoch, self._host.epochs.has_pending_change(version, epoch)
         return self._pending_change_cache[2]
 
     # --- the engine -----------------------------------------------------------------------------------------------

@@ -17,9 +17,9 @@ from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.server.pacing import iterate_with_pauses
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.snapshots import Snapshot, Snapshots
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis

@@ -26,7 +26,7 @@ from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, Progress
-from p2pledger.engine.storage.state_store import StateStore
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.primitives.chain.blocks import Header
 
 __all__ = ["Sample", "serve_metrics"]

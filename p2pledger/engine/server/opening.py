@@ -162,7 +162,7 @@ async def _open_once(
 
         states = opened.enter_context(open_state_store(config, genesis.network_id))
         checkpoints = CheckpointWriter(states, store, config.snapshot_every, journal)
-        restore = partial(checkpoints.restore, snapshots, application.genesis_state(genesis), restore_peer)
+        restore = partial(checkpoints.restore, genesis, application, archive, snapshots, restore_peer)
         while True:
             try:
                 peer = await trio.to_thread.run_sync(restore)

@@ -27,10 +27,10 @@ from p2pledger.engine.server.latencies import Latencies
 from p2pledger.engine.server.monitoring import Metrics, Probe, Status
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.scrubbing import Scrubber
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.server.usage_log import log_usage
 from p2pledger.engine.server.validator_queries import ContactExchange
 from p2pledger.engine.storage.holds import lowest_hold
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.errors import P2PLedgerError

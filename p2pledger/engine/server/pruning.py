@@ -30,12 +30,12 @@ from p2pledger.engine.node.engines import PAST_BLOCKS
 from p2pledger.engine.server.anchor import check_blocks, final_block, scan_stored_batch, verify_snapshot
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.pacing import Pacer
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.damaged_rows import is_structural, request_rebuild
 from p2pledger.engine.storage.database import translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.holds import lowest_hold
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis

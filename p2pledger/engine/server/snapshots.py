@@ -25,9 +25,9 @@ from p2pledger.engine.server.anchor import max_start_height
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.pacing import Pacer, iterate_with_pauses
 from p2pledger.engine.server.running import PeerInterface
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.errors import NodeStopped, PeerFault
 

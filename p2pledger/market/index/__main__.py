@@ -32,9 +32,9 @@ from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.failover import Failover
+from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
-from p2pledger.engine.storage.state_store import STATE_FOLDER, StateStore
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
 from p2pledger.market.index.node_access import NodeAccess
@@ -229,6 +229,8 @@ def main() -> int:
     except* P2PLedgerError as group:
         error = leaf_exceptions(group)[0]
         _tell(error=str(error), code=getattr(error, "code", ""))
+        if getattr(error, "code", "") == "foreign_state_root":
+            StateStore(directory / INDEX_FOLDER / STATE_FOLDER).discard_checkpoint()
         if _is_index_damage(error):
             _tell(note=f"The index is rebuilt. The old one is kept in {set_index_aside(directory / INDEX_FOLDER).name}")
     return 1

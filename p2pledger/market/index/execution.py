@@ -9,9 +9,9 @@ from p2pledger import core
 from p2pledger.engine.directory.config import INDEX_FOLDER, SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Block

@@ -18,10 +18,10 @@ from p2pledger.engine import system
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import KEY_WIDTHS
 from p2pledger.engine.server.resources import state_cache_bytes
+from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.state_store import STATE_FOLDER, StateStore
 from p2pledger.market.history.by_account import history_of, stream_first_history
 from p2pledger.market.history.packed import packed_of
 from p2pledger.market.index.execution import Execution

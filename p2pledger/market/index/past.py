@@ -19,10 +19,10 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.rules_in_force import rules_version_after
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.market.conditions.parties import SubAccount, accounts_of
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.features.retention.views import MAY_HAVE_RETIRED

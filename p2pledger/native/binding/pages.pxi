@@ -6,9 +6,9 @@ cdef extern from "state/pages.h" nogil:
         uint8_t *data
         size_t size
     struct p2l_cache:
-        int64_t memory_bytes, loads, written_bytes
+        int64_t limit_bytes, memory_bytes, loads, written_bytes
         int failure
-        size_t holders, calls
+        size_t holders, calls, calls_begun, evictions
     struct p2l_written_state:
         p2l_page_buffer roots
         p2l_state *pin
@@ -27,6 +27,15 @@ cdef extern from "state/pages.h" nogil:
     void p2l_pages_close(p2l_cache *cache)
 
 
+cdef extern from "<unistd.h>" nogil:
+    """
+    static _Thread_local size_t thread_calls, calls_begun_before;
+    """
+    size_t thread_calls  # This thread's nested calls.
+    size_t calls_begun_before  # The cache's `calls_begun` when the outermost of them began.
+    int usleep(unsigned microseconds)
+
+
 cdef p2l_cache *hold_cache(p2l_cache *cache) noexcept:
     if cache != NULL:
         cache.holders += 1
@@ -41,24 +50,44 @@ cdef void release_cache(p2l_cache *cache) noexcept:
 
 
 cdef inline void begin_call(p2l_cache *cache) noexcept:
+    global thread_calls, calls_begun_before
     if cache != NULL:
         cache.calls += 1
+        thread_calls += 1
+        if thread_calls == 1:
+            cache.calls_begun += 1
+            calls_begun_before = cache.calls_begun
+
+
+cdef void wait_for_eviction(p2l_cache *cache) noexcept:
+    """Ends a chain of overlapping calls that has kept a cache overfull, by waiting up to a second for the others."""
+    cdef size_t evictions = cache.evictions
+    for _ in range(2000):
+        if cache.calls == 0 or cache.evictions != evictions or cache.memory_bytes <= cache.limit_bytes // 4 * 5:
+            return
+        with nogil:
+            usleep(500)
 
 
 cdef int end_call(p2l_cache *cache) except -1:
     """The last call to end evicts pages: no other can begin while it holds the GIL. Raises if a load has ever failed."""
+    global thread_calls
     cdef p2l_page_buffer evicted
     if cache == NULL:
         return 0
     if cache.calls == 1:
         memset(&evicted, 0, sizeof(evicted))
         p2l_cache_evict(cache, &evicted)
+        cache.evictions += 1
         if evicted.size > 8192:  # For fewer nodes, getting the GIL back would take longer.
             with nogil:
                 p2l_cache_release(cache, &evicted)
         elif evicted.data != NULL:
             p2l_cache_release(cache, &evicted)
     cache.calls -= 1
+    thread_calls -= 1
+    if thread_calls == 0 and cache.calls_begun != calls_begun_before:  # Never true of a call that kept the GIL.
+        wait_for_eviction(cache)
     return raise_page_error(cache.failure, True)
 
 

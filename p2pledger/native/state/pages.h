@@ -47,7 +47,7 @@ struct p2l_cache {
     pthread_mutex_t writer_lock;
     int64_t compaction_credit_bytes;
 
-    size_t holders, calls; /* for the binding, under the interpreter's lock */
+    size_t holders, calls, calls_begun, evictions; /* for the binding, under the interpreter's lock */
 };
 
 /* page_cache.c. The cache takes the log over, unless NULL is returned. It must outlive its states. */

@@ -16,11 +16,11 @@ from p2pledger import core
 from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.server.store_copies import readable_store_directory
 from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.store import Store, verify_directory
 from p2pledger.oversight.verification.walk import closing_of, genesis_step, walk
 from p2pledger.primitives.chain.genesis import Genesis
@@ -119,7 +119,7 @@ def _damaged_pages(genesis: Genesis, directory: Path) -> Iterator[str]:
             states.resume(checkpoint, is_read_only=True)
             states.scrub()
     except core.StateUnreadable as error:
-        yield f"{states.directory}: {error.strerror}. The node rebuilds this folder"
+        yield f"{states.directory}: {error.strerror}. Move this folder away, and the node rebuilds it"
     finally:
         lock.release()
 

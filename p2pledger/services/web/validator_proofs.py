@@ -10,7 +10,7 @@ import threading
 
 from p2pledger import core
 from p2pledger.engine.ledger.finality import ValidatorSetProof, build_validator_proof
-from p2pledger.engine.storage.state_store import StateStore
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.oversight.reports.blocks import block_at

@@ -1,19 +1,24 @@
 """A node starts from its checkpoint, and rebuilds a state that is missing, outdated or damaged."""
 
 import shutil
+import weakref
+from dataclasses import replace
 
 import pytest
 import trio
 
 from p2pledger import core
 from p2pledger.cluster.proofs import fetch_holding_proof
+from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server import scrubbing, serve
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.errors import StorageFailed
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.oversight.verification.stores import _damaged_pages
-from tests.engine.server.aged_network import GENESIS, client_of, events, grown, started, trade, until
-from tests.engine.server.small_node import BANK, CASH
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import Issue
+from tests.engine.server.aged_network import GENESIS, caught_up, client_of, events, grown, started, trade, until
+from tests.engine.server.small_node import BANK, CASH, connect, make_directory, open_books, running, signed
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core keeps its state in memory")
 
@@ -74,7 +79,8 @@ async def test_the_scrub_stops_a_node_with_damaged_pages_and_the_next_start_rebu
     assert last_start(config)[0] == "snapshot"
 
 
-async def test_a_snapshot_above_the_checkpoint_is_preferred(tmp_path):
+@pytest.mark.parametrize("is_intact", [True, False])
+async def test_only_an_intact_snapshot_above_the_checkpoint_is_preferred(tmp_path, is_intact):
     """An earlier release leaves the folder as it was."""
     config = grown(tmp_path, has_checkpoint=True)
     old = shutil.copytree(config.directory / "state", tmp_path / "old")
@@ -83,6 +89,44 @@ async def test_a_snapshot_above_the_checkpoint_is_preferred(tmp_path):
         await until(lambda: events(config, "snapshot"))
     shutil.rmtree(config.directory / "state")
     old.rename(config.directory / "state")
+    for path in () if is_intact else config.directory.glob("snapshots/*"):
+        path.write_bytes(path.read_bytes()[:-9])
     async with started(config) as server:
         await trade(server, 2)
-    assert last_start(config)[0] == "snapshot"
+    assert last_start(config)[0] == ("snapshot" if is_intact else "checkpoint")
+
+
+async def test_a_long_replay_lets_go_of_its_first_state(tmp_path, monkeypatch):
+    config, adopt, first = grown(tmp_path), StateStore.adopt, []
+    shutil.rmtree(config.directory / "snapshots")
+
+    def watch(self, version):
+        first.append(weakref.ref(version := adopt(self, version)))
+        return version
+
+    def make_peer(genesis, keypair, name, archive, recovery):
+        assert [reference() for reference in first] == [None]
+        assert (config.directory / "state" / "checkpoint").exists()
+        return Peer(genesis, keypair, name=name, archive=archive, recovery=recovery)
+
+    monkeypatch.setattr(StateStore, "adopt", watch)
+    async with started(config, make_peer=make_peer) as server:
+        await trade(server, 1)
+
+
+async def test_a_state_that_the_last_block_changed_is_still_provable_after_a_restart(tmp_path):
+    genesis = replace(GENESIS, parameters=Parameters(block_interval_ms=2, batch_delay_ms=2))
+    configs = [make_directory(tmp_path, genesis, index) for index in (0, 1)]
+    async with running(*configs) as (validator, observer), connect(validator, genesis) as client:
+        await open_books(client, genesis)
+        await caught_up(observer, validator)
+        node = observer._peer.node
+        while node.final_version.root() == node.final_block.header.parent_state_root:  # Until a record expires in it.
+            height = node.final_height
+            identifier, data = signed(genesis, 10 + height, Issue(CASH, BANK, 1), valid_until=height + 1 + height % 3)
+            await client.submit([data])
+            await client.wait_settled([identifier], 60)
+            await caught_up(observer, validator)
+    async with started(configs[1]) as observer:
+        assert observer._peer.node.certified[0].state_root == node.final_block.header.parent_state_root
+    assert last_start(configs[1]) == ("checkpoint", 1)

@@ -9,6 +9,7 @@ import pytest
 
 from p2pledger.engine.network.effects import ClockSet
 from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.server import state_store
 from p2pledger.engine.server.repair import Repairer
 from p2pledger.engine.server.retention import RetainingArchive
 from p2pledger.engine.storage import log_recovery, pruning, snapshots
@@ -67,6 +68,11 @@ def recover_no_votes(patch: pytest.MonkeyPatch) -> None:
 
 def sync_no_snapshot(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(snapshots, "system", SimpleNamespace(sync_file=lambda file: None))
+    patch.setattr(state_store.StateStore, "read_checkpoint", lambda self: None)  # So that each start reads a snapshot.
+
+
+def sync_no_page(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(state_store, "system", SimpleNamespace(sync_data=lambda file: None))
 
 
 def prune_past_anchor(patch: pytest.MonkeyPatch) -> None:
@@ -83,6 +89,7 @@ def prune_past_anchor(patch: pytest.MonkeyPatch) -> None:
         (keep_highest_clock, CLOCKS_IN_TURN, "clocks: node-[0-2] voted for a block 86"),
         (recover_no_votes, BLACKOUTS, "durability: node-. has lost a vote"),
         (sync_no_snapshot, BLACKOUTS, "storage: node-.: snapshot_damaged"),
+        (sync_no_page, BLACKOUTS, "storage: node-.: state_damaged"),
         (prune_past_anchor, (), "storage: node-.: it has no snapshot for the blocks below"),
     ],
     ids=lambda value: getattr(value, "__name__", ""),

@@ -17,9 +17,9 @@ from p2pledger.client.api.index import connect_index
 from p2pledger.client.api.queries import Queries, Viewed
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.storage import state_store
+from p2pledger.engine.server import state_store
+from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
-from p2pledger.engine.storage.state_store import StateStore
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.store import Index

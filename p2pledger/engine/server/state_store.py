@@ -28,7 +28,7 @@ from p2pledger import core
 from p2pledger.engine import system
 from p2pledger.engine.ledger.snapshot import CHUNK_BYTES, Importer, export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.engine.storage.errors import SnapshotFailed
+from p2pledger.engine.storage.errors import SnapshotFailed, StorageFailed
 from p2pledger.engine.storage.files import read_bounded, remove_durably, sync_directory, write_durably
 
 STATE_FOLDER: Final = "state"
@@ -57,20 +57,22 @@ class Checkpoint(NamedTuple):
 class StateStore:
     """The state of one process. Call ``resume`` or ``rebuild`` first; the caller must hold the directory's lock.
 
-    Without a directory the pages are temporary files. Damage raises ``core.StateUnreadable``, and a failed write
-    SnapshotFailed.
+    Without a directory the pages are temporary files. Damage raises ``core.StateUnreadable``, a failed write
+    SnapshotFailed, and a failed sync StorageFailed.
     """
 
     def __init__(
         self, directory: Path | None = None, network_id: bytes = b"", cache_bytes: int = _TEMPORARY_CACHE_BYTES
     ) -> None:
         self._is_temporary, self._network_id, self.cache_bytes = directory is None, network_id, cache_bytes
-        self.directory = (directory or Path(tempfile.gettempdir())).absolute()
-        self.cpu_s: Callable[[], float] = time.process_time
+        with suppress(FileNotFoundError):  # A small state needs no writable directory.
+            directory = directory or Path(tempfile.gettempdir())
+        self.directory = (directory or Path()).absolute()
         self._cache: core.PageCache | None = None
         self._saved: tuple[Checkpoint, core.Version] | None = None
         """The checkpoint on disk, and the version that keeps its pages."""
         self._saving = threading.Lock()
+        self._sync_failure = ""
         self._first_unsynced = self._attempted_height = 0
         self._attempted_s = self._cost_s = 0.0
 
@@ -89,7 +91,7 @@ class StateStore:
         self._cache = self._saved = None
 
     def _open_cache(self, segments: range) -> core.PageCache:
-        self._first_unsynced, self._attempted_s = max(segments.start, segments.stop - 1), self.cpu_s()
+        self._first_unsynced, self._attempted_s = max(segments.start, segments.stop - 1), time.process_time()
         existing = None if self._is_temporary else segments
         self._cache = core.PageCache(str(self.directory), KEY_WIDTHS, self.cache_bytes, existing)
         return self._cache
@@ -173,7 +175,7 @@ class StateStore:
         if self._cache is None or not self.holds(version):
             return False
         is_cache_full = self._cache.unwritten_bytes(version) > self.cache_bytes // 4
-        heights, work_s = height - self._attempted_height, self.cpu_s() - self._attempted_s
+        heights, work_s = height - self._attempted_height, time.process_time() - self._attempted_s
         return heights > 0 and (
             (is_cache_full and self._attempted_height == self.height)  # A failed one is not retried for every block.
             or work_s >= _MAX_WORK_S
@@ -189,7 +191,7 @@ class StateStore:
         """
         assert self._cache is not None
         with self._saving, self._writing():
-            self._attempted_height, self._attempted_s = max(height, self.height), self.cpu_s()
+            self._attempted_height, self._attempted_s = max(height, self.height), time.process_time()
             pin = None
             while pin is None:
                 pause()
@@ -203,13 +205,20 @@ class StateStore:
                 sync_directory(self.directory)
                 write_durably(self.directory / CHECKPOINT_FILE, data + sha256(data).digest(), mode=0o600)
                 self._saved = checkpoint, pin
-            self._cost_s = self.cpu_s() - self._attempted_s
+            self._cost_s = time.process_time() - self._attempted_s
             return self._cache.open_state(roots, spills=False)
 
     def _sync_segments(self, end: int) -> None:
         for number in range(self._first_unsynced, end):
             with suppress(FileNotFoundError), self._segment_path(number).open("rb") as file:  # It may be compacted.
-                system.sync_data(file.fileno())
+                try:
+                    system.sync_data(file.fileno())
+                except OSError as error:
+                    if error.errno == errno.ENOSPC:
+                        raise
+                    self._sync_failure = error.strerror or str(error)
+            if self._sync_failure:  # The system may have dropped the pages, and a second sync would not say so.
+                raise StorageFailed("the state cannot be synced", where=str(self.directory), why=self._sync_failure)
             self._first_unsynced = number
 
     def _require_files(self, segments: range) -> None:
@@ -251,4 +260,6 @@ def _reading() -> Iterator[None]:
     try:
         yield
     except OSError as error:
+        if error.errno in (errno.EMFILE, errno.ENFILE, errno.EACCES):  # The files may be intact.
+            raise StorageFailed("the state cannot be opened", where=STATE_FOLDER, why=str(error.strerror)) from None
         raise core.StateUnreadable(error.errno, error.strerror) from None
