@@ -52,7 +52,8 @@ def pair(tmp_path):
 
 def resources():
     """Trio keeps idle worker threads for ten seconds, for the whole process."""
-    threads = {thread for thread in threading.enumerate() if not thread.name.startswith(("Dummy", "asyncio"))}
+    idle = "Dummy", "asyncio", "Trio thread"  # A worker has the name of its job while it runs one.
+    threads = {thread for thread in threading.enumerate() if not thread.name.startswith(idle)}
     return threads, set(os.listdir("/proc/self/fd"))
 
 

@@ -208,6 +208,7 @@ def test_anybody_follows_a_public_network_and_finds_its_own_state_forged(market:
     branch.put(Table.NATIVE, bytes(32), Native(1).encode())
     forged = branch.commit()
     snapshots.write(last, snapshot.block_id, forged.root(), export_chunks(forged))
+    (market.folder(name) / "state" / "checkpoint").unlink(missing_ok=True)
     market.start(name)
     assert market.nodes[name].wait(PATIENCE_S) == 1
     assert "error: the state of this node differs from that of A" in market.said(name)
