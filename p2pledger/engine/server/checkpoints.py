@@ -51,7 +51,7 @@ def open_state_store(config: ServerConfig, network_id: bytes) -> Iterator[StateS
                 "the state on disk cannot be read",
                 where=str(states.directory),
                 why=str(unreadable.strerror),
-                hint="Check the disk, and start the node again: it rebuilds the state from a snapshot and the blocks",
+                hint="Check the disk, and start the node again: it rebuilds the state",
                 code=STATE_DAMAGED,
             ) from None
 
@@ -88,6 +88,8 @@ class CheckpointWriter:
     def __init__(self, states: StateStore, store: Store, every: int, journal: Journal) -> None:
         self.states, self._store, self._every, self._journal = states, store, every, journal
         self._is_writing = False
+        self.has_repaired = False
+        """Whether this start has replaced a damaged state."""
 
     def restore(
         self,
@@ -124,6 +126,7 @@ class CheckpointWriter:
                 raise
             why = error.what if isinstance(error, NodeStopped) else error.strerror
             self._journal.write("warning", STATE_DAMAGED, (("sentence", f"The state on disk is rebuilt: {why}"),))
+            self.has_repaired = True
         recovery = load_newest_snapshot(store, snapshots, records, self._journal, states)
         if recovery.state is None:
             recovery = replace(records, state=states.adopt(application.genesis_state(genesis)))

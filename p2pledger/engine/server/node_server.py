@@ -173,6 +173,7 @@ class NodeServer:
             while True:
                 await trio.sleep(_FILE_CHECK_INTERVAL_S)
                 await trio.to_thread.run_sync(self._node.store.require_files)
+                await trio.to_thread.run_sync(self._node.checkpoints.states.require_files)
                 if self._peer is not None:
                     self._peer.final_version.root()  # It raises if a handshake or a scrape has met a damaged page.
         self._driver.stop()

@@ -194,6 +194,9 @@ async def _open_once(
 
         scrubber = Scrubber(genesis, store, RepairSources(config, genesis, keypair, journal), replace_snapshot)
         scrubber.check_state = states.scrub
+        if checkpoints.has_repaired:
+            scrubber.progress = replace(scrubber.progress, repaired=scrubber.progress.repaired + 1)
+            await trio.to_thread.run_sync(scrubber.save)
         archive.report_damage, pruner.report_damage = scrubber.report_now, scrubber.report
         tracer = _open_tracer(config, keypair) if config.trace else None
         if tracer is not None:

@@ -112,7 +112,7 @@ class StateStore:
                 return None
             data = read_bounded(self.directory / CHECKPOINT_FILE)
         if len(data) < _HEADER.size + 32 or sha256(data[:-32]).digest() != data[-32:]:
-            raise core.StateUnreadable(errno.EBADMSG, "the checksum of the checkpoint does not match")
+            raise core.StateUnreadable(errno.EBADMSG, "the checkpoint is damaged" if data else "it was found damaged")
         magic, network_id, height, block_id, root, first, end, last_bytes = _HEADER.unpack_from(data)
         if (magic, network_id) != (_MAGIC, self._network_id):
             return None
@@ -160,9 +160,9 @@ class StateStore:
         return self.rebuild(export_chunks(version), root=version.root()) if core.compiled else version
 
     def discard_checkpoint(self) -> None:
-        """Make the next start rebuild the state."""
-        with suppress(OSError):  # That start then meets the same damage.
-            remove_durably(self.directory / CHECKPOINT_FILE)
+        """Mark the state as damaged by emptying its checkpoint, so that the next start rebuilds it."""
+        with suppress(OSError), (self.directory / CHECKPOINT_FILE).open("wb") as file:  # Else it meets the damage too.
+            system.sync_file(file.fileno())
 
     # --- checkpoints --------------------------------------------------------------------------------------------------
 
@@ -220,6 +220,11 @@ class StateStore:
             if self._sync_failure:  # The system may have dropped the pages, and a second sync would not say so.
                 raise StorageFailed("the state cannot be synced", where=str(self.directory), why=self._sync_failure)
             self._first_unsynced = number
+
+    def require_files(self) -> None:
+        """Raise StateUnreadable if pages of the checkpoint were deleted."""
+        if (saved := self._saved) is not None:
+            self._require_files(saved[0].segments)
 
     def _require_files(self, segments: range) -> None:
         with _reading():

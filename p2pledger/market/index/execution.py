@@ -45,10 +45,11 @@ class Execution:
         self._stand(Block.decode(finals.block(height)) if height else genesis.block, version)
 
     def _load(self, states: StateStore, last: int) -> tuple[int, core.Version]:
-        finals, anchor, found = self._finals, self._finals.anchor_height(), states.read_checkpoint()
-        first = finals.first_height()
-        if found is not None and first <= found.height <= last and finals.block_id(found.height) == found.block_id:
-            return found.height, states.resume(found)
+        finals, anchor = self._finals, self._finals.anchor_height()
+        with suppress(core.StateUnreadable):
+            found, first = states.read_checkpoint(), finals.first_height()
+            if found is not None and first <= found.height <= last and finals.block_id(found.height) == found.block_id:
+                return found.height, states.resume(found)
         own = Snapshots(self._directory / INDEX_FOLDER, network_id=self._genesis.network_id)  # Of releases up to 0.4.0.
         offers = {height: each for each in (own, self.of_node) for height in each.heights() if anchor < height <= last}
         for height in sorted(offers, reverse=True):

@@ -119,7 +119,7 @@ def _damaged_pages(genesis: Genesis, directory: Path) -> Iterator[str]:
             states.resume(checkpoint, is_read_only=True)
             states.scrub()
     except core.StateUnreadable as error:
-        yield f"{states.directory}: {error.strerror}. Move this folder away, and the node rebuilds it"
+        yield f"{states.directory}: {error.strerror}. The node rebuilds this folder, which may take a second start"
     finally:
         lock.release()
 

@@ -74,9 +74,18 @@ async def test_the_scrub_stops_a_node_with_damaged_pages_and_the_next_start_rebu
         with trio.fail_after(60), pytest.raises(StorageFailed, match="start the node again") as caught:
             await serve(config)
     assert caught.value.code == "state_damaged"
+    assert list(_damaged_pages(GENESIS, config.directory))
     async with started(config) as server:
         await trade(server, 2)
-    assert last_start(config)[0] == "snapshot"
+    assert (last_start(config)[0], scrubbing.Progress.load(config.directory).repaired) == ("snapshot", 1)
+
+
+async def test_a_node_stops_when_its_pages_are_deleted(tmp_path):
+    config = grown(tmp_path, has_checkpoint=True)
+    with pytest.RaisesGroup(pytest.RaisesExc(StorageFailed, match="the state on disk cannot be read")):
+        async with started(config):
+            shutil.rmtree(config.directory / "state")
+            await trio.sleep_forever()
 
 
 @pytest.mark.parametrize("is_intact", [True, False])
