@@ -22,6 +22,7 @@ from libc.string cimport memcpy, memset
 from os import fsencode as _fsencode
 from os import strerror as _strerror
 from os import urandom as _urandom
+from time import monotonic as _monotonic
 
 from p2pledger._reference import arguments as _arguments
 from p2pledger._reference import codec as _reference_codec

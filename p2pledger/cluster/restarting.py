@@ -78,9 +78,10 @@ def _hinting() -> Iterator[None]:
 
 def _final_entry(genesis: Genesis, store: Store) -> Entry:
     snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
-    with suppress(core.StateUnreadable):
+    with suppress(core.StateUnreadable, P2PLedgerError):
         states = StateStore(store.directory / STATE_FOLDER, genesis.network_id)
         if recovery := load_checkpoint(store, snapshots, load_recovery(store), states, is_read_only=True):
+            states.scrub()  # Damage must show while the snapshot can still take its place.
             return replay(genesis, StoreArchive(store), recovery)[0].root
     with closing(Journal(store.directory / LOG_FILE, level="warning")) as journal:
         recovery = load_newest_snapshot(store, snapshots, load_recovery(store), journal)

@@ -44,7 +44,7 @@ def open_state_store(config: ServerConfig, network_id: bytes) -> Iterator[StateS
             unreadable = next((one for one in causes if isinstance(one, core.StateUnreadable)), None)
             stop = next((one for one in causes if isinstance(one, NodeStopped)), None)
             if unreadable is not None or (stop is not None and stop.code == "foreign_state_root"):
-                states.discard_checkpoint()
+                states.discard_checkpoint(is_damaged=unreadable is not None)
             if unreadable is None:
                 raise
             raise stop or StorageFailed(
@@ -103,6 +103,7 @@ class CheckpointWriter:
         store, states = self._store, self.states
         store.update_may_vote()
         records = load_recovery(store)
+        recovery: Recovery | None = None
 
         def replay_from(source: str) -> PeerInterface:
             nonlocal recovery  # No other variable may hold the first state, whose pages could then not be deleted.

@@ -159,10 +159,12 @@ class StateStore:
         """Like ``rebuild``, with a copy of a state in memory."""
         return self.rebuild(export_chunks(version), root=version.root()) if core.compiled else version
 
-    def discard_checkpoint(self) -> None:
-        """Mark the state as damaged by emptying its checkpoint, so that the next start rebuilds it."""
-        with suppress(OSError), (self.directory / CHECKPOINT_FILE).open("wb") as file:  # Else it meets the damage too.
-            system.sync_file(file.fileno())
+    def discard_checkpoint(self, *, is_damaged: bool = False) -> None:
+        """Make the next start rebuild the state. Damage leaves an empty checkpoint, so that it is reported."""
+        with suppress(OSError):  # That start then meets the same fault.
+            remove_durably(self.directory / CHECKPOINT_FILE)
+            if is_damaged:
+                (self.directory / CHECKPOINT_FILE).touch(0o600)
 
     # --- checkpoints --------------------------------------------------------------------------------------------------
 

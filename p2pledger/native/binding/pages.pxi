@@ -62,7 +62,8 @@ cdef inline void begin_call(p2l_cache *cache) noexcept:
 cdef void wait_for_eviction(p2l_cache *cache) noexcept:
     """Ends a chain of overlapping calls that has kept a cache overfull, by waiting up to a second for the others."""
     cdef size_t evictions = cache.evictions
-    for _ in range(2000):
+    cdef double until_s = _monotonic() + 1
+    while _monotonic() < until_s:
         if cache.calls == 0 or cache.evictions != evictions or cache.memory_bytes <= cache.limit_bytes // 4 * 5:
             return
         with nogil:
