@@ -153,7 +153,8 @@ def test_each_agreed_trade_of_two_blotters_settles_once(tmp_path, monkeypatch):
     def load(*options):
         """Load both files, and return the number of steps that Ben approved and of rows that Birch entered."""
         alder = market.at("ann", "import", "Alder.csv", "--party", "Alder", "--own-side", *options)
-        birch = market.at("Birch", "import", "Birch.csv", "--party", "Birch", "--mapping", "Birch.toml", *options)
+        options += "--mapping", "Birch.toml", "--dates", "dmy"  # Early in a month, the dates do not show their order.
+        birch = market.at("Birch", "import", "Birch.csv", "--party", "Birch", *options)
         assert len(alder["approvals"]) <= 1
         requests = [market.at("ben", "account", "approval", "approve", each) for each in alder["approvals"]]
         return sum(each["executed_count"] for each in requests), birch["tables"]["trades"]["new"]

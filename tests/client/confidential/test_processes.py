@@ -25,7 +25,10 @@ import p2pledger
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.confidential.reading import note_pages
 from p2pledger.cluster.local import Cluster
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.state_store import CHECKPOINT_FILE, StateStore
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.names import asset_id
 from tests.cli.commands import environment
@@ -59,8 +62,8 @@ def found_in(data: bytes, marks: dict[str, set[bytes]]) -> set[str]:
     return {name for name, forms in marks.items() if any(form in data for form in forms)}
 
 
-def stored_in(folder: Path) -> Iterator[bytes]:
-    """Yield a node's files. Its index comes row by row, because it begins with the accounts of all members."""
+def stored_in(folder: Path, network_id: bytes) -> Iterator[bytes]:
+    """Yield a node's files. Its state and index come row by row, since they begin with the accounts of all members."""
     for path in folder.rglob("*"):
         if path.name == "index.db":
             with closing(sqlite3.connect(path)) as db:
@@ -68,7 +71,11 @@ def stored_in(folder: Path) -> Iterator[bytes]:
                 for (table,) in db.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall():
                     for row in db.execute(f"SELECT * FROM {table.decode()}"):
                         yield b" ".join(each if isinstance(each, bytes) else str(each).encode() for each in row)
-        elif path.is_file() and not path.name.startswith("index.db"):
+        elif path.name == CHECKPOINT_FILE:
+            with closing(StateStore(path.parent, network_id)) as states:
+                state = states.resume(states.read_checkpoint(), is_read_only=True)
+                yield from (key + value for table in Table for key, value in rows(state, table))
+        elif path.is_file() and path.suffix != ".pages" and not path.name.startswith("index.db"):
             yield path.read_bytes()
 
 
@@ -169,7 +176,7 @@ async def test_trades_leave_no_trace_at_other_validators_and_survive_kills(tmp_p
                 taken = [taps / str(node.process.pid) for node in cluster.ps() if node.name == name]
                 await cluster.stop(name)  # Its files are complete, and stand still.
                 pieces[name, "received"] = {path.read_bytes() for path in taken}
-                pieces[name, "stored"] = set(stored_in(cluster.directory / "nodes" / name))
+                pieces[name, "stored"] = set(stored_in(cluster.directory / "nodes" / name, cluster.genesis.network_id))
                 if not is_last:
                     await cluster.restart(name)
             return pieces

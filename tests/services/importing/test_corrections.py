@@ -109,9 +109,17 @@ def test_a_correction_that_finds_no_trade_or_other_terms_is_refused(desk: Desk) 
     assert steps(run(desk, later, correct=True, format=Format(references="unique"))) == [("1", "cancel rebook", "done")]
 
 
-@pytest.mark.parametrize("index", [False, True], ids=["without an index", "with an index"])
-def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path: Path, index: bool) -> None:
-    with started(tmp_path, index=index, overrides={"retention_days": 1, "duplicate_window_days": 9}) as cluster:
+@pytest.mark.parametrize(
+    ("index", "version", "kept", "refused", "cause"),
+    [
+        (False, 6, 4, [3, 5], "a later version of the trade may have been retired"),  # Cancelled ones stay longer.
+        (False, 7, 1, [3, 4, 5], "the trade was retired"),
+        (True, 7, 1, [], "The trade has settled"),
+    ],
+)
+def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path, index, version, kept, refused, cause):
+    overrides = {"retention_days": 1, "duplicate_window_days": 9}
+    with started(tmp_path, index=index, rules=version, overrides=overrides) as cluster:
         desk = Desk(cluster, tmp_path)
         prepare(desk)
         run(desk, trade("1", days=8), trade("2"), trade("3", days=8), trade("4", days=8)).check()
@@ -122,12 +130,12 @@ def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path: Path,
         with desk.ledger() as ledger:
             for _ in range(3):
                 ledger.transfer("broker-1", "broker-2", "CNY@ICBC", 1).check()
-            assert len(ledger.portal.call(ledger.inner.client.instructions).statement.lines) == 4
+            assert len(ledger.portal.call(ledger.inner.client.instructions).statement.lines) == kept
         report = run(desk, *rows, reverse=True)
-        assert [each[1] for each in places(report)] == ([] if index else [3, 5])
+        assert [each[1] for each in places(report)] == refused
         assert (report.tables["trades"].new, report.trades["pending"], desk.holdings(BO)) == (0, 1, (6, 400))
         late = run(desk, trade("4", quantity=4) + ";cancel").problems[0].cause
-        assert ("The trade has settled" if index else "a later version of the trade may have been retired") in late
+        assert cause in late
 
 
 @SCANS
