@@ -184,8 +184,8 @@ class Market:
         self.report("whole in memory", f"{self.whole_mib:,} MiB")
 
     async def cache(self) -> None:
-        # A page has about twelve rows, so this warm-up loads over 95 % of the pages that trades use.
-        await self.trade("all cached", 8 * self.whole_mib, self.investors // 7)
+        # A page has about six rows, so this warm-up loads over 95 % of the pages that trades use.
+        await self.trade("all cached", 8 * self.whole_mib, self.investors // 4)
         await self.trade("a tenth cached", self.whole_mib // 10 + 1, self.investors // 100)
         await self.trade("and a cold file cache", self.whole_mib // 10 + 1, is_cold=True)
 

@@ -1,5 +1,6 @@
 """States on disk: the same answers as in memory, bounded memory and files, and no wrong answer after damage."""
 
+import os
 import random
 import resource
 import signal
@@ -90,7 +91,25 @@ def test_a_write_follows_the_changes_and_a_read_loads_one_path(compiled, tmp_pat
     cache.close()
     reopened, (key, value) = open_cache(compiled, tmp_path, ALL, segments), version.scan(3)[500]
     assert reopened.open_state(roots).get(3, key) == value
-    assert reopened.statistics()[1] <= 5
+    assert reopened.statistics()[1] <= 6
+
+
+@pytest.mark.skipif(not hasattr(os, "posix_fadvise"), reason="this system cannot drop its file cache")
+def test_pages_outside_the_file_cache_are_read_or_reported(compiled, tmp_path):
+    cache = open_cache(compiled, tmp_path, ALL)
+    version = with_rows(cache.open_state(), random.Random(1), 5_000)
+    segments, _, roots, _ = cache.write(version, ALL)
+    paths = sorted(tmp_path.iterdir())
+    for path in paths[::2]:
+        with path.open("rb") as file:
+            os.fsync(file)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    intact, cut = (open_cache(compiled, tmp_path, ALL, segments).open_state(roots) for _ in range(2))
+    assert not intact.has_any(3, [key[:-1] + b"x" for key, _ in version.scan(3, limit=ALL)[::50]])
+    assert rows_of(intact) == rows_of(version)
+    os.truncate(paths[1], 1_000)
+    with pytest.raises(StateUnreadable):
+        rows_of(cut)
 
 
 def test_memory_and_files_stay_bounded_under_random_updates(compiled, tmp_path):

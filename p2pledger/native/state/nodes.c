@@ -57,7 +57,9 @@ static void page_free(struct p2l_store *store, struct p2l_page *page)
 
 static inline void reference_drop(struct p2l_store *store, struct p2l_node *node, struct p2l_node **waiting)
 {
-    if (atomic_fetch_sub_explicit(&node->references, 1, memory_order_acq_rel) != 1)
+    /* Nobody can add to the only reference, so it needs no locked instruction. */
+    if (atomic_load_explicit(&node->references, memory_order_acquire) != 1 &&
+        atomic_fetch_sub_explicit(&node->references, 1, memory_order_acq_rel) != 1)
         return;
     if (is_leaf(node)) {
         leaf_free(store, node);
@@ -71,17 +73,21 @@ static inline void reference_drop(struct p2l_store *store, struct p2l_node *node
 
 /* Dead forks wait in a list through themselves. Far children take long to come from memory: they are asked for some forks
  * before they are counted down. */
-void p2l_node_release(struct p2l_store *store, struct p2l_node *node)
+void p2l_nodes_release(struct p2l_store *store, struct p2l_node *const *nodes, size_t count)
 {
     enum { AHEAD = 8 };
     struct fork *coming[AHEAD] = {NULL};
     struct p2l_node *waiting = NULL;
     size_t at = 0, underway = 0;
 
-    reference_drop(store, node, &waiting);
-    while (waiting != NULL || underway > 0) {
+    while (count > 0 || waiting != NULL || underway > 0) {
         struct fork *due = coming[at];
         coming[at] = NULL;
+        if (waiting == NULL && count > 0) {
+            __builtin_prefetch(nodes[count > AHEAD ? AHEAD : 0], 1);
+            reference_drop(store, *nodes++, &waiting);
+            count--;
+        }
         if (waiting != NULL) {
             struct fork *fork = as_fork(waiting);
             waiting = fork->waiting;

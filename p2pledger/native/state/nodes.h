@@ -28,7 +28,7 @@ struct fork {
         /* The rows in the upper half, then the low 31 bits of the bytes of their keys and values, then a zero bit. In the top
          * of a page it is the address of its p2l_page plus one. One word, since a shared fork may become a top. */
         uint64_t below;
-        struct p2l_node *waiting; /* in p2l_node_release, when the fork is dead */
+        struct p2l_node *waiting; /* in p2l_nodes_release, when the fork is dead */
     };
 };
 
@@ -194,8 +194,12 @@ void p2l_forks_hash(struct p2l_node *const *forks, size_t count, unsigned table)
 /* Computes all hashes that are missing in these subtrees. 0: no memory; leaves may have got theirs. */
 int p2l_gaps_fill(struct p2l_node *const *tops, size_t count, unsigned table);
 
-/* nodes.c. Gives up one reference, and frees the nodes that nobody holds then. */
-void p2l_node_release(struct p2l_store *store, struct p2l_node *node);
+/* nodes.c. Gives up one reference to each node, and frees those that nobody holds then. */
+void p2l_nodes_release(struct p2l_store *store, struct p2l_node *const *nodes, size_t count);
+static inline void p2l_node_release(struct p2l_store *store, struct p2l_node *node)
+{
+    p2l_nodes_release(store, &node, 1);
+}
 /* Empties a store, and charges its net allocations to the cache, if there is one. */
 void p2l_store_settle(struct p2l_store *store, struct p2l_cache *cache);
 /* Makes a hashed fork the top of a page. `fields` has the cache, location, memory, table and level. 0: no memory. */

@@ -31,9 +31,9 @@ void p2l_cache_free(struct p2l_cache *cache)
 
 /* Decodes a page below a private fork, without hashes. `copy` may be set even after an error. */
 static int page_read(const struct p2l_page *page, struct p2l_store *store, struct p2l_page_buffer *buffer,
-                     struct p2l_node **copy)
+                     int may_wait, struct p2l_node **copy)
 {
-    int error = p2l_log_read(page->cache->log, &page->location, buffer);
+    int error = p2l_log_read(page->cache->log, &page->location, may_wait, buffer);
     struct p2l_span bytes = {buffer->data, buffer->size};
     if (error == 0)
         error = p2l_page_decode(page->cache, page->table, store, &bytes, copy);
@@ -69,17 +69,24 @@ int p2l_pages_load(const struct p2l_node *const *tops, size_t count)
 
     for (size_t i = 0; i < count; i++)
         __builtin_prefetch(page_of(tops[i]));
-    for (size_t i = 0; i < count && error == 0; i++) {
-        const int64_t before = store.net_bytes;
-        error = page_read(page_of(tops[i]), &store, &buffer, &copies[i]);
-        memory_bytes[i] = store.net_bytes - before;
-    }
+    /* The first pass only requests the pages that are not in the file cache, so that the disk reads them in parallel. */
+    for (int may_wait = count == 1; may_wait < 2; may_wait++)
+        for (size_t i = 0; i < count && error == 0; i++) {
+            const int64_t before = store.net_bytes;
+            if (copies[i] != NULL)
+                continue;
+            error = page_read(page_of(tops[i]), &store, &buffer, may_wait, &copies[i]);
+            memory_bytes[i] = store.net_bytes - before;
+            if (error == EAGAIN && !may_wait)
+                error = 0;
+        }
     if (error == 0 && !p2l_gaps_fill(copies, count, page_of(tops[0])->table))
         error = ENOMEM;
-    for (size_t i = 0; i < count && copies[i] != NULL; i++) {
+    for (size_t i = 0; i < count; i++) {
         if (error == 0)
             error = page_install(page_of(tops[i]), as_fork(copies[i]), memory_bytes[i]);
-        p2l_node_release(&store, copies[i]);
+        if (copies[i] != NULL)
+            p2l_node_release(&store, copies[i]);
     }
     free(buffer.data);
     p2l_store_settle(&store, cache);
@@ -131,8 +138,7 @@ void p2l_cache_release(struct p2l_cache *cache, struct p2l_page_buffer *evicted)
 {
     struct p2l_node **nodes = (struct p2l_node **)(void *)evicted->data;
     struct p2l_store store = {.net_bytes = 0};
-    for (size_t i = 0; i < evicted->size / sizeof *nodes; i++)
-        p2l_node_release(&store, nodes[i]);
+    p2l_nodes_release(&store, nodes, evicted->size / sizeof *nodes);
     p2l_store_settle(&store, cache);
     free(nodes);
 }

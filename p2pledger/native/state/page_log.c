@@ -1,7 +1,7 @@
 /* See page_log.h. The newest bytes wait in `tail`, so that files are written in large pieces. */
 
-#ifndef _DEFAULT_SOURCE
-#define _DEFAULT_SOURCE /* pread, mkstemp, read-write locks */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* pread, preadv2, mkstemp, read-write locks */
 #endif
 
 #include "state/page_log.h"
@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 enum { MAX_SEGMENTS = 2048, MAX_SEGMENT_BYTES = 2000 << 20, MAX_PAGE_BYTES = 1 << 26, TAIL_BYTES = 1 << 18 };
@@ -141,7 +142,21 @@ static int file_transfer(int file, uint8_t *data, size_t size, uint32_t offset, 
     return 0;
 }
 
-static int page_read(struct p2l_log *log, struct p2l_location at, struct p2l_page_buffer *page)
+/* Any error recurs in the read that waits. */
+static int file_read_if_cached(int file, uint8_t *data, size_t size, uint32_t offset)
+{
+#ifdef RWF_NOWAIT
+    if (preadv2(file, &(struct iovec){data, size}, 1, (off_t)offset, RWF_NOWAIT) == (ssize_t)size)
+        return 0;
+    if (errno == EAGAIN)
+        posix_fadvise(file, (off_t)offset, (off_t)size, POSIX_FADV_WILLNEED);
+    return EAGAIN;
+#else
+    return file_transfer(file, data, size, offset, 0);
+#endif
+}
+
+static int page_read(struct p2l_log *log, struct p2l_location at, int may_wait, struct p2l_page_buffer *page)
 {
     const struct segment *segment = segment_at(log, at.segment);
     const int is_in_tail = at.segment == log->end - 1 && at.offset >= segment->size;
@@ -162,17 +177,18 @@ static int page_read(struct p2l_log *log, struct p2l_location at, struct p2l_pag
     file = log->is_closed ? open(segment_path(log, at.segment, path), O_RDONLY | O_CLOEXEC) : segment->file;
     if (file < 0)
         return errno;
-    error = file_transfer(file, page->data, at.size, at.offset, 0);
+    error = may_wait ? file_transfer(file, page->data, at.size, at.offset, 0)
+                     : file_read_if_cached(file, page->data, at.size, at.offset);
     if (log->is_closed)
         close(file);
     return error;
 }
 
-int p2l_log_read(struct p2l_log *log, const struct p2l_location *location, struct p2l_page_buffer *page)
+int p2l_log_read(struct p2l_log *log, const struct p2l_location *location, int may_wait, struct p2l_page_buffer *page)
 {
     int error;
     pthread_rwlock_rdlock(&log->lock);
-    error = page_read(log, *location, page);
+    error = page_read(log, *location, may_wait, page);
     pthread_rwlock_unlock(&log->lock);
     return error;
 }

@@ -26,8 +26,9 @@ int p2l_log_open(const char *directory, uint32_t first, uint32_t end, int is_tem
 void p2l_log_close(struct p2l_log *log);
 void p2l_log_free(struct p2l_log *log);
 
-/* Replaces the buffer's contents by a page. EBADMSG if the location is not in the log. */
-int p2l_log_read(struct p2l_log *log, const struct p2l_location *location, struct p2l_page_buffer *page);
+/* Replaces the buffer's contents by a page. EBADMSG if the location is not in the log. Unless it `may_wait`, it can
+ * return EAGAIN instead of waiting for the disk. */
+int p2l_log_read(struct p2l_log *log, const struct p2l_location *location, int may_wait, struct p2l_page_buffer *page);
 /* Begins a new segment first if the last one has `segment_bytes`. The page is readable at once, even if a flush fails. */
 int p2l_log_append(struct p2l_log *log, const struct p2l_page_buffer *page, uint64_t segment_bytes,
                    struct p2l_location *location);

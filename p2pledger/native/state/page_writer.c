@@ -10,7 +10,7 @@
 
 #include <errno.h>
 
-enum { PAGE_BYTES = 1024, MIN_PAGE_BYTES = PAGE_BYTES / 4, REFERENCE_BYTES = 52, ROW_OVERHEAD_BYTES = 8 };
+enum { PAGE_BYTES = 512, MIN_PAGE_BYTES = PAGE_BYTES / 4, REFERENCE_BYTES = 52, ROW_OVERHEAD_BYTES = 8 };
 enum { SEGMENTS_PER_STATE = 16, COPIES_PER_NEW_BYTE = 2 };
 
 struct writer {
@@ -41,7 +41,7 @@ static void page_write(struct writer *writer, struct p2l_node *top)
     fields.location.oldest = UINT32_MAX;
     if (!fork_is_cold(top))
         writer->error = p2l_page_encode(top, 1, &writer->buffer, &fields) ? 0 : ENOMEM;
-    else if ((writer->error = p2l_log_read(cache->log, &page->location, &writer->buffer)) != 0)
+    else if ((writer->error = p2l_log_read(cache->log, &page->location, 1, &writer->buffer)) != 0)
         cache->failure = writer->error;
     if (writer->error != 0 || (writer->error = p2l_log_append(cache->log, &writer->buffer, writer->segment_bytes, &at)) != 0)
         return;
@@ -150,7 +150,7 @@ static int state_write(const struct p2l_state *state, int64_t limit_bytes)
         if (state->tops[table] != NULL)
             size_add(state->tops[table], &rows, &bytes);
     bytes += rows * ROW_OVERHEAD_BYTES;
-    writer.segment_bytes = bytes / SEGMENTS_PER_STATE + 32 * PAGE_BYTES;
+    writer.segment_bytes = bytes / SEGMENTS_PER_STATE + 64 * PAGE_BYTES;
     p2l_log_delete_unpinned(cache->log);
     if (writer.error == 0)
         writer.error = p2l_log_flush(cache->log);

@@ -1,6 +1,6 @@
 /* States that keep their cold rows on disk (docs/internals/state-pages.md).
  *
- * A *page* is a connected part of a tree, of about a kilobyte. Its top is a fork with a `p2l_page`, which says where it is
+ * A *page* is a connected part of a tree, of about 512 bytes. Its top is a fork with a `p2l_page`, which says where it is
  * stored. Such a fork never changes its rows: a writer copies it. It is *cold* while its children are only on disk, and
  * still has its bit, hash and size. So every version reads the same rows whatever is in memory, and each page that is
  * loaded can be verified against the hash in its top.
