@@ -45,6 +45,8 @@ from p2pledger.primitives.chain.validators import Validators
 __all__ = ["Books", "Readable", "Row", "read_row", "validators_in_force"]
 
 _PAGE_ROWS: Final = 256
+_MAX_CACHED_ROWS: Final = 65_536
+"""The decoded rows kept of each kind. An audit reads the whole state through one ``Books``."""
 _FIRST_PAGE_ROWS: Final = 16
 _MAX_ROW_BYTES: Final = 16 * 2**20
 """The largest row that both cores accept."""
@@ -242,6 +244,8 @@ class Books:
             seen = self._row_cache[kind] = {}
         elif key in seen:
             return seen[key]
+        elif len(seen) >= _MAX_CACHED_ROWS and kind is not Asset:  # ``assets_read`` needs all of those.
+            seen.clear()
         stored = self._state.get(kind.table, _check_key(kind.table, key))
         row = seen[key] = None if stored is None else decode_row(kind, stored)
         return row
