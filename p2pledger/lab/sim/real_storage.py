@@ -22,6 +22,7 @@ from p2pledger.engine.directory.config import PeerAddress, ServerConfig, write_n
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server import checkpoints, scrubbing, startup_repair
+from p2pledger.engine.server.state_store import CHECKPOINT_FILE
 from p2pledger.engine.storage import database, pruning, record_log
 from p2pledger.engine.storage.store import verify_directory
 from p2pledger.lab.sim import runtime
@@ -158,6 +159,8 @@ class RealStorage:
                     machine.damaged.add(what)
                     if fault.amount or what == "vote":
                         machine.crash()
+                        if what == "snapshot" and self._damage(machine, CHECKPOINT_FILE):  # The start then reads it.
+                            machine.damaged.add("state")
         if has_struck:
             world.evidence.reached[f"fault: {fault.kind}"] += 1
 
@@ -179,8 +182,8 @@ class RealStorage:
         if what == "page":
             damage_pages(volume, chance)
             return True
-        if what == "state":
-            paths = [path for path in sorted(volume.directory.glob("state/*")) if path.stat().st_size]
+        if pattern := {"state": "state/*", CHECKPOINT_FILE: f"state/{CHECKPOINT_FILE}"}.get(what):
+            paths = [path for path in sorted(volume.directory.glob(pattern)) if path.stat().st_size]
             for path in chance.choices(paths, k=chance.choice((1, 8))) if paths else ():
                 volume.flip(path, chance.randrange(path.stat().st_size), chance.randrange(8))
             return bool(paths)

@@ -4,7 +4,7 @@
     restart            a clean stop
     full disk          no file can grow, or only no snapshot or checkpoint if ``amount`` is 1
     damaged row        a bit flips in up to three final blocks, or in their batches, receipts or certificates
-    damaged snapshot   a bit flips in a snapshot
+    damaged snapshot   a bit flips in a snapshot; before a restart, also in the checkpoint
     damaged state      bits flip in the pages or the checkpoint of the state
     damaged page       bits flip anywhere in ``chain.db``, also in its structure
     damaged vote       a bit flips in ``votes.db``

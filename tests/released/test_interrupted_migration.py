@@ -1,0 +1,88 @@
+"""A node that is killed while it first opens a release's store comes back with the same state, and still votes."""
+
+import multiprocessing
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2pledger.engine.directory.config import load_config
+from p2pledger.engine.server import serve
+from tests.released.history import RECORDED, RELEASED, REPOSITORY
+from tests.sizes import sized
+
+STRIDE = sized(4, full=1)
+STORES = [(release, "clusters", "simplex") for release in RELEASED]
+STORES += [(release, "samples", "pruned") for release in RELEASED[1:]]
+
+
+async def start_and_stop(directory, kill_at):
+    """Open the store, unless the process dies before its ``kill_at``-th sync, rename or deletion."""
+    steps = count(1)
+
+    def dying(call):
+        def step(*arguments, **options):
+            if next(steps) == kill_at:
+                os.kill(os.getpid(), signal.SIGKILL)
+            return call(*arguments, **options)
+
+        return step
+
+    for name in "fsync", "fdatasync", "replace", "rename", "unlink":
+        setattr(os, name, dying(getattr(os, name)))
+    async with trio.open_nursery() as nursery:
+        server = await nursery.start(serve, replace(load_config(directory), listen_port=0, peers=(), index=False))
+        peer = server._peer
+        directory.with_name("found").write_text(
+            f"{server.may_vote} {peer.final_height} {peer.final_version.root().hex()}"
+        )
+        server.stop()
+
+
+def run(directory, kill_at=0):
+    process = multiprocessing.get_context("fork").Process(target=trio.run, args=(start_and_stop, directory, kill_at))
+    process.start()
+    process.join()
+    assert process.exitcode == 0 or (kill_at and process.exitcode == -signal.SIGKILL)
+    return process.exitcode == 0
+
+
+def kill_at_each_step(stored):
+    """Print what a start finds after each kill. The last line follows a migration that was not interrupted."""
+    import p2pledger.market.application  # noqa: F401  (once, before the forks)
+
+    for step in count(1, STRIDE):
+        directory = shutil.copytree(stored, stored.with_name(str(step)))
+        has_finished = run(directory, step)
+        run(directory)
+        print(directory.with_name("found").read_text(), flush=True)
+        if has_finished:
+            return
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("release", "archive", "name"),
+    [*(pytest.param(*each, marks=pytest.mark.full_size) for each in STORES[:-1]), STORES[-1]],
+)
+def test_a_kill_at_any_step_loses_nothing(release, archive, name, tmp_path):
+    node = f"{name}/nodes/CCDC"
+    subprocess.run(
+        ["tar", "-xJf", RECORDED / release / f"{archive}.tar.xz", "--no-same-owner", "-C", tmp_path, node], check=True
+    )
+    command = [sys.executable, "-m", "tests.released.test_interrupted_migration", tmp_path / node]
+    found = subprocess.check_output(command, cwd=REPOSITORY, text=True).splitlines()
+    assert STRIDE * len(found) > 10
+    assert set(found) == {found[-1]}
+    assert found[-1].startswith("True ")
+
+
+if __name__ == "__main__":
+    kill_at_each_step(Path(sys.argv[1]))
