@@ -16,6 +16,7 @@ import trio
 from p2pledger.engine.directory.config import load_config
 from p2pledger.engine.server import serve
 from tests.released.history import RECORDED, RELEASED, REPOSITORY
+from tests.released.stored import facts_in
 from tests.sizes import sized
 
 STRIDE = sized(4, full=1)
@@ -24,7 +25,7 @@ STORES += [(release, "samples", "pruned") for release in RELEASED[1:]]
 
 
 async def start_and_stop(directory, kill_at):
-    """Open the store, unless the process dies before its ``kill_at``-th sync, rename or deletion."""
+    """Open the store, unless the process dies before its ``kill_at``-th sync, rename or deletion in Python."""
     steps = count(1)
 
     def dying(call):
@@ -35,7 +36,7 @@ async def start_and_stop(directory, kill_at):
 
         return step
 
-    for name in "fsync", "fdatasync", "replace", "rename", "unlink":
+    for name in {"fsync", "fdatasync", "replace", "rename", "unlink"} & vars(os).keys():
         setattr(os, name, dying(getattr(os, name)))
     async with trio.open_nursery() as nursery:
         server = await nursery.start(serve, replace(load_config(directory), listen_port=0, peers=(), index=False))
@@ -72,16 +73,19 @@ def kill_at_each_step(stored):
     ("release", "archive", "name"),
     [*(pytest.param(*each, marks=pytest.mark.full_size) for each in STORES[:-1]), STORES[-1]],
 )
-def test_a_kill_at_any_step_loses_nothing(release, archive, name, tmp_path):
+def test_a_kill_between_file_operations_loses_nothing(release, archive, name, tmp_path):
     node = f"{name}/nodes/CCDC"
     subprocess.run(
-        ["tar", "-xJf", RECORDED / release / f"{archive}.tar.xz", "--no-same-owner", "-C", tmp_path, node], check=True
+        ["tar", "-xJf", RECORDED / release / f"{archive}.tar.xz", "--no-same-owner", "-C", tmp_path, name], check=True
     )
     command = [sys.executable, "-m", "tests.released.test_interrupted_migration", tmp_path / node]
     found = subprocess.check_output(command, cwd=REPOSITORY, text=True).splitlines()
     assert STRIDE * len(found) > 10
     assert set(found) == {found[-1]}
     assert found[-1].startswith("True ")
+    if name == "simplex":
+        recorded = facts_in(tmp_path / name)["answers"]["positions broker-1"]
+        assert found[-1] == "True {height} {state_root}".format_map(recorded)
 
 
 if __name__ == "__main__":

@@ -146,9 +146,10 @@ static int file_transfer(int file, uint8_t *data, size_t size, uint32_t offset, 
 static int file_read_if_cached(int file, uint8_t *data, size_t size, uint32_t offset)
 {
 #ifdef RWF_NOWAIT
-    if (preadv2(file, &(struct iovec){data, size}, 1, (off_t)offset, RWF_NOWAIT) == (ssize_t)size)
+    const ssize_t count = preadv2(file, &(struct iovec){data, size}, 1, (off_t)offset, RWF_NOWAIT);
+    if (count == (ssize_t)size)
         return 0;
-    if (errno == EAGAIN)
+    if (count >= 0 || errno == EAGAIN)
         posix_fadvise(file, (off_t)offset, (off_t)size, POSIX_FADV_WILLNEED);
     return EAGAIN;
 #else

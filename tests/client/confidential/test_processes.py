@@ -74,6 +74,7 @@ def stored_in(folder: Path, network_id: bytes) -> Iterator[bytes]:
         elif path.name == CHECKPOINT_FILE:
             with closing(StateStore(path.parent, network_id)) as states:
                 state = states.resume(states.read_checkpoint(), is_read_only=True)
+                assert state.count(Table.HOLDINGS)
                 yield from (key + value for table in Table for key, value in rows(state, table))
         elif path.is_file() and path.suffix != ".pages" and not path.name.startswith("index.db"):
             yield path.read_bytes()
@@ -200,6 +201,9 @@ async def test_trades_leave_no_trace_at_other_validators_and_survive_kills(tmp_p
             new = b"".join(pieces - before[place])
             assert found_in(new, marks) == set(), place
             assert all(ticket in new for ticket in notes), place  # The trades are among these bytes.
+        for name in rivals:  # Pages also keep replaced rows.
+            pages = b"".join(path.read_bytes() for path in (cluster.directory / "nodes" / name).rglob("*.pages"))
+            assert found_in(pages, marks) & {"quantity", "price", f"name of {SELLER}"} == {f"name of {SELLER}"}
 
         # The same search finds a public trade. It names accounts and keys, and a session names its party.
         (await ledger.leave_pool(SELLER, BOND, 2 * QUANTITY)).check()

@@ -9,6 +9,8 @@ import trio
 
 from p2pledger import core
 from p2pledger.cluster.proofs import fetch_holding_proof
+from p2pledger.cluster.restarting import _final_entry
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server import scrubbing, serve
 from p2pledger.engine.server.state_store import StateStore
@@ -17,7 +19,17 @@ from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.oversight.verification.stores import _damaged_pages
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Issue
-from tests.engine.server.aged_network import GENESIS, caught_up, client_of, events, grown, started, trade, until
+from tests.engine.server.aged_network import (
+    GENESIS,
+    caught_up,
+    client_of,
+    events,
+    grown,
+    started,
+    store_of,
+    trade,
+    until,
+)
 from tests.engine.server.small_node import BANK, CASH, connect, make_directory, open_books, running, signed
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core keeps its state in memory")
@@ -59,6 +71,8 @@ async def test_a_start_rebuilds_a_damaged_state(tmp_path, damage):
     root = StateStore(config.directory / "state", GENESIS.network_id).read_checkpoint().state_root
     damage(config.directory / "state")
     assert len(list(_damaged_pages(GENESIS, config.directory))) == 1
+    with store_of(config) as store:  # A restart of the network does without the pages too.
+        assert BANK in dict(_final_entry(GENESIS, store).outcome.version.scan(Table.ACCOUNTS))
     async with started(config) as server:
         assert server._peer.final_version.root() == root
     assert (len(events(config, "state_damaged")), last_start(config)[0]) == (1, "snapshot")

@@ -114,6 +114,7 @@ def test_a_correction_that_finds_no_trade_or_other_terms_is_refused(desk: Desk) 
     [
         (False, 6, 4, [3, 5], "a later version of the trade may have been retired"),  # Cancelled ones stay longer.
         (False, 7, 1, [3, 4, 5], "the trade was retired"),
+        pytest.param(True, 6, 4, [], "The trade has settled", marks=pytest.mark.full_size),
         (True, 7, 1, [], "The trade has settled"),
     ],
 )
