@@ -1,4 +1,8 @@
-/* The slabs behind the stores of allocator.h, which all states share. */
+/* The slabs behind the stores of allocator.h, which all states share.
+ *
+ * Slabs are cut into chunks, each with nodes of one class. Freed nodes wait in magazines. Before the slabs grow, a class with
+ * a surplus of them returns some to their chunks, and any class may then use a chunk that has become empty. Otherwise each
+ * table that passes through the page cache would keep as much memory as the whole cache. */
 
 #ifndef _DEFAULT_SOURCE
 #define _DEFAULT_SOURCE /* madvise, posix_memalign */
@@ -7,6 +11,8 @@
 #include "allocator.h"
 
 #include "p2l.h"
+
+#include <string.h>
 
 #ifdef __linux__
 #include <sys/mman.h>
@@ -50,16 +56,27 @@ void *p2l_reallocate(void *memory, size_t size)
     return counted(p2l_allocation_fails() ? NULL : realloc(memory, size), size);
 }
 
-enum { SLAB_BYTES = 1 << 16, HUGE_BYTES = 1 << 21 };
+enum { CHUNK_BYTES = 1 << 14, SLAB_BYTES = 1 << 18, HUGE_BYTES = 1 << 21 };
+enum { SURPLUS_BYTES = 8 << 20, RETURNS_PER_CHUNK = 32, MAX_CHUNK_NODES = 1024 };
+
+/* Its address is a multiple of its size. It is in its class's list while it has free nodes. */
+struct chunk {
+    struct chunk *next, **link;
+    uint32_t class, capacity, free_count;
+    uint64_t is_free[MAX_CHUNK_NODES / 64];
+    _Alignas(P2L_LINE) uint8_t nodes[];
+};
 
 static struct {
     atomic_flag busy;
     struct p2l_magazine *full[P2L_CLASSES];
+    size_t full_nodes[P2L_CLASSES];
+    struct chunk *chunks[P2L_CLASSES], *empty;
     uint8_t *slab; /* what is left of the newest one */
     size_t slab_left, slabs_bytes;
 } slabs = {.busy = ATOMIC_FLAG_INIT};
 
-/* Held for some dozens of instructions, or while a slab is got from the system. */
+/* Held for the nodes of one magazine, or while a slab is got from the system. */
 static void slabs_enter(void)
 {
     while (atomic_flag_test_and_set_explicit(&slabs.busy, memory_order_acquire))
@@ -85,56 +102,130 @@ static void *slab_new(size_t so_far, size_t *size)
     (void)so_far;
     *size = SLAB_BYTES;
     /* Python may build for a version of macOS that has no aligned_alloc. */
-    return posix_memalign(&slab, P2L_LINE, SLAB_BYTES) == 0 ? slab : NULL;
+    return posix_memalign(&slab, CHUNK_BYTES, SLAB_BYTES) == 0 ? slab : NULL;
 }
 
-/* Gets a magazine with free nodes; NULL if there is no memory. New nodes are taken in the order of their addresses: a
- * path that is written together lies together. What is left of a slab that is too short for a node is given up. Nodes
- * that fill cache lines begin with one. */
+/* These functions, up to p2l_magazine_get, need the lock. */
+static void chunk_link(struct chunk *chunk, struct chunk **list)
+{
+    if ((chunk->next = *list) != NULL)
+        chunk->next->link = &chunk->next;
+    chunk->link = list;
+    *list = chunk;
+}
+
+static void chunk_unlink(struct chunk *chunk)
+{
+    if ((*chunk->link = chunk->next) != NULL)
+        chunk->next->link = chunk->link;
+}
+
+/* Gives a class an empty chunk, if there is memory. */
+static void chunk_add(size_t class)
+{
+    struct chunk *chunk = slabs.empty;
+    size_t capacity = (CHUNK_BYTES - sizeof *chunk) / p2l_class_size(class), bytes;
+    if (chunk != NULL) {
+        chunk_unlink(chunk);
+    } else {
+        if (slabs.slab_left == 0) {
+            if ((slabs.slab = slab_new(slabs.slabs_bytes, &bytes)) == NULL)
+                return;
+            slabs.slab_left = bytes;
+            slabs.slabs_bytes += bytes;
+        }
+        chunk = (struct chunk *)(void *)slabs.slab;
+        slabs.slab += CHUNK_BYTES;
+        slabs.slab_left -= CHUNK_BYTES;
+    }
+    chunk->class = (uint32_t)class;
+    chunk->capacity = chunk->free_count = capacity < MAX_CHUNK_NODES ? (uint32_t)capacity : MAX_CHUNK_NODES;
+    memset(chunk->is_free, 0xff, sizeof chunk->is_free); /* the bits beyond the capacity are never the lowest */
+    chunk_link(chunk, &slabs.chunks[class]);
+}
+
+static void *chunk_take(struct chunk *chunk)
+{
+    size_t word = 0, number;
+    while (chunk->is_free[word] == 0)
+        word++;
+    number = 64 * word + (size_t)__builtin_ctzll(chunk->is_free[word]);
+    chunk->is_free[word] &= chunk->is_free[word] - 1;
+    if (--chunk->free_count == 0)
+        chunk_unlink(chunk);
+    return chunk->nodes + number * p2l_class_size(chunk->class);
+}
+
+static void chunk_put(uint8_t *node)
+{
+    struct chunk *chunk = (struct chunk *)(void *)(node - (uintptr_t)node % CHUNK_BYTES);
+    const uint32_t number = (uint32_t)(node - chunk->nodes) / (uint32_t)p2l_class_size(chunk->class);
+    chunk->is_free[number / 64] |= UINT64_C(1) << number % 64;
+    if (chunk->free_count++ == 0)
+        chunk_link(chunk, &slabs.chunks[chunk->class]);
+    if (chunk->free_count == chunk->capacity) {
+        chunk_unlink(chunk);
+        chunk_link(chunk, &slabs.empty);
+    }
+}
+
+static struct p2l_magazine *magazine_pop(size_t class)
+{
+    struct p2l_magazine *magazine = slabs.full[class];
+    if (magazine != NULL) {
+        slabs.full[class] = magazine->next;
+        slabs.full_nodes[class] -= magazine->count;
+    }
+    return magazine;
+}
+
+/* Returns one magazine's nodes to their chunks. The caller frees it; NULL if no class has a surplus. */
+static struct p2l_magazine *surplus_return(void)
+{
+    for (size_t class = P2L_CLASSES - 1; class > 0; class--)
+        if (slabs.full_nodes[class] * p2l_class_size(class) > SURPLUS_BYTES) {
+            struct p2l_magazine *magazine = magazine_pop(class);
+            for (size_t i = 0; i < magazine->count; i++)
+                chunk_put(magazine->nodes[i]);
+            return magazine;
+        }
+    return NULL;
+}
+
+/* A chunk's nodes are taken in the order of their addresses: a path that is written together lies together. */
 struct p2l_magazine *p2l_magazine_get(size_t class)
 {
-    size_t size = p2l_class_size(class), count, skipped = 0;
-    struct p2l_magazine *magazine;
+    struct p2l_magazine *magazine, *returned;
+    size_t first = P2L_MAGAZINE;
     slabs_enter();
-    magazine = slabs.full[class];
-    if (magazine != NULL)
-        slabs.full[class] = magazine->next;
+    magazine = magazine_pop(class);
     slabs_leave();
-    if (magazine != NULL)
+    if (magazine != NULL || (magazine = malloc(sizeof *magazine)) == NULL)
         return magazine;
-    magazine = malloc(sizeof *magazine);
-    if (magazine == NULL)
-        return NULL;
     slabs_enter();
-    if (size % P2L_LINE == 0)
-        skipped = slabs.slab_left % P2L_LINE; /* slabs end where a line ends */
-    if (slabs.slab_left < skipped + size) {
-        size_t bytes;
-        uint8_t *fresh = slab_new(slabs.slabs_bytes, &bytes);
-        if (fresh == NULL) {
-            slabs_leave();
-            free(magazine);
-            return NULL;
-        }
-        slabs.slab = fresh;
-        slabs.slab_left = bytes;
-        slabs.slabs_bytes += bytes;
-        skipped = 0;
+    for (int i = 0; i < RETURNS_PER_CHUNK && slabs.chunks[class] == NULL && slabs.empty == NULL; i++) {
+        if ((returned = surplus_return()) == NULL)
+            break;
+        slabs_leave();
+        free(returned);
+        slabs_enter();
     }
-    slabs.slab += skipped;
-    slabs.slab_left -= skipped;
-    count = slabs.slab_left / size < P2L_MAGAZINE ? slabs.slab_left / size : P2L_MAGAZINE;
-    for (size_t i = 0; i < count; i++)
-        magazine->nodes[count - 1 - i] = slabs.slab + size * i;
-    slabs.slab += size * count;
-    slabs.slab_left -= size * count;
+    if (slabs.chunks[class] == NULL)
+        chunk_add(class);
+    while (first > 0 && slabs.chunks[class] != NULL)
+        magazine->nodes[--first] = chunk_take(slabs.chunks[class]);
     slabs_leave();
-    magazine->count = count;
+    if ((magazine->count = P2L_MAGAZINE - first) == 0) {
+        free(magazine);
+        return NULL;
+    }
+    memmove(magazine->nodes, magazine->nodes + first, magazine->count * sizeof *magazine->nodes);
     return magazine;
 }
 
 void p2l_store_empty(struct p2l_store *store)
 {
+    size_t counts[P2L_CLASSES] = {0};
     for (size_t class = 0; class < P2L_CLASSES; class++) {
         struct p2l_magazine *open = store->open[class];
         store->open[class] = NULL;
@@ -146,12 +237,15 @@ void p2l_store_empty(struct p2l_store *store)
             open->next = store->full[class];
             store->full[class] = open;
         }
+        for (const struct p2l_magazine *magazine = store->full[class]; magazine != NULL; magazine = magazine->next)
+            counts[class] += magazine->count;
     }
     slabs_enter();
     for (size_t class = 0; class < P2L_CLASSES; class++)
         if (store->full[class] != NULL) {
             store->last[class]->next = slabs.full[class];
             slabs.full[class] = store->full[class];
+            slabs.full_nodes[class] += counts[class];
             store->full[class] = NULL;
         }
     slabs_leave();
