@@ -6,7 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from dataclasses import replace
+from contextlib import closing
 from itertools import count
 from pathlib import Path
 
@@ -14,7 +14,10 @@ import pytest
 import trio
 
 from p2pledger.engine.directory.config import load_config
-from p2pledger.engine.server import serve
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.opening import open_node
+from p2pledger.market.application import MARKET
 from tests.released.history import RECORDED, RELEASED, REPOSITORY
 from tests.released.stored import facts_in
 from tests.sizes import sized
@@ -24,7 +27,7 @@ STORES = [(release, "clusters", "simplex") for release in RELEASED]
 STORES += [(release, "samples", "pruned") for release in RELEASED[1:]]
 
 
-async def start_and_stop(directory, kill_at):
+async def open_and_close(directory, kill_at):
     """Open the store, unless the process dies before its ``kill_at``-th sync, rename or deletion in Python."""
     steps = count(1)
 
@@ -38,17 +41,14 @@ async def start_and_stop(directory, kill_at):
 
     for name in {"fsync", "fdatasync", "replace", "rename", "unlink"} & vars(os).keys():
         setattr(os, name, dying(getattr(os, name)))
-    async with trio.open_nursery() as nursery:
-        server = await nursery.start(serve, replace(load_config(directory), listen_port=0, peers=(), index=False))
-        peer = server._peer
-        directory.with_name("found").write_text(
-            f"{server.may_vote} {peer.final_height} {peer.final_version.root().hex()}"
-        )
-        server.stop()
+    with closing(Journal(directory / "node.log", level="info")) as journal:
+        async with open_node(load_config(directory), journal, Clock(), MARKET) as node:
+            found = f"{node.store.may_vote} {node.peer.final_height} {node.peer.final_version.root().hex()}"
+            directory.with_name("found").write_text(found)
 
 
 def run(directory, kill_at=0):
-    process = multiprocessing.get_context("fork").Process(target=trio.run, args=(start_and_stop, directory, kill_at))
+    process = multiprocessing.get_context("fork").Process(target=trio.run, args=(open_and_close, directory, kill_at))
     process.start()
     process.join()
     assert process.exitcode == 0 or (kill_at and process.exitcode == -signal.SIGKILL)
@@ -57,8 +57,6 @@ def run(directory, kill_at=0):
 
 def kill_at_each_step(stored):
     """Print what a start finds after each kill. The last line follows a migration that was not interrupted."""
-    import p2pledger.market.application  # noqa: F401  (once, before the forks)
-
     for step in count(1, STRIDE):
         directory = shutil.copytree(stored, stored.with_name(str(step)))
         has_finished = run(directory, step)
