@@ -194,7 +194,7 @@ model: $(INSTALL_STAMP)
 tsan: $(TOOLS_STAMP)
 	@$(call BUILD_COPY,tsan,P2PLEDGER_SANITIZE=thread)
 	cd build/tsan/tree && TSAN_OPTIONS=halt_on_error=1:report_signal_unsafe=0 $(call PRELOAD,libtsan.so) \
-	  setarch -R $(CURDIR)/$(BIN)/python -m pytest tests/core/test_{threads,pages}.py -q -p no:cacheprovider -k 'not reference'
+	  setarch -R $(CURDIR)/$(BIN)/python -m pytest tests/core/test_{threads,pages,allocator}.py -q -p no:cacheprovider -k 'not reference'
 
 aarch64: $(TOOLS_STAMP)
 	@bash tests/core/aarch64.sh $(FUZZ_SECONDS) $(abspath $(CONSTRAINTS))

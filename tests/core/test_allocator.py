@@ -1,5 +1,6 @@
 """The memory of freed rows serves rows of other sizes, and the rows that stay between them are unharmed."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -37,4 +38,5 @@ assert all(version.scan(0) == rows for version, rows in results)
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="it reads the memory of a process from /proc")
 def test_six_states_of_40_mib_in_turn_need_the_memory_of_three(compiled):
-    assert int(subprocess.check_output([sys.executable, "-c", PROGRAM])) < 130
+    grown_mib = int(subprocess.check_output([sys.executable, "-c", PROGRAM]))
+    assert grown_mib < 130 or "san.so" in os.environ.get("LD_PRELOAD", "")  # A sanitizer needs memory of its own.

@@ -46,9 +46,9 @@ __all__ = ["Books", "Readable", "Row", "read_row", "validators_in_force"]
 
 _PAGE_ROWS: Final = 256
 _MAX_CACHED_ROWS: Final = 65_536
-"""The decoded rows kept of each kind, since an audit reads a whole version through one ``Books``.
+"""The decoded rows kept of each kind, since an audit or export reads the whole state through one ``Books``.
 
-Blocks and metered views have their own limits, and ``assets_read`` needs every asset.
+A state that ``is_metered`` would charge for a row again, and ``assets_read`` needs every asset.
 """
 _FIRST_PAGE_ROWS: Final = 16
 _MAX_ROW_BYTES: Final = 16 * 2**20
@@ -247,7 +247,7 @@ class Books:
             seen = self._row_cache[kind] = {}
         elif key in seen:
             return seen[key]
-        elif len(seen) >= _MAX_CACHED_ROWS and kind is not Asset and isinstance(self._state, core.Version):
+        elif len(seen) >= _MAX_CACHED_ROWS and kind is not Asset and not getattr(self._state, "is_metered", False):
             seen.clear()
         stored = self._state.get(kind.table, _check_key(kind.table, key))
         row = seen[key] = None if stored is None else decode_row(kind, stored)

@@ -27,6 +27,8 @@ _PAGE_BYTES: Final = 524_288
 class Budgeted:
     """A state that counts the rows that are read, and refuses with ``too_many_rows`` beyond a budget."""
 
+    is_metered = True
+
     def __init__(self, state: Readable, view: str, budget: int) -> None:
         self._state, self._view, self._budget = state, view, budget
         self.rows = 0

@@ -15,6 +15,7 @@ class Redacted:
 
     def __init__(self, state: Readable, shows: Mapping[int, Callable[[bytes], bool]]) -> None:
         self._state, self._shows = state, shows
+        self.is_metered = getattr(state, "is_metered", False)
 
     def get(self, table: int, key: bytes) -> bytes | None:
         row = self._state.get(table, key)

@@ -55,6 +55,8 @@ class TooLong(P2PLedgerError):
 class _Limited:
     """A state that can be read until a deadline, and for at most ``max_rows`` rows. Then it raises ``TooLong``."""
 
+    is_metered = True
+
     def __init__(self, state: PastState, until_s: float, max_rows: float = inf) -> None:
         self._state, self._until_s, self._rows_left = state, until_s, max_rows
 

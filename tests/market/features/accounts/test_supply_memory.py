@@ -2,10 +2,14 @@
 
 import tracemalloc
 
+import pytest
+
 from p2pledger import core
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table
+from p2pledger.market.reading.budget import Budgeted
+from p2pledger.market.reading.redaction import Redacted
 from p2pledger.market.serving.queries import _supply
 from p2pledger.primitives.names import asset_id
 
@@ -32,10 +36,12 @@ def test_locks_are_checked_in_constant_memory(monkeypatch):
     assert any(peak_bytes(2_000) < 50_000 for _ in range(5))
 
 
-def test_an_audit_keeps_few_of_the_rows_that_it_has_read(monkeypatch):
+@pytest.mark.parametrize(("is_metered", "kept"), [(False, 10), (True, 100)])
+def test_an_audit_keeps_few_of_the_rows_that_it_has_read(monkeypatch, is_metered, kept):
     monkeypatch.setattr("p2pledger.engine.ledger.books._MAX_CACHED_ROWS", 10)
-    books = Books(core.empty_state(KEY_WIDTHS))
+    state = core.empty_state(KEY_WIDTHS)
+    books = Books(Redacted(Budgeted(state, "view", 200) if is_metered else state, {}))
     for number in range(100):
         assert books.account(number.to_bytes(32)) is None
         assert books.row(Asset, number.to_bytes(16)) is None
-    assert list(map(len, books._row_cache.values())) == [10, 100]  # ``assets_read`` needs every asset.
+    assert list(map(len, books._row_cache.values())) == [kept, 100]  # ``assets_read`` needs every asset.
