@@ -165,7 +165,8 @@ def test_from_a_wheel_the_examples_run_and_have_types(tmp_path: Path) -> None:
     assert_first_example_runs(python)
     for example in EXAMPLES:
         copy = shutil.copy(example, tmp_path / f"example_{example.name}")
-        assert_runs(python, copy, tmp_path / example.stem, outside_checkout())
+        if sized(example.name == "chat.py", full=True):  # Other tests run them all from the checkout.
+            assert_runs(python, copy, tmp_path / example.stem, outside_checkout())
 
     programs = [*examples("README.md"), *examples("docs/reference/python.md")]
     assert len(programs) >= 5

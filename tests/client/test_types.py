@@ -44,7 +44,8 @@ def test_mypy_accepts_the_documentation_and_reports_mistakes(tmp_path):
     programs = sorted(path.name for path in tmp_path.iterdir())
     assert len(programs) > 20
     (tmp_path / "typed_calls.py").write_bytes(Path(__file__).with_name("typed_calls.py").read_bytes())
-    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", os.devnull, "typed_calls.py", *programs]
+    cache = REPOSITORY / "build" / "installed-types"  # Shared with tests/source/test_moved.py.
+    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", cache, "typed_calls.py", *programs]
     installed = {**os.environ, "PYTHONPATH": str(REPOSITORY)}
     done = subprocess.run(command, cwd=tmp_path, env=installed, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr

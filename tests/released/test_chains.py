@@ -6,6 +6,7 @@ the newest rules version. Never record the chains again: networks have stored bl
 
 from collections.abc import Iterator
 from functools import cache
+from itertools import product
 
 import msgpack
 import pytest
@@ -19,7 +20,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
 from tests.market.small_market import copy_into
-from tests.released.history import NEWEST_RULES_OF, RECORDED
+from tests.released.history import NEWEST_RULES_OF, RECORDED, RELEASED
 from tests.released.recorder.chain_file import Block, Recording, height, operation_codes, rules_version, with_rows
 
 RELEASES = sorted(path.parent.name for path in RECORDED.glob("*/quick.xz"))
@@ -105,18 +106,16 @@ def replay(recording: Recording, executor: str) -> list[str]:
     return failures
 
 
+def replay_case(release: str, size: str, executor: str):
+    """The compiled core always replays everything. The newest release's chains have every released rules version."""
+    is_short = executor == "compiled" or (size == "quick" and release == RELEASED[-1])
+    marks = [pytest.mark.slow] * ((size, executor) != ("quick", "compiled")) + [pytest.mark.full_size] * (not is_short)
+    return pytest.param(release, size, executor, marks=marks)
+
+
 @pytest.mark.parametrize(
-    ("size", "executor"),
-    [
-        ("quick", "compiled"),
-        pytest.param("quick", "reference", marks=pytest.mark.slow),
-        pytest.param("quick", "python", marks=pytest.mark.slow),
-        pytest.param("long", "compiled", marks=pytest.mark.slow),
-        pytest.param("long", "python", marks=[pytest.mark.slow, pytest.mark.full_size]),
-        pytest.param("long", "reference", marks=[pytest.mark.slow, pytest.mark.full_size]),
-    ],
+    ("release", "size", "executor"), [replay_case(*each) for each in product(RELEASES, ("quick", "long"), EXECUTORS)]
 )
-@pytest.mark.parametrize("release", RELEASES)
 def test_recorded_chains_replay_to_their_receipts_and_roots(release: str, size: str, executor: str) -> None:
     if executor == "compiled" and not core.compiled:
         pytest.skip("the core is not compiled")

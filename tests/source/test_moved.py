@@ -144,7 +144,15 @@ def test_type_checkers_see_the_old_paths_that_the_manual_showed(tmp_path) -> Non
         lines.append(f"import p2pledger.{module} as module_{number}")
         lines += [f"_ = module_{number}.{name}  # type: ignore[assignment]" for name in names.split()]
     (program := tmp_path / "program.py").write_text("\n".join(lines))
-    command = [sys.executable, "-m", "mypy", "--strict", program]
+    command = [
+        sys.executable,
+        "-m",
+        "mypy",
+        "--strict",
+        "--cache-dir",
+        PACKAGE.parent / "build" / "installed-types",
+        program,
+    ]
     installed = {**os.environ, "PYTHONPATH": str(PACKAGE.parent)}
     done = subprocess.run(command, cwd=tmp_path, env=installed, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout

@@ -87,6 +87,7 @@ def test_the_lighter_side_stops_although_the_rival_uses_a_new_stake() -> None:
     assert {n for n, _ in network.halted} == {0, 1}
 
 
+@pytest.mark.full_size
 def test_a_minority_that_hoards_coin_age_does_not_stop_the_majority(monkeypatch: pytest.MonkeyPatch) -> None:
     network = SmallNetwork(chain_genesis("pos", 5, slot_ms=1_000))
     network.run(40_000)

@@ -78,6 +78,7 @@ def test_the_lighter_side_has_withdrawn_stake(amount: int, stopped: set[int]) ->
 
 
 @pytest.mark.parametrize(("before_healing_ms", "restarted"), [(10_000, ()), (60_000, ()), (60_000, (1, 2))])
+@pytest.mark.full_size
 def test_a_withdrawal_late_in_a_partition_does_not_stop_the_majority(before_healing_ms, restarted) -> None:
     network = partition_network([[2000], [1500], [1500]], cap=30)
     network.run(200_000)
@@ -106,6 +107,7 @@ def test_all_nodes_warn_if_a_minority_is_heavier_by_a_new_stake() -> None:
     assert max(warned.values()) <= 4, "at most once a minute"
 
 
+@pytest.mark.full_size
 def test_a_third_does_not_stop_two_thirds_of_which_one_node_hears_no_blocks() -> None:
     """Node 0 (34 %) is cut off. Node 1 (15 %) sends but does not receive, and its heavy blocks replace node 2's."""
     owner, rows = ACCOUNTS["A"], [[3400], [1500], [25] * 204]

@@ -52,6 +52,7 @@ def test_one_villain_of_five_breaks_no_chain(engine: str, kind: str) -> None:
     assert not run_scenario(replace(calm(1, engine), villains=(("node-2", kind),))).violations
 
 
+@pytest.mark.full_size
 def test_grinding_gains_little() -> None:
     """It keeps blocks back, and its share of the final blocks does not exceed its share of the stake by much."""
     made = final = kept = 0

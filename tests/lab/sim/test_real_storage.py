@@ -20,6 +20,7 @@ from p2pledger.primitives.errors import InvalidInput
 
 NODES = ("node-0", "node-1", "node-2", "node-3")
 DAY_MS = 86_400_000
+FULL = pytest.mark.full_size
 
 
 def at(kind: str, begin_ms: int, end_ms: int, *places: str, amount: int = 0) -> Fault:
@@ -85,12 +86,12 @@ def prune_past_anchor(patch: pytest.MonkeyPatch) -> None:
     ("plant", "faults", "finding"),
     [
         (stop_at_damage, DAMAGE_THEN_READS, "halt: node-[0-2]: damaged_store"),
-        (repair_nothing, DAMAGE_THEN_READS, "storage: node-[0-2]: verify finds"),
-        (keep_highest_clock, CLOCKS_IN_TURN, "clocks: node-[0-2] voted for a block 86"),
-        (recover_no_votes, BLACKOUTS, "durability: node-. has lost a vote"),
-        (sync_no_snapshot, BLACKOUTS, "storage: node-.: snapshot_damaged"),
+        pytest.param(repair_nothing, DAMAGE_THEN_READS, "storage: node-[0-2]: verify finds", marks=FULL),
+        pytest.param(keep_highest_clock, CLOCKS_IN_TURN, "clocks: node-[0-2] voted for a block 86", marks=FULL),
+        pytest.param(recover_no_votes, BLACKOUTS, "durability: node-. has lost a vote", marks=FULL),
+        pytest.param(sync_no_snapshot, BLACKOUTS, "storage: node-.: snapshot_damaged", marks=FULL),
         (sync_no_page, BLACKOUTS, "storage: node-.: state_damaged"),
-        (prune_past_anchor, (), "storage: node-.: it has no snapshot for the blocks below"),
+        pytest.param(prune_past_anchor, (), "storage: node-.: it has no snapshot for the blocks below", marks=FULL),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )

@@ -178,6 +178,7 @@ def test_the_same_seed_is_the_same_run() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.full_size
 def test_the_interpreter_s_hash_seed_changes_nothing() -> None:
     script = "from p2pledger.lab.sim.run import run_seed\nprint(run_seed(21), run_seed(22), run_seed(0, business=True))"
     told = set()

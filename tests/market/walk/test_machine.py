@@ -22,9 +22,8 @@ from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.stage import ENGINES
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker, cached_rows
-from tests.sizes import FULL_SIZE, sized
 
-STEPS = sized(2_000, full=10_000)
+STEPS = 10_000
 STORY_STEPS = 60
 STORIES = 10
 """In one series. From the eleventh on Hypothesis would vary those that it has, and tell each of them seven times."""
@@ -137,13 +136,12 @@ class Market(RuleBasedStateMachine):
 
 
 @pytest.mark.slow
+@pytest.mark.full_size  # The seeded walk requires every operation and refusal at both sizes.
 def test_whatever_everybody_does_the_books_add_up_and_nothing_is_refused_that_was_promised() -> None:
     Market.tally = Tally()
     series = iter(range(MAX_SERIES))
     while Market.tally.steps < STEPS:
         tell(next(series))
-    if not FULL_SIZE:  # The seeded walk requires every operation and refusal at both sizes.
-        return
     complete(Market.tally)
     # A reason without a deliberate draw may need more stories.
     for number in series:
