@@ -123,8 +123,9 @@ class World(Schedule):
             if isinstance(place, Machine):
                 refusal = place.refusal_of(stranger)
                 if refusal is not None:
-                    has_no_seat = self.lacks_seat(stranger.name, refusal[0])
-                    if place.is_honest and not self._is_byzantine(stranger) and not has_no_seat:
+                    # A node with a damaged state stops next, and that stop has its own check.
+                    is_excused = refusal[0] == "state_damaged" or self.lacks_seat(stranger.name, refusal[0])
+                    if place.is_honest and not self._is_byzantine(stranger) and not is_excused:
                         self.evidence.breaches.append(
                             ("admission", place.name, f"refused {stranger.name}: {refusal[0]}, {refusal[1]}")
                         )
