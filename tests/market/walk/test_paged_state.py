@@ -16,7 +16,7 @@ from tests.sizes import sized
 @pytest.mark.skipif(not core.compiled, reason="the reference core keeps its state in memory")
 def test_neither_the_cache_nor_damage_changes_a_result(tmp_path, monkeypatch):
     cache, rng, seen = core.PageCache(str(tmp_path), KEY_WIDTHS, 0, range(0)), random.Random(1), Counter()
-    paged = cache.open_state()
+    paged, executed, make_block = cache.open_state(), [], stage.Stage.block
 
     def execute_damaged(batches, expected, **block):
         segments, _, roots, _ = cache.write(paged, 2**40)
@@ -33,10 +33,18 @@ def test_neither_the_cache_nor_damage_changes_a_result(tmp_path, monkeypatch):
             file.seek(0)
             file.write(intact)
 
-    def execute_both(before, batches, **block):
-        nonlocal paged
+    def record(before, batches, **block):
         expected = execute_block(before, batches, **block)
         if isinstance(before, core.Version):
+            executed.append((before, batches, block, expected))
+        return expected
+
+    def repeat_from_pages(*arguments, **options):
+        """The repeats follow the walk's block, since its auditor would count their movements too."""
+        nonlocal paged
+        result = make_block(*arguments, **options)
+        while executed:
+            before, batches, block, expected = executed.pop(0)
             with paged.branch() as branch:  # The walk also goes back to earlier states.
                 for table in before.changed_tables(paged):
                     for key, _, value in before.changes(paged, table, None, 2**40):
@@ -47,9 +55,10 @@ def test_neither_the_cache_nor_damage_changes_a_result(tmp_path, monkeypatch):
             assert (outcome.roots, outcome.codes) == (expected.roots, expected.codes)
             paged = outcome.version
             seen["blocks"] += 1
-        return expected
+        return result
 
-    monkeypatch.setattr(stage, "execute_block", execute_both)
+    monkeypatch.setattr(stage, "execute_block", record)
+    monkeypatch.setattr(stage.Stage, "block", repeat_from_pages)
     walk(11, sized(200, full=10_000))
     assert seen["blocks"] > seen["unreadable"] > 0
     assert cache.statistics()[1] > 10 * seen["blocks"]
