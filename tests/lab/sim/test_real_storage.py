@@ -139,3 +139,10 @@ def test_nodes_that_lose_votes_count_against_the_fault_budget():
 def test_real_storage_is_refused_where_it_does_not_run(kind):
     with pytest.raises(InvalidInput, match="real storage does not run"):
         Scenario.draw(1, real_storage=True, **kind)
+
+
+@pytest.mark.slow
+def test_a_start_without_a_checkpoint_meets_a_damaged_snapshot():
+    outcome = run_scenario(stored(1, *(at("damaged snapshot", 2_500, 2_600, name, amount=1) for name in NODES[:3])))
+    assert not outcome.violations
+    assert "recovery: snapshot_damaged" in dict(outcome.reached)
