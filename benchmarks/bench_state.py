@@ -190,7 +190,7 @@ class Market:
         await self.trade("and a cold file cache", self.whole_mib // 10 + 1, is_cold=True)
 
     async def restart(self) -> None:
-        await self.trade("trading", self.options.cache_mib)
+        await self.trade("trading", self.options.cache_mib, self.options.warm_up)
         for label in "start after a stop", *["start after a kill"] * 3:
             async with running(self.directory, self.options.cache_mib) as run:
                 self.report(label, run.start)
@@ -253,6 +253,7 @@ async def main() -> None:
     parser.add_argument("--rows", nargs="*", choices=ROWS, default=ROWS)
     parser.add_argument("--cache-mib", type=int, default=512)
     parser.add_argument("--trades", type=int, default=200_000, help="in each measurement of a trade's cost")
+    parser.add_argument("--warm-up", type=int, default=0, help="trades before the row 'restart', to reach compaction")
     parser.add_argument("--two-sided", action="store_true", help="trade by instructions instead of transfers")
     parser.add_argument("--minutes", type=float, default=10, help="of the row 'latency'")
     parser.add_argument("--directory", type=Path, help="default: a temporary one")
