@@ -159,7 +159,7 @@ class RealStorage:
                     machine.damaged.add(what)
                     if fault.amount or what == "vote":
                         machine.crash()
-                        if what == "snapshot" and self._damage(machine, CHECKPOINT_FILE):  # The start then reads it.
+                        if what == "snapshot" and self._damage(machine, CHECKPOINT_FILE):  # Forces a rebuild.
                             machine.damaged.add("state")
         if has_struck:
             world.evidence.reached[f"fault: {fault.kind}"] += 1
