@@ -491,6 +491,9 @@ The help must fit 40 lines, so a new command usually joins a group.
 ROOT: Final = _group("p2pledger", "", *(entry for section in SECTIONS.values() for entry in section))
 
 
+MAIN_COMMANDS: Final = {"bench": ("size", "load", "finality", "tune", "compare")}
+"""The commands with which the help of a large group begins."""
+
 AFTER_REFUSAL: Final = {
     "expired": "Send it again: a signed transaction is valid only for a window of heights",
     "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",

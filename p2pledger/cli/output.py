@@ -184,12 +184,12 @@ def _width(text: str) -> int:
     return sum(0 if combining(letter) else 2 if east_asian_width(letter) in "WF" else 1 for letter in text)
 
 
-def listing(lines: Iterable[Line], *columns: Column[Line]) -> str:
+def listing(lines: Iterable[Line], *columns: Column[Line], format_table: Callable[..., str] = table) -> str:
     """Return a plain table of ``lines``."""
     columns = tuple((re.sub(r"^-|\(.*\)$", "", title), cell) for title, cell in columns if title[:1] != "+")
     titles = [title.removeprefix(">") for title, _ in columns]
     rows = [[shown(line) for _, shown in columns] for line in lines]
-    return table(titles, rows, right=[title[1:] for title, _ in columns if title.startswith(">")])
+    return format_table(titles, rows, right=[title[1:] for title, _ in columns if title.startswith(">")])
 
 
 def print_list(lines: Iterable[Line], *columns: Column[Line], is_quiet: bool = False) -> None:

@@ -14,7 +14,7 @@ from typer.core import TyperGroup
 
 from p2pledger import __version__
 from p2pledger.cli import marks
-from p2pledger.cli.layout import ROOT, SECTIONS, Entry, entries_below, members_of
+from p2pledger.cli.layout import MAIN_COMMANDS, ROOT, SECTIONS, Entry, entries_below, members_of
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit
 from p2pledger.cli.usage import Commands, narrowed
@@ -42,7 +42,9 @@ class Group(TyperGroup):
 
     def visible(self) -> list[str]:
         own = _built(_load(self.entry.target)).commands if self.entry.target else {}
-        return [*(name for name, found in own.items() if not found.hidden), *self.members()]
+        names = [*(name for name, found in own.items() if not found.hidden), *self.members()]
+        main = MAIN_COMMANDS.get(self.path, ())
+        return sorted(names, key=lambda name: main.index(name) if name in main else len(main))
 
     def list_commands(self, ctx: Any) -> list[str]:
         return list(dict.fromkeys([*self.visible(), *self.former()]))
@@ -96,8 +98,12 @@ class Group(TyperGroup):
         room = formatter.width - 4 - max(map(len, names))
         summaries = {name: entry.summary for name, entry in self.members().items()}
         rows = [(name, summaries.get(name) or self.get_command(ctx, name).get_short_help_str(room)) for name in names]
+        main = [row for row in rows if row[0] in MAIN_COMMANDS.get(self.path, ())]
         with formatter.section("Commands"):
-            formatter.write_dl(rows)
+            formatter.write_dl(main or rows)
+        if main:
+            with formatter.section("More commands"):
+                formatter.write_dl(rows[len(main) :])
 
 
 class Root(Commands, Group):

@@ -170,7 +170,8 @@ def test_two_generators_share_a_directory_and_nothing_else(p2pledger: Command, c
     joined = first_run("both")
     assert (len(set(joined["accounts"])), joined["assets"]) == (32, ["ZZ0000000008@CCDC", "XTS@CCDC"])
     assert first_run("1")["plan"]["seed"] != first_run("2")["plan"]["seed"]
-    assert p2pledger("bench", "compare", "both", "both").code == 0
+    compared = p2pledger("bench", "compare", "both", "both", "--json")
+    assert (compared.code, compared.values["worse"], compared.values["comparable"]) == (1, False, False)  # Two runs.
     assert "cannot be rerun" in p2pledger("bench", "rerun", "both").talk
     alone = p2pledger("bench", "merge", 1)
     assert (alone.code, "missing generators: 2" in alone.data) == (1, True)

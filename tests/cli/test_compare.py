@@ -19,5 +19,11 @@ def test_it_prints_changes_and_verdicts_and_fails_if_one_is_worse(p2pledger, tmp
     assert (done.code, done.values["worse"], done.values["differences"][0]["verdict"]) == (0, False, "better")
     assert done.values["changes"] == [{"name": "block_interval_ms", "before": 70, "after": None}]
     done = p2pledger("bench", "compare", before, measured("once", 9.0, runs=1))
-    assert done.code == 0
+    assert (done.code, "--runs 3" in done.talk) == (1, True)
     assert "not comparable (too few runs to tell: each result needs 3)" in done.data
+
+
+def test_equal_failures_alone_do_not_pass(p2pledger, tmp_path):
+    late = results(tmp_path / "late", *[run("fixed:1", [1.0] * 9, lag_p99_ms=50.0)] * 3).folder
+    done = p2pledger("bench", "compare", late, late, "--json")
+    assert (done.code, done.values["worse"], done.values["comparable"]) == (1, False, False)

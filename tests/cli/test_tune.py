@@ -182,7 +182,10 @@ def test_ctrl_c_in_a_real_run_keeps_the_earlier_ones_and_leaves_no_process(
         assert processes_below(temporary)
         process.send_signal(signal.SIGINT)
         talk = process.stderr.read()
-    assert (process.returncode, talk) == (130, "the runs so far are in out\ninterrupted\n")
+    *_, row, kept, last = talk.splitlines()
+    assert (process.returncode, kept, last) == (130, "the runs so far are in out", "interrupted")
+    assert row.split()[0] == "search"
+    assert "Traceback" not in talk
     assert (processes_below(temporary), list(temporary.iterdir())) == ([], [])
     results = Results.open(tmp_path / "out")
     assert (results.status, results.rows[0]["correct"], next(results.runs())["phase"]) == ("partial", True, "search")

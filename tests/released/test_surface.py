@@ -30,7 +30,8 @@ def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
     wider = ("cluster logs, argument 1: values was 1 and is -1", ": again was False and is True")
     # Their former defaults still apply, except with the new options --since and --from.
     wider += tuple(f"cluster logs {name}: default was 40 and is None" for name in ("--lines", "-n"))
-    wider += tuple(f"tune {name}: default was 4 and is None" for name in ("--validators", "-n"))
+    copying = ("tune", "bench finality", "bench capacity", "bench storage", "bench confidential", "bench two-ledgers")
+    wider += tuple(f"{each} {name}: default was 4 and is None" for each in copying for name in ("--validators", "-n"))
     # They still apply to a new link. A renewal keeps the link's own limits, which it used to reset unasked.
     limits = ("--trust-period: default was '14d'", "--max-open: default was 10000", "--max-per-party: default was 1000")
     wider += tuple(f"link propose {each} and is None" for each in limits)

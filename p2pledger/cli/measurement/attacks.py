@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.shared.fitting import table
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:

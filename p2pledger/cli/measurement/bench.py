@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -9,6 +11,7 @@ import typer
 
 from p2pledger.cli.measurement.bench_options import (
     EngineOption,
+    FromOption,
     LimitOption,
     NetworkOption,
     OutOption,
@@ -19,18 +22,24 @@ from p2pledger.cli.measurement.bench_options import (
     SeedOption,
     ValidatorsOption,
     WarmupOption,
-    Watched,
     WorkloadOption,
     folder_of,
+    keeping,
+    measure_into,
     read_network,
+    read_plan,
     show,
     tell,
+    warn_if_busy,
 )
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, listing, say, table
+from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.shared.fitting import listing, table, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
+    from p2pledger.lab.bench.contracts import Projected
+    from p2pledger.lab.bench.core import Figure
     from p2pledger.lab.bench.coupon import Phase
 
 app = typer.Typer(help="Run benchmarks on this machine.", no_args_is_help=True)
@@ -90,10 +99,10 @@ def bench_core(
     require_memory("--scale", scale * 2e7)
     environment = describe()
     say(f"{environment.cpu}; {environment.core}; {environment.compiler or 'not compiled'}")
-    figures = []
-    for figure in measure(Amounts(rounds, accounts, scale), only, level or ()):
-        figures.append(figure)
-        say(f"  {figure.what} at {figure.level}: {figure.ours.median_ns:,.1f} ns a {figure.item}")
+    with keeping(_core_table) as figures:
+        for figure in measure(Amounts(rounds, accounts, scale), only, level or ()):
+            figures.append(figure)
+            say(f"  {figure.what} at {figure.level}: {figure.ours.median_ns:,.1f} ns a {figure.item}")
     if as_json:
         emit(
             "p2pledger.bench.core/1",
@@ -114,7 +123,11 @@ def bench_core(
     print(
         f"{environment.cpu}\n{environment.core}, Python {environment.python}, commit {environment.commit or 'unknown'}"
     )
-    print(f"peers: {', '.join(environment.peers) or 'none'}\n")
+    print(wrap(f"peers: {', '.join(environment.peers) or 'none'}\n"))
+    print(_core_table(figures))
+
+
+def _core_table(figures: Sequence[Figure]) -> str:
     rows = []
     for figure in figures:
         peers = ", ".join(f"{figure.ratio(peer):.2f} x {peer.name}" for peer in figure.peers)
@@ -124,7 +137,7 @@ def bench_core(
              f"{figure.per_second:,.0f}", peers, target)
         )  # fmt: skip
     titles = ("what", "level", "min ns", "median ns", "per second", "beside (same rounds)", "target")
-    print(table(titles, rows, right=("min ns", "median ns", "per second", "target")))
+    return table(titles, rows, right=("min ns", "median ns", "per second", "target"))
 
 
 @app.command("contracts")
@@ -144,12 +157,17 @@ def bench_contracts(
 
     from p2pledger.lab.bench.contracts import measure
 
-    figures = list(measure(count))
+    with keeping(_contracts_table) as figures:
+        figures.extend(measure(count))
     if as_json:
         emit("p2pledger.bench.contracts/1", {"figures": [asdict(figure) for figure in figures]})
-        return
+    else:
+        print(_contracts_table(figures))
+
+
+def _contracts_table(figures: Sequence[Projected]) -> str:
     rows = [(each.kind, f"{each.contracts:,}", f"{each.events:,}", f"{each.seconds:.2f}") for each in figures]
-    print(table(("contracts of 30 years", "count", "events", "seconds"), rows, right=("count", "events", "seconds")))
+    return table(("contracts of 30 years", "count", "events", "seconds"), rows, right=("count", "events", "seconds"))
 
 
 @app.command("day")
@@ -185,6 +203,7 @@ def bench_day(
     from p2pledger.lab.bench.day import measure
 
     counts, most = members or (16, 100), limit or sys.maxsize
+    warn_if_busy()
     days = measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, say=say)
     if as_json:
         emit("p2pledger.bench.day/1", {"assignment": "uniform", "seed": seed, "days": [asdict(day) for day in days]})
@@ -221,6 +240,8 @@ def bench_coupon(
         bool, typer.Option("--restart", help="Instead of trading, kill all validators in the middle of each action.")
     ] = False,
     set_options: SetOption = None,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Measure a coupon, a dividend or a split for many holders.
 
@@ -231,28 +252,32 @@ def bench_coupon(
     Example: taskset -c 1 p2pledger bench coupon
     Example: p2pledger bench coupon --holders 1000000 --actions dividend,split --validators 4
     """
-    from functools import partial
 
     import trio
 
-    from p2pledger.cli.measurement.bench_actions import print_runs, read_actions
+    from p2pledger.cli.measurement.bench_actions import print_runs, read_actions, runs_table
     from p2pledger.lab.bench import coupon, holders_cluster
     from p2pledger.lab.bench.holders import measure
     from p2pledger.lab.bench.machine import require_memory
+    from p2pledger.lab.bench.network_plan import link_file
 
-    needs = {"--index": has_index, "--validators": validators}
+    plan = read_plan(start, network, validators or None)
+    validators = plan.validators if start else validators
+    needs = {"--index": has_index, "--from": start, "--validators": validators}
     of_cluster = {"--restart": restarts, "--set": set_options, "--rate": rate != 100, "--seconds": seconds != 30}
-    chosen = read_actions(actions, needs, {} if validators else of_cluster)
+    chosen = read_actions(actions, needs, {} if validators else of_cluster | {"--network": network})
     require_memory("--holders", holders * (1_000 * (1 + validators) if chosen else 500))
     if validators:
         run = partial(
             holders_cluster.measure, validators=validators, rate=rate, seconds=seconds, restarts=restarts,
-            has_index=has_index, overrides=read_overrides(set_options),
+            has_index=has_index, overrides=plan.parameters | read_overrides(set_options),
         )  # fmt: skip
-        print_runs(trio.run(run, holders, chosen, say), as_json)
+        with keeping(runs_table) as runs, link_file(plan.links) as links:
+            trio.run(partial(run, network=links, keep=runs.append), holders, chosen, say)
+        print_runs(runs, as_json)
     else:
         phases = measure(holders, chosen, has_index=has_index) if chosen else coupon.measure(holders, transfers)
-        _print_phases("p2pledger.bench.coupon/1", list(phases), as_json)
+        _print_phases("p2pledger.bench.coupon/1", phases, as_json)
 
 
 @app.command("netting")
@@ -279,7 +304,7 @@ def bench_netting(
     from p2pledger.lab.bench.machine import require_memory
 
     require_memory("--instructions", instructions * 500)
-    _print_phases("p2pledger.bench.netting/1", list(measure(instructions, members, securities, short)), as_json)
+    _print_phases("p2pledger.bench.netting/1", measure(instructions, members, securities, short), as_json)
 
 
 @app.command("programs")
@@ -304,6 +329,7 @@ def bench_programs(
 
     from p2pledger.lab.bench.program_blocks import BUDGET_GAS, HALF_VIEW_MS, measure
 
+    warn_if_busy()
     found = measure(only, rounds, gas or BUDGET_GAS)
     if as_json:
         emit("p2pledger.bench.programs/1", {"budget_gas": BUDGET_GAS, "programs": [asdict(each) for each in found]})
@@ -319,19 +345,25 @@ def bench_programs(
         raise SystemExit(1)
 
 
-def _print_phases(schema: str, phases: list[Phase], as_json: bool) -> None:
+def _print_phases(schema: str, measuring: Iterable[Phase], as_json: bool) -> None:
     from dataclasses import asdict
 
+    with keeping(_phases_table) as phases:
+        phases.extend(measuring)
     if as_json:
         emit(schema, {"phases": [asdict(phase) for phase in phases]})
-        return
+    else:
+        print(_phases_table(phases))
+
+
+def _phases_table(phases: Sequence[Phase]) -> str:
     rows = [
         (each.what, f"{each.items:,}", f"{each.blocks:,}", f"{each.median_ms:.1f}", f"{each.longest_ms:.1f}",
          f"{each.item_us:.1f}", f"{each.cpu_s:.1f}")
         for each in phases
     ]  # fmt: skip
     titles = ("what", "items", "blocks", "ms a block", "longest", "us an item", "CPU s")
-    print(table(titles, rows, right=titles[1:]))
+    return table(titles, rows, right=titles[1:])
 
 
 @app.command("finality")
@@ -360,7 +392,7 @@ def bench_finality(
             "tape:FOLDER, file:FILE, or FILE.py:FUNCTION.",
         ),
     ] = "dvp",
-    validators: ValidatorsOption = 4,
+    validators: ValidatorsOption = None,
     engine: EngineOption = "simplex",
     seconds: SecondsOption = 20.0,
     warmup: WarmupOption = 3.0,
@@ -394,6 +426,7 @@ def bench_finality(
             "Only native has stages.",
         ),
     ] = "native",
+    start: FromOption = None,
 ) -> None:
     """Measure the time to finality by offered load, and its stages.
 
@@ -408,19 +441,19 @@ def bench_finality(
     from p2pledger.lab.bench.finality import Settings, measure_finality
     from p2pledger.lab.bench.settlement_run import Plan
 
-    text = "" if network is None else read_network(network)
+    local = read_plan(start, network, validators, engine, can_vote=True)
     plan = Plan(
         workload,
         "1",
         seconds,
         warmup,
         limit,
-        validators,
+        local.validators,
         engine,
         seed,
-        validators,
-        text,
-        parameters=read_overrides(set_options),
+        local.validators,
+        local.links,
+        parameters=local.parameters | read_overrides(set_options),
         tries_again=retries,
         stages=stages and through == "native",
         through=through,
@@ -431,8 +464,7 @@ def bench_finality(
     ways = list(arrivals or [])
     if not ways:
         ways = [f"fixed:{rate.strip()}" for rate in rates.split(",")]
-    with Watched() as watched:
-        results = measure_finality(Settings(tuple(ways), runs, plan), folder_of("finality", out), watched)
+    results = measure_into(folder_of("finality", out), partial(measure_finality, Settings(tuple(ways), runs, plan)))
     show(results, as_json)
 
 
@@ -460,10 +492,13 @@ def bench_gossip(
     seed: Annotated[int, typer.Option("--seed", help="The random seed for payloads, arrivals and neighbours.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Measure the time for payloads to reach every node.
 
-    It varies size and rate, over encrypted and authenticated sessions.
+    It varies size and rate, over encrypted and authenticated sessions. The nodes have no ledger, so --from
+    gives only their links.
 
     \b
     Examples: p2pledger bench gossip
@@ -473,10 +508,10 @@ def bench_gossip(
     from p2pledger.lab.bench.gossip import DEFAULT_LOADS, Settings, measure_gossip
     from p2pledger.lab.bench.gossip_run import SpreadPlan
 
-    plan = SpreadPlan(nodes, degree, seconds=seconds, warmup_s=warmup, limit_s=limit, seed=seed)
-    with Watched() as watched:
-        settings = Settings(tuple(load or DEFAULT_LOADS), runs, plan)
-        results = measure_gossip(settings, folder_of("gossip", out), watched)
+    links = read_plan(start, network, None).links if start else read_network(network) if network else ""
+    plan = SpreadPlan(nodes, degree, seconds=seconds, warmup_s=warmup, limit_s=limit, seed=seed, network=links)
+    settings = Settings(tuple(load or DEFAULT_LOADS), runs, plan)
+    results = measure_into(folder_of("gossip", out), partial(measure_gossip, settings))
     show(results, as_json)
 
 
@@ -493,7 +528,7 @@ def bench_capacity(
         float, typer.Option("--objective", metavar="MS", min=0.001, max=1e9, help="The objective for p99 latency.")
     ] = 1500.0,
     workload: WorkloadOption = "dvp",
-    validators: ValidatorsOption = 4,
+    validators: ValidatorsOption = None,
     engine: EngineOption = "simplex",
     interval: Annotated[
         int,
@@ -510,10 +545,11 @@ def bench_capacity(
     out: OutOption = None,
     as_json: JsonOption = False,
     set_options: SetOption = None,
+    start: FromOption = None,
 ) -> None:
     """Measure the largest block, its throughput and the bottleneck.
 
-    Without --network the links of four validators are shaped to Frankfurt, London, Virginia and Tokyo.
+    Without --network or --from the links of four validators are shaped to Frankfurt, London, Virginia and Tokyo.
 
     \b
     Examples: p2pledger bench capacity --quick
@@ -534,7 +570,8 @@ def bench_capacity(
     if sizes and not all(part.strip().isdecimal() for part in sizes.split(",")):
         raise InvalidInput("--sizes must be numbers of bytes", hint="Such as 100000,1000000", code="usage")
     numbers = tuple(int(part) for part in sizes.split(",")) if sizes else DEFAULT_SIZES
-    text = read_network(network) if network is not None else FOUR_REGIONS if validators == 4 else ""
+    local = read_plan(start, network, validators, engine)
+    links = FOUR_REGIONS if local.validators == 4 and not (network or start) else local.links
     overrides = read_overrides(set_options)
     paced = interval_parameters(engine, interval) if interval else {}
     if taken := sorted(overrides.keys() & {*paced, *varied_parameters(engine)}):
@@ -545,16 +582,15 @@ def bench_capacity(
         )
     plan = Plan(
         workload,
-        validators=validators,
+        validators=local.validators,
         engine=engine,
         seed=seed,
-        gateways=validators,
-        network=text,
-        parameters=paced | overrides,
+        gateways=local.validators,
+        network=links,
+        parameters=local.parameters | paced | overrides,
     )
-    with Watched() as watched:
-        settings = Settings(numbers, objective, quick, plan)
-        results = measure_capacity(settings, folder_of("capacity", out), watched)
+    settings = Settings(numbers, objective, quick, plan)
+    results = measure_into(folder_of("capacity", out), partial(measure_capacity, settings))
     show(results, as_json)
 
 
@@ -563,13 +599,15 @@ def bench_capacity(
 def bench_storage(
     trades: Annotated[int, typer.Option("--trades", min=1, max=10**9, help="The number of trades to settle.")] = 20_000,
     workload: WorkloadOption = "dvp",
-    validators: ValidatorsOption = 4,
+    validators: ValidatorsOption = None,
     engine: EngineOption = "simplex",
     runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions, each in a fresh process.")] = 3,
     seed: Annotated[int, typer.Option("--seed", help="The random seed for the trades.")] = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
     set_options: SetOption = None,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Measure disk use per settled trade, and restart time.
 
@@ -578,9 +616,10 @@ def bench_storage(
     """
     from p2pledger.lab.bench.storage import Settings, StoragePlan, measure_storage
 
-    with Watched() as watched:
-        settings = Settings(runs, StoragePlan(trades, workload, validators, engine, seed, read_overrides(set_options)))
-        results = measure_storage(settings, folder_of("storage", out), watched)
+    local = read_plan(start, network, validators, engine)
+    parameters = local.parameters | read_overrides(set_options)
+    settings = Settings(runs, StoragePlan(trades, workload, local.validators, engine, seed, parameters, local.links))
+    results = measure_into(folder_of("storage", out), partial(measure_storage, settings))
     show(results, as_json)
 
 
@@ -628,8 +667,7 @@ def bench_year(
     from p2pledger.lab.bench.year.run import measure_year
 
     plan = Plan(days, trades, retention, duplicate_window, index, measure_every, runs, seed)
-    with Watched() as watched:
-        results = measure_year(plan, folder_of("year", out), watched)
+    results = measure_into(folder_of("year", out), partial(measure_year, plan))
     show(results, as_json)
 
 
@@ -639,32 +677,36 @@ def bench_all(
     out: Annotated[Path | None, typer.Option("--out", metavar="DIR", help="A folder for all results.")] = None,
     runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row.")] = 3,
     seed: Annotated[int, typer.Option("--seed", help="The random seed.")] = 1,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Run the gossip, finality, storage and capacity benchmarks. The last is a quick one. Each writes its own folder.
 
     \b
     Example: p2pledger bench all --out results
     """
+    from dataclasses import replace
+
     from p2pledger.lab.bench import capacity, finality, gossip, storage
     from p2pledger.lab.bench.gossip_run import SpreadPlan
     from p2pledger.lab.bench.settlement_run import Plan
 
-    top = folder_of("all", out)
-    plan, four = Plan(seed=seed), Plan(seed=seed, network=capacity.FOUR_REGIONS)
+    top, local = folder_of("all", out), read_plan(start, network, None)
+    count = local.validators
+    plan = Plan(seed=seed, validators=count, gateways=count, network=local.links, parameters=local.parameters)
+    distant = plan if network or start else replace(plan, network=capacity.FOUR_REGIONS)
+    stored = storage.StoragePlan(seed=seed, validators=count, network=local.links, parameters=local.parameters)
+    spread = SpreadPlan(seed=seed, network=local.links)
     rates = tuple(f"fixed:{rate}" for rate in (100, 500, 1_000, 2_000))
-    with Watched() as watched:
-        measured = [
-            gossip.measure_gossip(
-                gossip.Settings(gossip.DEFAULT_LOADS, runs, SpreadPlan(seed=seed)), top / "gossip", watched
-            ),
-            finality.measure_finality(finality.Settings(rates, runs, plan), top / "finality", watched),
-            storage.measure_storage(storage.Settings(runs, storage.StoragePlan(seed=seed)), top / "storage", watched),
-            capacity.measure_capacity(
-                capacity.Settings(capacity.DEFAULT_SIZES, 1_500.0, True, four), top / "capacity", watched
-            ),
-        ]
-    # All of them are told, whatever the first was.
-    correct = [tell(results, as_json=False) for results in measured]
+    benchmarks = {
+        "gossip": partial(gossip.measure_gossip, gossip.Settings(gossip.DEFAULT_LOADS, runs, spread)),
+        "finality": partial(finality.measure_finality, finality.Settings(rates, runs, plan)),
+        "storage": partial(storage.measure_storage, storage.Settings(runs, stored)),
+        "capacity": partial(
+            capacity.measure_capacity, capacity.Settings(capacity.DEFAULT_SIZES, 1_500.0, True, distant)
+        ),
+    }
+    correct = [tell(measure_into(top / name, measure), as_json=False) for name, measure in benchmarks.items()]
     if not all(correct):
         raise SystemExit(1)
 
@@ -685,8 +727,7 @@ def bench_rerun(
     from p2pledger.lab.bench.results import Results
 
     before = Results.open(folder)
-    with Watched() as watched:
-        results = run_again(before, folder_of(before.kind, out), watched)
+    results = measure_into(folder_of(before.kind, out), partial(run_again, before))
     show(results, as_json)
 
 
@@ -700,6 +741,8 @@ def bench_surge(
         float, typer.Option("--seconds", min=1, max=600, help="The duration of the load, in seconds.")
     ] = 30.0,
     as_json: JsonOption = False,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Overload four validators, then vote to quadruple capacity. Exit code 1 if a trade did not settle.
 
@@ -710,9 +753,13 @@ def bench_surge(
 
     import trio
 
+    from p2pledger.lab.bench.network_plan import link_file
     from p2pledger.lab.bench.surge import measure
 
-    surge = trio.run(measure, block_bytes, seconds, say)
+    local = read_plan(start, network, 4)
+    warn_if_busy()
+    with link_file(local.links) as links:
+        surge = trio.run(partial(measure, overrides=local.parameters, network=links), block_bytes, seconds, say)
     if as_json:
         emit("p2pledger.bench.surge/1", asdict(surge))
     else:
@@ -741,11 +788,13 @@ def bench_confidential(
     seconds: Annotated[
         float, typer.Option("--seconds", min=0.1, max=600, help="The duration of the load, in seconds.")
     ] = 5.0,
-    validators: Annotated[int, typer.Option("--validators", min=1, max=16, help="The number of validators.")] = 4,
+    validators: ValidatorsOption = None,
     proofs: Annotated[
         Path | None, typer.Option("--proofs", help="A file that keeps the prepared proofs for later runs.")
     ] = None,
     as_json: JsonOption = False,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Settle confidential trades from prepared proofs. Exit code 1 if a trade did not settle.
 
@@ -757,8 +806,13 @@ def bench_confidential(
     import trio
 
     from p2pledger.lab.bench.confidential import measure
+    from p2pledger.lab.bench.network_plan import link_file
 
-    run = trio.run(measure, rate, seconds, validators, proofs, say)
+    local = read_plan(start, network, validators)
+    warn_if_busy()
+    with link_file(local.links) as links:
+        measure_local = partial(measure, overrides=local.parameters, network=links)
+        run = trio.run(measure_local, rate, seconds, local.validators, proofs, say)
     if as_json:
         emit("p2pledger.bench.confidential/1", asdict(run))
     else:
@@ -804,7 +858,6 @@ def bench_links(
               p2pledger bench links --network network.toml --json
     """
     from dataclasses import asdict
-    from functools import partial
 
     import trio
 
@@ -813,6 +866,7 @@ def bench_links(
     from p2pledger.lab.bench import links
 
     topology = Topology.parse(links.MANIFEST) if network is None else load_manifest(network)
+    warn_if_busy()
     report = trio.run(partial(links.measure, topology, samples=samples, tell=say))
     beside = links.kernel_figures() if kernel else ()
     if as_json:
@@ -845,6 +899,6 @@ def bench_links(
         print("\n" + table(("from", "to", *numbers, ""), rates, right=numbers))
         for row in beside:
             figures = f"{row.kernel:.1f} there, {row.ours:.1f} here" if not row.skipped else f"skipped: {row.skipped}"
-            print(f"\nbeside the kernel, {row.what}, {row.asked:g} {row.unit}: {figures}")
+            print(wrap(f"\nbeside the kernel, {row.what}, {row.asked:g} {row.unit}: {figures}"))
     if not report.is_right:
         raise SystemExit(1)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 
-from p2pledger.cli.output import emit, table
+from p2pledger.cli.output import emit
+from p2pledger.cli.shared.fitting import table
 from p2pledger.lab.bench.holders_cluster import ActionRun
 from p2pledger.lab.bench.register import Action
 from p2pledger.primitives.errors import InvalidInput
@@ -28,10 +29,14 @@ def print_runs(runs: Sequence[ActionRun], as_json: bool) -> None:
     if as_json:
         emit("p2pledger.bench.actions/1", {"runs": [asdict(run) for run in runs]})
         return
+    print(runs_table(runs))
+    print("Every holding was right on every validator.")
+
+
+def runs_table(runs: Sequence[ActionRun]) -> str:
     rows = [_cells(run) for run in runs]
     titles = list(rows[0])
-    print(table(titles, [list(row.values()) for row in rows], right=titles[1:]))
-    print("Every holding was right on every validator.")
+    return table(titles, [list(row.values()) for row in rows], right=titles[1:])
 
 
 def _cells(run: ActionRun) -> dict[str, str]:

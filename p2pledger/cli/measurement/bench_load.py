@@ -16,8 +16,8 @@ from p2pledger.cli.measurement.bench_options import (
     SecondsOption,
     SeedOption,
     WarmupOption,
-    Watched,
     folder_of,
+    measure_into,
     show,
 )
 from p2pledger.cli.options import DEFAULT_DIRECTORY, JsonOption
@@ -113,8 +113,8 @@ def load(
     ways = arrivals or [f"fixed:{rate.strip()}" for rate in rates.split(",")]
     plan = Plan(workload, ways[0], seconds, warmup, limit, seed=seed, tries_again=retries)
     folder = folder_of("load" if count == 1 else f"load-{number}of{count}", out)
-    with Watched() as watched:
-        results = trio.run(measure_load, Settings(tuple(ways), runs, plan), target, folder, watched, say)
+    settings = Settings(tuple(ways), runs, plan)
+    results = measure_into(folder, lambda path, watched: trio.run(measure_load, settings, target, path, watched, say))
     show(results, as_json)
 
 

@@ -5,24 +5,45 @@ from __future__ import annotations
 import json
 import sys
 import textwrap
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Annotated, Any, Self
+from typing import TYPE_CHECKING, Annotated, Any, Self, TypeVar
 
 import typer
 
-from p2pledger.cli.output import say, table
+from p2pledger.cli.output import counted, root_cause, say
+from p2pledger.cli.shared.fitting import table, wrap
+from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from rich.progress import Progress as Bar
 
+    from p2pledger.lab.bench.network_plan import NetworkPlan
     from p2pledger.lab.bench.results import Results
 
 __all__ = ["NetworkOption", "OutOption", "Watched", "folder_of", "read_network", "show", "tell"]
 
 _TITLE_WIDTH = 14
 """The characters per line of a column title. Long titles wrap, so that a row fits a terminal."""
+_TITLES = {
+    "stages": "Where the time of a trade goes",
+    "outcomes": "Transactions by outcome",
+    "generators": "Each generator",
+    "kinds": "Transactions that ended as expected, by kind",
+    "broadcast": "Broadcast latency, from the maker until each node has validated",
+}
+_Item = TypeVar("_Item")
+FromOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--from",
+        metavar="PATH",
+        help="Start from this network's parameters: its directory, founding file, network file or genesis.",
+    ),
+]
 NetworkOption = Annotated[
     Path | None,
     typer.Option("--network", metavar="FILE", help="A network.toml that sets the links' latency, bandwidth and loss."),
@@ -47,7 +68,8 @@ SecondsOption = Annotated[
 ]
 SeedOption = Annotated[int, typer.Option("--seed", help="The random seed for trades and arrivals.")]
 ValidatorsOption = Annotated[
-    int, typer.Option("--validators", "-n", min=1, max=40, help="The number of validator processes.")
+    int | None,
+    typer.Option("--validators", "-n", min=1, max=40, help="Validator processes; by default 4, or those of --from."),
 ]
 WarmupOption = Annotated[
     float, typer.Option("--warmup", min=0.0, max=1e6, help="The warm-up in seconds, which is not measured.")
@@ -71,7 +93,6 @@ def read_network(path: Path) -> str:
     """Return the text of a network manifest. Raises an error if the file cannot be read or is not a valid manifest."""
     from p2pledger.engine.network.topology import Topology
     from p2pledger.engine.storage.files import read_bounded
-    from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.text.saved_text import decode_text
 
     try:
@@ -84,10 +105,79 @@ def read_network(path: Path) -> str:
     return text
 
 
+def read_plan(
+    start: Path | None, network: Path | None, validators: int | None, engine: str = "simplex", *, can_vote: bool = False
+) -> NetworkPlan:
+    """Read --from, --network and --validators. Unless the benchmark ``can_vote``, omit what only a vote can set."""
+    from p2pledger.lab.bench.network_plan import plan_network
+    from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
+
+    if start is not None and engine != "simplex":
+        raise InvalidInput(f"--from cannot be used with --engine {engine}", why="it copies simplex only", code="usage")
+    plan = plan_network(start, "" if network is None else read_network(network), validators)
+    if plan.origin:
+        say(wrap(f"starting from {plan.origin}, with {counted(plan.validators, 'validator')}"))
+    if not can_vote and (omitted := plan.parameters.keys() & VOTE_ONLY_PARAMETERS):
+        say(wrap(f"warning: this benchmark does not copy {', '.join(sorted(omitted))}"))
+        return replace(plan, parameters={name: value for name, value in plan.parameters.items() if name not in omitted})
+    return plan
+
+
+def warn_if_busy() -> str:
+    """Print and return the warning about a busy machine, if there is one."""
+    from p2pledger.lab.bench.machine import busy_warning
+
+    if warning := busy_warning():
+        say(wrap(f"warning: {warning}"))
+    return warning
+
+
+def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> Results:
+    """Run a benchmark that writes a result folder. After Ctrl-C, print the finished rows and write their page."""
+    from p2pledger.lab.bench.report import write_report
+    from p2pledger.lab.bench.results import Results
+
+    try:
+        with Watched() as watched:
+            results = measure(folder, watched)
+    except BaseException as error:
+        if isinstance(root_cause(error), KeyboardInterrupt):
+            with suppress(InvalidInput):  # The folder may not exist yet.
+                if (results := Results.open(folder)).rows:
+                    say(_rows_text(results.rows))
+                if results.rows or any(results.runs()):
+                    say(f"the runs so far are in {folder}")
+                    write_report(results)
+                else:
+                    results.discard_if_empty()
+        raise
+    if watched.warning and "other programs" not in results.note:
+        results.note += f"; {watched.warning}"
+        results.save()
+    return results
+
+
+@contextmanager
+def keeping(format_items: Callable[[Sequence[_Item]], str]) -> Iterator[list[_Item]]:
+    """Yield a list for the results of a benchmark without a folder. After Ctrl-C, print those that it holds."""
+    warn_if_busy()
+    items: list[_Item] = []
+    try:
+        yield items
+    except BaseException as error:
+        if items and isinstance(root_cause(error), KeyboardInterrupt):
+            say(format_items(items))
+        raise
+
+
 class Watched:
-    """Shows progress: a bar with the remaining time on a terminal, or else one line for each step."""
+    """Shows progress: a bar with the remaining time on a terminal, or else one line for each step.
+
+    Before the first step, it warns of a busy machine.
+    """
 
     def __init__(self) -> None:
+        self.warning: str | None = None
         self._bar: Bar | None = None
         self._task: Any = None
 
@@ -114,6 +204,8 @@ class Watched:
             self._bar.stop()
 
     def say(self, sentence: str) -> None:
+        if self.warning is None:
+            self.warning = warn_if_busy()
         if self._bar is None:
             say(sentence)
         else:
@@ -137,42 +229,54 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
 
     Return whether all runs were correct.
     """
-    from p2pledger.lab.bench.headings import heading
     from p2pledger.lab.bench.report import write_report
 
     path = write_report(results)
     is_correct = all(row.get("correct", True) for row in results.rows)
-    say(f"results in {results.folder}, page {path}")
+    say(wrap(f"results in {results.folder}, page {path}"))
     if as_json:
         machine = {name: getattr(results.machine, name) for name in results.machine.__dataclass_fields__}
         schema = f"p2pledger.bench.{results.kind}/1"
         values = {"schema": schema, "folder": str(results.folder), "note": results.note, "machine": machine}
         print(json.dumps({**values, **results.summary, "rows": results.rows}, ensure_ascii=False), flush=True)
         return is_correct
-    print(results.note)
+    print(wrap(results.note))
     if results.rows:
         print(_rows_text(results.rows))
     if any(row.get("saturated") and row.get("p50_ms", 0) is None for row in results.rows):
-        say("A row has no latencies if the generator sent its load too late. Use an idle machine, or a lower rate.")
-    for name, value in results.summary.items() if with_summary else ():
-        if name == "stages":
-            print(f"\nWhere the time of a trade goes:\n{_rows_text(value)}")
-        elif name == "outcomes":
-            if any(line["outcome"] != "committed" for line in value):
-                print(f"\nTransactions by outcome:\n{_rows_text(value)}")
-        elif name == "generators":
-            print(f"\nEach generator:\n{_rows_text(value)}")
-        elif name == "missing_generators":
-            continue  # The note names them.
-        elif name == "kinds":
-            print(f"\nBusiness that ended as expected, by kind:\n{_rows_text(value)}")
-        elif name == "broadcast":
-            print(f"\nBroadcast latency, from the maker until each node has validated:\n{_rows_text(value)}")
-        elif name in ("processor_time", "comparison", "checks"):
-            print(f"\n{_rows_text(value)}")
-        else:
-            print(f"{heading(name)}: {value}")
+        say(
+            wrap(
+                "A row has no latencies if the generator sent its load too late. Use an idle machine, or a lower rate."
+            )
+        )
+    summary = dict(results.summary) if with_summary else {}
+    summary.pop("missing_generators", None)  # The note names them.
+    if all(line["outcome"] == "committed" for line in summary.get("outcomes", ())):
+        summary.pop("outcomes", None)
+    for section in _summary_sections(summary):
+        print(f"\n{section}")
     return is_correct
+
+
+def _summary_sections(summary: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a summary's tables, and then its single figures."""
+    from p2pledger.lab.bench.headings import figure_text, heading
+
+    figures = []
+    for name, value in summary.items():
+        rows = value
+        if isinstance(value, Mapping):
+            known = {key: each for key, each in value.items() if each is not None}
+            rows = [
+                {"what": key, **(each if isinstance(each, dict) else {"value": each})} for key, each in known.items()
+            ]
+        if isinstance(rows, list | tuple) and all(isinstance(each, Mapping) for each in rows):
+            if rows:
+                yield f"{_TITLES.get(name, heading(name).capitalize())}:\n{_rows_text(rows)}"
+        elif value is not None:
+            figures.append(f"{heading(name)}: {figure_text(summary, name)}")
+    if figures:
+        yield wrap("\n".join(figures))
 
 
 def _rows_text(rows: Sequence[Mapping[str, Any]]) -> str:

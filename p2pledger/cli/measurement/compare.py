@@ -9,9 +9,12 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.measurement.bench_options import ResultsArgument
+from p2pledger.cli.measurement.bench_options import (
+    ResultsArgument,
+)
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, table
+from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.shared.fitting import table
 from p2pledger.lab.bench.significance import DRIFT
 
 if TYPE_CHECKING:
@@ -30,7 +33,8 @@ def bench_compare(
     """Compare the latency, throughput and failures of two settings, versions or machines.
 
     Exit code 1 if a figure of the second result is worse beyond the noise. Between equal systems, that happens at most
-    once in twenty comparisons. Each result needs three runs or more.
+    once in twenty comparisons. Each result needs three runs or more. The exit code is also 1 if no latency and no
+    throughput could be compared.
 
     \b
     Example: p2pledger bench compare before after
@@ -41,15 +45,20 @@ def bench_compare(
     pair = Results.open(before), Results.open(after)
     lines, changed = compare(*pair, tolerance=tolerance / 100), changes(*pair)
     worse = any(line.verdict == "worse" for line in lines)
+    is_comparable = worse or any(line.verdict != "not comparable" and line.figure != "failed_share" for line in lines)
     if as_json:
         lists = {"changes": list(map(asdict, changed)), "differences": list(map(asdict, lines))}
-        emit("p2pledger.bench.compare/1", {"worse": worse, **lists})
+        emit("p2pledger.bench.compare/1", {"worse": worse, "comparable": is_comparable, **lists})
     else:
         rows = [(change.name, _setting(change.before), _setting(change.after)) for change in changed]
         print(table(("changed", "before", "after"), rows) if rows else "Settings, software and machine are the same.")
         titles = "row", "figure", "before", "after", "change", "verdict"
         print(f"\n{table(titles, map(_cells, lines), right=titles[2:5])}")
-    if worse:
+    if not is_comparable:
+        say("No latency and no throughput could be compared, so the comparison fails.")
+        if needed := max(line.runs_needed for line in lines):
+            say(f"  next:  measure both again with --runs {needed}")
+    if worse or not is_comparable:
         raise SystemExit(1)
 
 

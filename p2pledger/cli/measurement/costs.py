@@ -7,8 +7,12 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from p2pledger.cli.measurement.bench_options import (
+    warn_if_busy,
+)
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, command, emit, say, table
+from p2pledger.cli.output import ExitCode, command, emit, say
+from p2pledger.cli.shared.fitting import table
 
 if TYPE_CHECKING:
     from p2pledger.lab.bench.costs.comparison import Cell, Comparison
@@ -40,6 +44,7 @@ def costs(
     from p2pledger.lab.bench.costs.registers import ASSUMPTIONS
     from p2pledger.primitives.text.display import to_json_value
 
+    warn_if_busy()
     found = trio.run(partial(compare, trades, seed=seed, validators=validators, rate_per_s=rate, say=say))
     problems = found.problems
     if as_json:

@@ -6,9 +6,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.measurement.bench_options import NetworkOption, Watched, read_network
+from p2pledger.cli.measurement.bench_options import (
+    FromOption,
+    NetworkOption,
+    Watched,
+    read_network,
+    read_plan,
+)
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, listing
+from p2pledger.cli.output import command, emit
+from p2pledger.cli.shared.fitting import listing, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
@@ -26,7 +33,7 @@ def predict(
             "-n",
             min=1,
             max=200,
-            help="The number of validators, each on its own machine; may be repeated. Default: 30.",
+            help="The number of validators, each on its own machine; may be repeated. Default: 30, or those of --from.",
         ),
     ] = None,
     regions: Annotated[
@@ -50,6 +57,7 @@ def predict(
     seed: Annotated[int, typer.Option("--seed", help="The random seed for keys, trades and links.")] = 1,
     as_json: JsonOption = False,
     set_options: SetOption = None,
+    start: FromOption = None,
 ) -> None:
     """Predict latency and capacity with one machine per validator. The prediction uses costs measured on this machine.
 
@@ -72,6 +80,11 @@ def predict(
     else:
         raise InvalidInput("--regions and --network exclude each other", code="usage")
     overrides = read_overrides(set_options)
+    if start is not None:
+        local = read_plan(start, network, None)
+        validators, overrides = validators or [local.validators], local.parameters | overrides
+        if local.links and regions is None:
+            topology = Topology.parse(local.links)
     with Watched() as watched:
         report = prediction.predict(
             validators or (30,),
@@ -143,7 +156,7 @@ def report_text(report: Report, rate: int, objective_ms: int) -> str:
         lines.append(
             f"\nThe machine was not idle (load average {report.load_average:.1f}): measured times are too long."
         )
-    return "\n".join(lines)
+    return wrap("\n".join(lines))
 
 
 def _ms(value: float | None) -> str:

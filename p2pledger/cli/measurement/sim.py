@@ -10,10 +10,13 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.measurement.attacks import attacks
-from p2pledger.cli.measurement.bench_options import EngineOption
+from p2pledger.cli.measurement.bench_options import (
+    EngineOption,
+)
 from p2pledger.cli.measurement.predict import predict
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+from p2pledger.cli.output import ExitCode, command, counted, emit, say
+from p2pledger.cli.shared.fitting import table
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from pathlib import Path
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
 from p2pledger.cli.measurement.bench_options import (
+    FromOption,
     NetworkOption,
     OutOption,
     SeedOption,
-    Watched,
+    ValidatorsOption,
     WorkloadOption,
     folder_of,
+    measure_into,
     read_network,
+    read_plan,
     tell,
 )
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, command, say
+from p2pledger.cli.output import ExitCode, command
+from p2pledger.cli.shared.fitting import wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 
@@ -32,12 +36,7 @@ def tune(
     budget: Annotated[float, typer.Option("--budget", metavar="SECONDS", help="The time limit of the search.")] = 600.0,
     workload: WorkloadOption = "dvp",
     arrivals: Annotated[str, typer.Option("--arrivals", help="The arrival pattern: poisson or fixed.")] = "poisson",
-    validators: Annotated[
-        int | None,
-        typer.Option(
-            "--validators", "-n", min=1, max=40, help="Validator processes; by default 4, or those of --from."
-        ),
-    ] = None,
+    validators: ValidatorsOption = None,
     network: NetworkOption = None,
     set_options: SetOption = None,
     by: Annotated[
@@ -47,14 +46,7 @@ def tune(
     seed: SeedOption = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
-    start: Annotated[
-        Path | None,
-        typer.Option(
-            "--from",
-            metavar="PATH",
-            help="Start from this network's parameters: its directory, founding file, network file or genesis.",
-        ),
-    ] = None,
+    start: FromOption = None,
 ) -> None:
     """Search block size, block interval and batch delay for the lowest latency at a rate.
 
@@ -74,21 +66,15 @@ def tune(
     options |= {"percentile": percentile, "budget_s": budget, "workload": workload, "arrivals": arrivals}
     options |= {"fixed": read_overrides(set_options), "seed": seed}
     if start is None:
+        options["network"] = read_plan(None, network, validators).links
         settings = tuning.Settings(rate, objective, **options)
     else:
         settings = tuning.from_network(start, rate, objective, **options)
-    folder = folder_of("tune", out)
-    try:
-        with Watched() as watched:
-            results = tuning.tune(settings, folder, watched)
-    except KeyboardInterrupt:
-        if (folder / "report.html").exists():
-            say(f"the runs so far are in {folder}")
-        raise
+    results = measure_into(folder_of("tune", out), partial(tuning.tune, settings))
     is_correct = tell(results, as_json, with_summary=False)
     summary = results.summary
     if not as_json:
-        print(f"\n{summary['findings']}\n")
+        print(f"\n{wrap(summary['findings'])}\n")
         if summary["gain"] != "confirmed" and start is None:
             print("A network that has other values gets the measured ones as follows.")
         print(f"For a new network, add to 'network genesis draft' or 'cluster up':\n  {summary['genesis_options']}")

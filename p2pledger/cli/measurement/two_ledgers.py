@@ -2,12 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pledger.cli.measurement.bench_options import (
+    FromOption,
+    NetworkOption,
+    ValidatorsOption,
+    keeping,
+    read_plan,
+)
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, listing, say
+from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.shared.fitting import listing
+
+if TYPE_CHECKING:
+    from p2pledger.lab.bench.two_ledgers.speed import Phase
 
 _Seed = Annotated[int, typer.Option("--seed", help="The random seed for trades, faults and DEV KEYS.")]
 
@@ -16,9 +28,11 @@ _Seed = Annotated[int, typer.Option("--seed", help="The random seed for trades, 
 def speed(
     rate: Annotated[float, typer.Option("--rate", min=1, max=5_000, help="Trades across ledgers a second.")] = 200.0,
     seconds: Annotated[float, typer.Option("--seconds", min=1, max=600, help="The duration of each load.")] = 30.0,
-    validators: Annotated[int, typer.Option("--validators", "-n", min=1, max=20, help="Validators of each.")] = 4,
+    validators: ValidatorsOption = None,
     seed: _Seed = 1,
     as_json: JsonOption = False,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Measure trades across two linked clusters against local trades, under a light load and at a given rate.
 
@@ -32,30 +46,36 @@ def speed(
 
     import trio
 
+    from p2pledger.lab.bench.network_plan import link_file
     from p2pledger.lab.bench.two_ledgers.speed import MAX_RATIO, measure
 
-    phases = trio.run(partial(measure, rate, seconds, validators=validators, seed=seed, tell=say))
+    local = read_plan(start, network, validators)
+    run = partial(measure, validators=local.validators, overrides=local.parameters, seed=seed, tell=say)
+    with keeping(_phases_table) as phases, link_file(local.links) as links:
+        trio.run(partial(run, network=links, keep=phases.append), rate, seconds)
     if as_json:
         emit("p2pledger.bench.two_ledgers/1", {"phases": [asdict(phase) for phase in phases]})
     else:
-        print(
-            listing(
-                phases,
-                (">offered/s", lambda phase: f"{phase.offered_per_s:g}"),
-                (">settled/s", lambda phase: f"{phase.settled_per_s:.1f}"),
-                (">median ms", lambda phase: f"{phase.median_ms:.0f}"),
-                (">p90 ms", lambda phase: f"{phase.p90_ms:.0f}"),
-                (">local ms", lambda phase: f"{phase.local_median_ms:.0f}"),
-                (">ratio", lambda phase: f"{phase.ratio:.1f}"),
-                (">CPU ms a trade: nodes", lambda phase: f"{phase.nodes_cpu_ms:.2f}"),
-                (">relayer", lambda phase: f"{phase.relayer_cpu_ms:.2f}"),
-                (">clients", lambda phase: f"{phase.clients_cpu_ms:.2f}"),
-            )
-        )
+        print(_phases_table(phases))
     for finding in (finding for phase in phases for finding in phase.findings):
         say(f"FINDING  {finding}")
     if any(phase.findings or phase.ratio > MAX_RATIO for phase in phases):
         raise SystemExit(1)
+
+
+def _phases_table(phases: Sequence[Phase]) -> str:
+    return listing(
+        phases,
+        (">offered/s", lambda phase: f"{phase.offered_per_s:g}"),
+        (">settled/s", lambda phase: f"{phase.settled_per_s:.1f}"),
+        (">median ms", lambda phase: f"{phase.median_ms:.0f}"),
+        (">p90 ms", lambda phase: f"{phase.p90_ms:.0f}"),
+        (">local ms", lambda phase: f"{phase.local_median_ms:.0f}"),
+        (">ratio", lambda phase: f"{phase.ratio:.1f}"),
+        (">CPU ms a trade: nodes", lambda phase: f"{phase.nodes_cpu_ms:.2f}"),
+        (">relayer", lambda phase: f"{phase.relayer_cpu_ms:.2f}"),
+        (">clients", lambda phase: f"{phase.clients_cpu_ms:.2f}"),
+    )
 
 
 @command

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.output import table
+from p2pledger.cli.shared.fitting import table, wrap
 
 if TYPE_CHECKING:
     from p2pledger.lab.bench.day import Day
@@ -69,7 +69,9 @@ def day_text(day: Day) -> str:
     ]
     ways = {name if name in day.costs else f"{name}\n(modelled)": way for name, way in day.ways.items()}
     reference = "DTCC publishes a cut of 98 to 99% in the value of payments, for netting once a day."
-    return "\n".join([*lines, "", _comparison(ways, day.currency, day.decimals, more), "", reference, ""])
+    return "\n".join(
+        [*map(wrap, lines), "", _comparison(ways, day.currency, day.decimals, more), "", wrap(reference), ""]
+    )
 
 
 def venues_text(report: Report) -> str:

@@ -8,7 +8,7 @@ notes enter the pools before the measurement, and all share one proof.
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -187,14 +187,23 @@ class _Market:
 
 
 async def measure(
-    rate: float, seconds: float, validators: int, proofs: Path | None, say: Callable[[str], None]
+    rate: float,
+    seconds: float,
+    validators: int,
+    proofs: Path | None,
+    say: Callable[[str], None],
+    *,
+    overrides: Mapping[str, int] | None = None,
+    network: Path | None = None,
 ) -> ConfidentialRun:
     """Offer ``rate`` trades a second to a new cluster. ``proofs`` keeps the prepared legs for later runs."""
     trades, prover = max(1, round(rate * seconds)), _Prover()
     legs = _prepare(prover, 2 * trades, proofs, say)
     say(f"starting {validators} validators")
-    members, overrides = [MemberPlan(_REGULATOR, ("regulator",))], {"replay_window": 10_000_000}
-    async with Cluster(validators, seed=1, opening=False, index=False, members=members, overrides=overrides) as cluster:
+    members, overrides = [MemberPlan(_REGULATOR, ("regulator",))], {"replay_window": 10_000_000, **(overrides or {})}
+    async with Cluster(
+        validators, seed=1, opening=False, index=False, members=members, overrides=overrides, network=network
+    ) as cluster:
         market = _Market(cluster, prover)
         say(f"creating {4 * trades:,} notes")
         orders = await market.open(legs)

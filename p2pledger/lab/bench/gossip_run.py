@@ -6,7 +6,7 @@ Arrivals are open-loop: latency counts from the time at which a payload was due.
 nodes have it unchanged (compared by hash), and its latency is that of the last node.
 
 The single process limits the result: it does the work of N nodes, and encrypts and decrypts every byte for each.
-Loopback has no distance and no loss.
+Without a manifest, the links have no distance and no loss.
 """
 
 from __future__ import annotations
@@ -29,8 +29,10 @@ from p2pledger.engine.gossip.links import Links
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import VALIDATOR, Disconnect, Event, Send
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Relay
+from p2pledger.engine.network.topology import NodeLinks, Topology
 from p2pledger.engine.network.transport import LocalIdentity, Sessions
 from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.load.arrivals import Arrivals
 from p2pledger.lab.load.generator import percentile
@@ -60,6 +62,8 @@ class SpreadPlan:
     warmup_s: float = 1.0
     limit_s: float = 10.0
     seed: int = 1
+    network: str = ""
+    """The text of a manifest of links, whose places the nodes take in proportion."""
 
     def check(self) -> SpreadPlan:
         """Return the plan if it can be run. Raises InvalidInput."""
@@ -78,6 +82,8 @@ class SpreadPlan:
             raise InvalidInput("--seconds and --limit must be finite", code="usage")
         if max(self.moments()) < self.warmup_s:
             raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
+        if any(link.cut for link in Topology.parse(self.network).overrides):
+            raise InvalidInput("gossip cannot be measured over cut links", hint="Use --degree", code="usage")
         # All nodes share one process, which holds both ends of every session.
         sockets, allowed = self.nodes * ((self.degree or self.nodes - 1) + 1), getrlimit(RLIMIT_NOFILE)[0]
         if sockets > allowed != RLIM_INFINITY:
@@ -167,6 +173,9 @@ class _Node:
         )
         self.changed = trio.Event()
 
+    def shape_links(self, links: NodeLinks) -> None:
+        self.sessions.shape_links(lambda identity: links.make_link(identity.name))
+
     async def deliver(self, events: Sequence[Event]) -> None:
         now_ms = _now_ms()
         for event in events:
@@ -241,6 +250,10 @@ async def run_spread(plan: SpreadPlan, progress: Progress) -> SpreadRun:
     payloads = _Payloads(len(moments), plan.size_bytes, plan.seed)
     board = _Board(payloads, plan.nodes - 1)
     nodes = [_Node(number, plan, board) for number in range(plan.nodes)]
+    if plan.network:
+        topology = placed(Topology.parse(plan.network), [f"node-{node.number}" for node in nodes])
+        for node in nodes:
+            node.shape_links(NodeLinks(topology, f"node-{node.number}", random.Random(plan.seed + node.number)))
     async with trio.open_nursery() as nursery:
         progress.say(f"connecting {plan.nodes} nodes")
         await _connect(nodes, plan.edges(), nursery)

@@ -14,6 +14,7 @@ __all__ = ["TEXTS", "cell_text", "figure_text", "heading", "interval_text", "tel
 _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
     {
         "asked": "asked for again",
+        "binds": "bottleneck",
         "block_longest_ms": "longest block (ms)",
         "bytes_per_trade": "bytes a trade",
         "capacity_bytes": "capacity of a block (bytes)",
@@ -28,6 +29,7 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "faults": "what was wrong",
         "fill": "blocks full (%)",
         "fit": "time of a block over its size",
+        "frontier": "sustained load by block size",
         "fsync_p50_ms": "disk sync, median (ms)",
         "fsync_p99_ms": "disk sync, 99th percentile (ms)",
         "generator_cpu_per_trade_us": "generator CPU per trade (us)",
@@ -46,6 +48,7 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "p99_ms": "99th percentile (ms)",
         "paced_ms": "least time between blocks (ms)",
         "reasons": "reasons of the rejected",
+        "relaxed": "gain without each constraint (0.2 is 20 %)",
         "restart_s": "start from the disk (s)",
         "saturated": "generator too late",
         "service_cpu_per_trade_us": "gateway or web CPU per message (us)",
@@ -75,7 +78,7 @@ _PERCENT: Final = frozenset({"fill", "share", "upper_bound", "last_pass", "first
 _VERDICTS: Final = ("correct", "sustained", "passed")
 TEXTS: Final = frozenset(
     {"arrivals", "check", "faults", "figure", "item", "kind", "near", "node", "refusal", "stage", "what", "why"}
-    | {"member", "outcome", "reasons"}
+    | {"member", "outcome", "phase", "reasons"}
 )
 """The text columns, which are left-aligned and may wrap."""
 
@@ -117,6 +120,10 @@ def figure_text(row: Mapping[str, Any], name: str) -> str:
         return "-"
     if type(value) is bool:
         return "yes" if value else "no"
+    if isinstance(value, Mapping):
+        return ", ".join(f"{heading(key)} {figure_text(value, key)}" for key in value)
+    if isinstance(value, list | tuple):
+        return ", ".join(figure_text({name: each}, name) for each in value)
     if type(value) not in (int, float):
         return heading(str(value)) if name == "what" else str(value)
     return f"{100 * value:,.4g}" if name in _PERCENT or name.endswith("_share") else _number(value)

@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 from itertools import count, islice
+from pathlib import Path
 from typing import Final, TypeVar
 
 import trio
@@ -89,6 +90,8 @@ async def measure(
     restarts: bool = False,
     has_index: bool = False,
     overrides: Mapping[str, int] | None = None,
+    network: Path | None = None,
+    keep: Callable[[ActionRun], None] = lambda run: None,
 ) -> list[ActionRun]:
     """Run the actions on a new cluster, each under ``rate`` trades a second that begin ``seconds`` before it.
 
@@ -97,7 +100,7 @@ async def measure(
     say(f"starting {validators} validators")
     async with Cluster(
         validators, seed=1, brokers=len(BROKERS), opening=False, index=has_index, ready_within_s=_PATIENCE_S,
-        overrides={"replay_window": _REPLAY_WINDOW, **(overrides or {})},
+        overrides={"replay_window": _REPLAY_WINDOW, **(overrides or {})}, network=network,
     ) as cluster:  # fmt: skip
         market, runs = _Market(cluster), []
         say(f"opening {holders:,} accounts")
@@ -115,6 +118,7 @@ async def measure(
                 runs.append(await market.under_load(action, holders, terms.id, rate, seconds))
             say("recounting")
             await market.recount(register, terms.id)
+            keep(runs[-1])
     return runs
 
 

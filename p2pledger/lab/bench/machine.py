@@ -18,6 +18,7 @@ from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["Machine", "commit_of", "cpu_model", "describe_machine", "fsync_histogram"]
 
+_BUSY_SHARE: Final = 0.25
 _FSYNCS: Final = 200
 _FSYNC_BYTES: Final = 4_096
 _LIMIT_US: Final = 10_000_000
@@ -63,6 +64,13 @@ def describe_machine(folder: Path) -> Machine:
 def busy_cores(seconds: float = 0.3) -> float:
     """Sleep briefly, and return how many of this process's cores other processes used meanwhile."""
     return system.busy_cores(seconds)
+
+
+def busy_warning() -> str:
+    """Return a warning if other programs use over a quarter of the cores, and otherwise an empty string."""
+    busy, cores = busy_cores(), processor_count()
+    warning = f"other programs used {busy:.1f} of {cores} cores at the start, which distorts the results"
+    return warning if busy > _BUSY_SHARE * cores else ""
 
 
 def require_memory(setting: str, min_bytes: float) -> None:

@@ -106,6 +106,7 @@ class Results:
         if not any((self.folder / _RUNS).iterdir()):
             (self.folder / _RUNS).rmdir()
             (self.folder / _MANIFEST).unlink()
+            (self.folder / "report.html").unlink(missing_ok=True)
 
     def runs(self) -> Iterator[dict[str, Any]]:
         """Yield all runs in the order in which they ended."""

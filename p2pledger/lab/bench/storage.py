@@ -23,7 +23,7 @@ from p2pledger.client.access.development import with_overrides
 from p2pledger.client.light.client import LightClient
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.temporary import TemporaryFolder
-from p2pledger.engine.directory.config import load_config, write_config
+from p2pledger.engine.directory.config import NETWORK_FILE, load_config, write_config
 from p2pledger.engine.server.disk_usage import bytes_on_disk
 from p2pledger.engine.server.pruning import prune_directory
 from p2pledger.lab.bench.machine import describe_machine, require_memory
@@ -55,6 +55,8 @@ class StoragePlan:
     engine: str = "simplex"
     seed: int = 1
     parameters: dict[str, int] = field(default_factory=dict, hash=False)
+    network: str = ""
+    """The text of a manifest of links."""
 
     def check(self) -> StoragePlan:
         """Return the plan if it can be run. Raises InvalidInput."""
@@ -100,7 +102,8 @@ def measure_storage(settings: Settings, folder: Path, progress: Progress) -> Res
     for number in range(settings.runs):
         progress.say(f"run {number + 1} of {settings.runs}")
         results.add_run(fresh_run("storage", asdict(settings.plan), progress))
-    results.finish(rows_of(list(results.runs())))
+        results.keep(rows_of(list(results.runs())))
+    results.finish(results.rows)
     return results
 
 
@@ -126,6 +129,7 @@ async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
     faults: list[str] = []
     with TemporaryFolder("p2pledger-bench-") as beside:
         directory = beside.path / "cluster"
+        directory.with_name(NETWORK_FILE).write_text(plan.network, encoding="utf-8")
         progress.say(f"starting {plan.validators} validators")
         async with _cluster(plan, directory) as cluster:
             source = workload(plan.workload, plan.trades, plan.seed, money_register=BANK)
@@ -198,6 +202,7 @@ def _cluster(plan: StoragePlan, directory: Path) -> Cluster:
         engine=plan.engine,
         opening=False,
         overrides=plan.parameters,
+        network=directory.with_name(NETWORK_FILE) if plan.network else None,
     )
 
 

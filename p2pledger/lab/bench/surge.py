@@ -7,9 +7,10 @@ moment a trade was due, and a trade belongs to the phase in which it became fina
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -68,14 +69,23 @@ class Surge:
     phases: tuple[Phase, ...]
 
 
-async def measure(block_bytes: int, seconds: float, say: Callable[[str], None], vote_at: float = _VOTE_AT) -> Surge:
+async def measure(
+    block_bytes: int,
+    seconds: float,
+    say: Callable[[str], None],
+    vote_at: float = _VOTE_AT,
+    *,
+    overrides: Mapping[str, int] | None = None,
+    network: Path | None = None,
+) -> Surge:
     """Run a surge on a new cluster. Phases for which the load ended too early are left out."""
     if not 1 <= seconds <= 600:
         raise InvalidInput("a surge must last from 1 to 600 seconds", code="usage")
     rate = _OVERLOAD * block_bytes / _TRADE_BYTES * 1_000 / _INTERVAL_MS
     moments = [number / rate for number in range(round(rate * seconds))]
     source = workload("dvp", len(moments), 1, money_register=BANK)
-    parameters = Parameters(
+    parameters = replace(
+        Parameters().with_overrides(overrides or {}),
         block_bytes=block_bytes,
         max_batch_bytes=block_bytes // 8,
         max_transaction_bytes=block_bytes // 10,
@@ -84,7 +94,9 @@ async def measure(block_bytes: int, seconds: float, say: Callable[[str], None], 
         view_timeout_ms=4_000,
     )
     say(f"starting {_VALIDATORS} validators")
-    async with Cluster(_VALIDATORS, seed=1, brokers=len(BROKERS), parameters=parameters, opening=False) as cluster:
+    async with Cluster(
+        _VALIDATORS, seed=1, brokers=len(BROKERS), parameters=parameters, opening=False, network=network
+    ) as cluster:
         await open_world(cluster, source.world, timeout_s=_PATIENCE_S)
 
         @asynccontextmanager

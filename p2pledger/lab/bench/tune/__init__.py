@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from p2pledger.lab.bench.machine import busy_cores, describe_machine
+from p2pledger.lab.bench.machine import busy_warning, describe_machine
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.report import write_report
 from p2pledger.lab.bench.results import Results
@@ -26,7 +26,6 @@ from p2pledger.lab.bench.tune.verdict import summary_of
 __all__ = ["Settings", "from_network", "tune"]
 
 _STOP_WITHIN_S: Final = RESERVE_S / 2
-_BUSY_SHARE: Final = 0.25
 
 
 def tune(settings: Settings, folder: Path | str, progress: Progress | None = None) -> Results:
@@ -49,11 +48,8 @@ def tune(settings: Settings, folder: Path | str, progress: Progress | None = Non
         note += f"; started from {settings.origin}"
         if progress is not None:
             progress.say(f"starting from {settings.origin}")
-    if (busy := busy_cores()) > _BUSY_SHARE * machine.cores:
-        warning = f"other programs used {busy:.1f} of {machine.cores} cores at the start, which distorts the results"
+    if warning := busy_warning():
         note += f"; {warning}"
-        if progress is not None:
-            progress.say(f"warning: {warning}")
 
     results = Results.create(Path(folder), "tune", asdict(settings), machine, note)
     watcher = _Watcher(progress, schedule, settings)

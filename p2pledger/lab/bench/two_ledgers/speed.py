@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from random import Random
 from statistics import median
 from typing import Final
@@ -56,18 +57,29 @@ class Phase:
 
 
 async def measure(
-    rate_per_s: float, seconds: float, *, validators: int, seed: int, tell: Callable[[str], None]
+    rate_per_s: float,
+    seconds: float,
+    *,
+    validators: int,
+    seed: int,
+    tell: Callable[[str], None],
+    overrides: Mapping[str, int] | None = None,
+    network: Path | None = None,
+    keep: Callable[[Phase], None] = lambda phase: None,
 ) -> list[Phase]:
     """Run a light load and then the given one, each for ``seconds``."""
     tell(f"starting two networks of {validators} validators")
-    window = {"replay_window": 10_000 + round(250 * seconds)}
-    async with linked_clusters(seed=seed, relay=False, validators=validators, overrides=window) as pair:
+    overrides = {"replay_window": 10_000 + round(250 * seconds), **(overrides or {})}
+    async with linked_clusters(
+        seed=seed, relay=False, validators=validators, overrides=overrides, network=network
+    ) as pair:
         relayer, random, phases = Worker(pair.directory, RELAY), Random(seed), []
         await relayer.start()
         try:
             for rate in sorted({min(_LIGHT_RATE, rate_per_s), rate_per_s}):
                 tell(f"{rate:g} trades a second")
                 phases.append(await _Run(pair, relayer, random).run(rate, seconds))
+                keep(phases[-1])
         finally:
             await relayer.kill()
     return phases

@@ -1,0 +1,111 @@
+"""The behaviour that benchmarks share: the terminal's width, a busy machine, Ctrl-C, --from and link files."""
+
+from pathlib import Path
+
+import pytest
+
+from p2pledger.cli import output
+from p2pledger.cli.measurement.bench_options import tell
+from p2pledger.cli.shared import fitting
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.contracts import Projected
+from p2pledger.lab.bench.results import Results
+from tests.lab.bench.sample_results import results, run
+
+
+@pytest.fixture(autouse=True)
+def idle_machine(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("p2pledger.lab.bench.machine.busy_cores", lambda: 0.0)
+
+
+@pytest.mark.parametrize("width", [50, 80, 120])
+@pytest.mark.parametrize(("rows", "columns"), [(1, 15), (30, 15), (30, 2)])
+@pytest.mark.parametrize("words", [1, 30])
+def test_a_table_fits_the_terminal_and_loses_nothing(monkeypatch, width, rows, columns, words):
+    titles = ["phase", *(f"a long title {at}" for at in range(columns)), "why"]
+    cells = [["search", *(f"{row // 2},{at:03}" for at in range(columns)), "late " * words] for row in range(rows)]
+    plain = output.table(titles, cells, titles[1:-1])
+    monkeypatch.setattr("sys.stdout.isatty", lambda: False)
+    assert fitting.table(titles, cells, titles[1:-1]) == plain
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    monkeypatch.setenv("COLUMNS", str(width))
+    text = fitting.table(titles, cells, titles[1:-1])
+    assert max(map(len, text.splitlines())) <= width
+    assert set(plain.split()) <= set(text.split())
+    assert text.count("late") == rows * words
+
+
+def test_a_summary_has_no_python_values(capsys):
+    found = results(Path("out"), run("fixed:1", [1.0]))
+    found.summary = {
+        "fit": {"data_50": None, "data_90": {"floor_ms": 3.5}},
+        "frontier": [{"size_bytes": 65_536, "last_pass": 0.9}],
+        "relaxed": {"uplink": 0.4, "fsync": None},
+        "binds": "uplink",
+        "confirmed": None,
+        "indicative": True,
+    }
+    tell(found, as_json=False)
+    text = " ".join(capsys.readouterr().out.split())
+    assert not any(each in text for each in ("{", "[", "None", "True"))
+    assert all(each in text for each in ("data 90 3.5", "65,536 90", "uplink 0.4", "bottleneck: uplink"))
+
+
+@pytest.mark.parametrize("busy", [0.0, 999.0])
+def test_a_busy_machine_is_reported_and_recorded(p2pledger, monkeypatch, busy):
+    monkeypatch.setattr("p2pledger.lab.bench.machine.busy_cores", lambda: busy)
+    monkeypatch.setattr("p2pledger.lab.bench.finality.fresh_run", lambda *_: run("fixed:1", [1.0]))
+    for words in ("finality", "--rates", 1, "--out", "out"), ("contracts", "--count", 1):
+        assert p2pledger("bench", *words).talk.count("warning: other programs") == bool(busy)
+    assert ("other programs" in Results.open(Path("out")).note) == bool(busy)
+
+
+def test_ctrl_c_keeps_the_finished_results(p2pledger, monkeypatch):
+    def interrupted(*items):
+        yield from items
+        raise BaseExceptionGroup("", [KeyboardInterrupt()])
+
+    monkeypatch.setattr("signal.signal", lambda *_: None)  # The command would ignore SIGINT from then on.
+    monkeypatch.setattr("p2pledger.lab.bench.storage.fresh_run", lambda *_: next(runs))
+    runs = interrupted()
+    assert (p2pledger("bench", "storage", "--out", "out").code, list(Path("out").iterdir())) == (130, [])
+    runs = interrupted({"faults": [], "restart_s": 1.25})
+    done = p2pledger("bench", "storage", "--out", "out", "--json")
+    assert (done.code, done.values["code"], "1.25" in done.talk) == (130, "interrupted", True)
+    assert all(each in Path("out/report.html").read_text() for each in ("<b>partial</b>", "1.25"))
+    monkeypatch.setattr("p2pledger.lab.bench.contracts.measure", lambda _: interrupted(Projected("PAM", 1, 2, 3.75)))
+    done = p2pledger("bench", "contracts")
+    assert (done.code, "3.75" in done.talk) == (130, True)
+
+
+@pytest.mark.parametrize("name", ["finality", "capacity", "storage"])
+def test_a_network_is_copied_with_its_links(p2pledger, monkeypatch, name):
+    def first_plan(*options):
+        plans = []
+        monkeypatch.setattr(f"p2pledger.lab.bench.{name}.fresh_run", lambda _, plan, *more: plans.append(plan) or 1 / 0)
+        p2pledger("bench", name, "--network", "links.toml", *options)
+        return plans[0], Topology.parse(plans[0]["network"]).region_of("CSDC")
+
+    genesis = Consortium.make(2, seed=1, overrides={"epoch_blocks": 777, "batch_delay_ms": 9}).genesis
+    Path("genesis.bin").write_bytes(genesis.encode())
+    Path("links.toml").write_text("[regions.london]\n[regions.tokyo]\n")
+    plan, region = first_plan("--from", "genesis.bin", "--set", "batch_delay_ms=7")
+    assert (plan["validators"], region) == (2, "tokyo")
+    assert {"epoch_blocks": 777, "batch_delay_ms": 7}.items() <= plan["parameters"].items()
+    plan, region = first_plan()
+    assert (plan["validators"], region) == (4, "tokyo")
+    assert "--from cannot be used" in p2pledger("bench", name, "--from", "genesis.bin", "--engine", "poa").talk
+
+
+@pytest.mark.slow
+def test_gossip_follows_a_link_file(p2pledger):
+    Path("links.toml").write_text("[network]\nlatency_ms = 150\n")
+    options = "--load 100@20 -n 2 --seconds 0.5 --warmup 0 --runs 1 --network links.toml --json"
+    assert p2pledger("bench", "gossip", *options.split()).values["rows"][0]["p50_ms"] >= 149
+
+
+def test_the_help_leads_with_the_main_commands(p2pledger):
+    main, more = p2pledger("bench", "--help").data.split("More commands:")
+    assert ("\n  load " in main, "\n  core " in main, "\n  core " in more) == (True, False, True)
