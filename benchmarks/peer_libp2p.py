@@ -12,7 +12,6 @@ the limit counts as longer than the limit. ``closed:N`` keeps N payloads under w
     defaults    py-libp2p without optional arguments; the degrees are those of the specification (6, 4 to 12)
     tuned       py-libp2p with everything turned off or enlarged that costs time or messages, signatures included
     trio        p2pledger.gossip at its defaults, with signatures
-    asyncio     the same under asyncio, where each node has a transport thread
 
 All settings are printed. The last line is JSON. ``rows`` have size_bytes, nodes, settings, arrivals, offered_per_s,
 delivered_per_s, delivered_share, p50_ms, p99_ms (text beyond the limit) and cpu_s, or ``failed`` and the reason.
@@ -57,7 +56,7 @@ except ImportError as missing:
 
 TOPIC: Final = "payloads"
 DEFAULT_LOADS: Final = ("1000@closed", "1000@closed:16", "1000@closed:1024", "1000@fixed:10", "100000@closed")
-OURS: Final = ("trio", "asyncio")
+OURS: Final = ("trio",)
 _NUMBER_BYTES: Final = 8
 _MESH_S: Final = 3.0
 """After all know of each other's subscription: a heartbeat or more, in which the mesh is made."""
@@ -306,7 +305,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     rows = []
     for load in options.loads:
         for name in names:
-            row = anyio.run(_run, name, load, options, backend="asyncio" if name == "asyncio" else "trio")
+            row = anyio.run(_run, name, load, options, backend="trio")
             rows.append(row)
             print(json.dumps(row), flush=True)
     print(json.dumps({"software": software, "settings": settings, "rows": rows, "ratios": _ratios(rows)}))

@@ -10,12 +10,28 @@
             print(message.origin.hex(), message.data)
 
 Messages are signed by their origin, and relayed to every node that is connected directly or through others.
+Blocking code, threads and notebooks use ``start`` instead of ``listen``.
 """
 
 from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES
-from p2pledger.engine.gossip.mesh import Counters, Message
+from p2pledger.engine.gossip.mesh import Counters, Message, PeerEvent
 from p2pledger.engine.gossip.node import Node, listen
-from p2pledger.engine.gossip.subscription import Subscription
+from p2pledger.engine.gossip.subscription import PeerEvents, Subscription
 from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.services.wrappers.gossip import AsyncioNode, BlockingNode, BlockingSubscription, start
 
-__all__ = ["MAX_MESSAGE_BYTES", "CannotConnect", "Counters", "Message", "Node", "Subscription", "listen"]
+__all__ = [
+    "MAX_MESSAGE_BYTES",
+    "AsyncioNode",
+    "BlockingNode",
+    "BlockingSubscription",
+    "CannotConnect",
+    "Counters",
+    "Message",
+    "Node",
+    "PeerEvent",
+    "PeerEvents",
+    "Subscription",
+    "listen",
+    "start",
+]

@@ -17,6 +17,7 @@ import anyio
 import pytest
 
 from p2pledger import Keypair, SignerFailed, gossip
+from p2pledger.engine.gossip import streams, transport
 from p2pledger.primitives.errors import InvalidInput
 
 KEYPAIR = Keypair.from_seed(bytes(32))
@@ -141,18 +142,17 @@ async def test_peers_may_start_later_and_call_each_other():
 
 
 @on_both_loops
-async def test_messages_published_without_a_peer_are_reported_at_both_ends(caplog):
+async def test_messages_published_without_a_peer_are_reported_and_sent_later(caplog):
     async with chain(2) as (receiver, origin):
         subscription = receiver.subscribe("t")
         await origin.publish("t", b"before")
         await subscription.receive()
         origin.leave(receiver.address)
-        await origin.publish("t", b"lost")
+        await origin.publish("t", b"later")
         await until(lambda: origin.counters.unsent == 1 and not receiver.peers)
         await origin.join(receiver.address)
-        await origin.publish("t", b"after")
-        assert (await subscription.receive()).data == b"after"
-        assert receiver.counters.missing == 1
+        assert (await subscription.receive()).data == b"later"
+        assert receiver.counters.missing == origin.counters.unsent == 0
     assert "no peer is connected" in caplog.text
 
 
@@ -162,7 +162,6 @@ async def test_messages_published_without_a_peer_are_reported_at_both_ends(caplo
         ({"admit": lambda key: key != KEYPAIR.public_key}, {}, "not_admitted"),
         ({}, {"admit": lambda key: False}, "not_admitted"),
         ({"network": "other"}, {}, "wrong_network"),
-        ({"keypair": KEYPAIR}, {}, "own_key"),
     ],
 )
 @on_both_loops
@@ -342,6 +341,8 @@ async def test_bad_arguments_are_refused():
             ({"address": ("127.0.0.1", 0)}, "HOST:PORT"),
             ({"peers": [node]}, "not Node"),
             ({"keypair": bytes(32)}, "must be a Keypair"),
+            ({"discover": [node.address]}, "must be a bool"),
+            ({"slow_peers": "drop"}, "slow_peers must be"),
             ({"network": b"x"}, "network must be a str"),
             ({"peers": node.address}, "list of addresses"),
             ({"validate": validate}, "plain function"),
@@ -363,12 +364,59 @@ async def test_bad_arguments_are_refused():
 
 
 @on_both_loops
-async def test_a_node_stops_calling_itself_under_another_address(caplog):
+async def test_a_node_reports_that_it_calls_itself(caplog):
     with silent_address() as address:
         alias = address.replace("127.0.0.1", "localhost")
-    async with gossip.listen(address, peers=[alias]):
-        await until(lambda: "will not be dialled again" in caplog.text)
-    assert caplog.text.count(alias) == 1
+    async with gossip.listen(address, peers=[alias]) as node:
+        with pytest.raises(gossip.CannotConnect) as refusal:
+            await node.join(address)
+        await until(lambda: "leads to this node itself" in caplog.text)
+    assert (refusal.value.code, caplog.text.count(alias)) == ("own_key", 1)
+
+
+@on_both_loops
+async def test_workers_may_share_a_key():
+    async with gossip.listen() as hub, chain(2, keypair=KEYPAIR, peers=[hub.address]) as workers:
+        await hub.wait_for_peers(2)
+        subscriptions = [worker.subscribe("t") for worker in workers]
+        for origin, receivers in (hub, subscriptions), (workers[0], subscriptions[1:]):
+            await origin.publish("t", b"")
+            assert {(await each.receive()).origin for each in receivers} == {origin.key}
+        assert hub.peers == {KEYPAIR.public_key}
+
+
+@on_both_loops
+async def test_a_program_sees_discovered_peers_and_disconnects_one():
+    refused, calls = set(), []
+
+    def admit(key):
+        calls.append(key)
+        return key not in refused
+
+    async with (
+        gossip.listen(discover=True) as seed,
+        gossip.listen(peers=[seed.address], discover=True, admit=admit) as node,
+    ):
+        await node.wait_for_peers()
+        events = node.watch_peers()
+        async with gossip.listen(peers=[seed.address], discover=True) as other:
+            assert await take(events, 2) == [gossip.PeerEvent(seed.key, True), gossip.PeerEvent(other.key, True)]
+            refused.add(other.key)
+            calls.clear()
+            node.disconnect(other.key)
+            assert await events.receive() == gossip.PeerEvent(other.key, False)
+            await until(lambda: other.key in calls)
+            assert node.peers == {seed.key}
+
+
+async def test_a_stopping_origin_serves_peers_to_which_it_has_not_pushed(monkeypatch):
+    monkeypatch.setattr("p2pledger.engine.gossip.broadcast.FAN_OUT", 1)
+    async with chain(3) as (_, one, _), chain(3) as (_, other, _):
+        async with gossip.listen() as origin:
+            for node in one, other:
+                await origin.join(node.address)
+            await origin.publish("t", bytes(300_000))
+        assert one.counters.received == other.counters.received == 1
 
 
 @pytest.mark.slow
@@ -429,6 +477,16 @@ async def frozen_receiver(address):
                 process.kill()
 
 
+@pytest.fixture
+def small_queues(monkeypatch):
+    """A fifth of the queues and of the window."""
+    for name in "_READER_LIMIT", "_PUBLISHER_LIMIT":
+        limit = getattr(transport, name)
+        monkeypatch.setattr(transport, name, limit._replace(queue_bytes=limit.queue_bytes // 5))
+    monkeypatch.setattr(transport, "_PUSH_LIMIT_BYTES", transport._PUSH_LIMIT_BYTES // 5)
+    monkeypatch.setattr(streams, "WINDOW_BYTES", streams.WINDOW_BYTES // 5)
+
+
 async def report_of(process):
     output = b"".join([data async for data in process.stdout])
     await process.wait()
@@ -438,7 +496,7 @@ async def report_of(process):
 @pytest.mark.slow
 @pytest.mark.usefixtures("new_interpreters")
 @on_both_loops
-async def test_a_publisher_waits_for_a_node_two_hops_away():
+async def test_a_publisher_waits_for_a_node_two_hops_away(small_queues):
     async def publish():
         for _ in range(400):
             await origin.publish("t", bytes(100_000))
@@ -450,7 +508,7 @@ async def test_a_publisher_waits_for_a_node_two_hops_away():
             published = None
             while published != (published := origin.counters.published):  # noqa: ASYNC110
                 await anyio.sleep(0.3)
-            assert published < 400
+            assert 130 < published < 400
             process.send_signal(signal.SIGCONT)
         assert await report_of(process) == ["400", "0", "[]"]
         assert origin.counters.dropped_frames == middle.counters.dropped_frames == 0
@@ -458,28 +516,27 @@ async def test_a_publisher_waits_for_a_node_two_hops_away():
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("new_interpreters")
-async def test_a_frozen_peer_is_left_behind_and_its_loss_reported(caplog):
-    async with chain(2) as (origin, middle), frozen_receiver(middle.address) as process:
-        for _ in range(700):
+@pytest.mark.parametrize(("slow_peers", "count"), [("wait", 400), ("skip", 160)])
+async def test_a_frozen_peer_is_left_behind_and_fetches_what_the_window_holds(slow_peers, count, caplog, small_queues):
+    async with chain(2, slow_peers=slow_peers) as (origin, middle), frozen_receiver(middle.address) as process:
+        for _ in range(count):
             await origin.publish("t", bytes(100_000))
-        await until(lambda: middle.counters.received == 700)
-        assert middle.counters.dropped_frames > origin.counters.dropped_frames == 0
-        assert "has read nothing" in caplog.text
-        assert caplog.text.count("is full") == 1
+            await until(lambda: middle.counters.received > origin.counters.published - 20)
+        await origin.publish("t", b"end")
+        await until(lambda: middle.counters.received > count)
+        assert middle.counters.dropped_frames > 0
+        assert ("has read nothing" in caplog.text) == (slow_peers == "wait")
+        assert "is full" in caplog.text
         process.send_signal(signal.SIGCONT)
-        with anyio.fail_after(30):
-            while process.returncode is None:  # The first ones may still find the queue full.
-                await origin.publish("t", b"end" + bytes(100_000))
-                await anyio.sleep(0.3)
         _, missing, _ = await report_of(process)
-        assert 100 < int(missing) < 300, "the queue holds about 500"
+        assert int(missing) in (range(100, 170) if count > 230 else [0]), "the queue holds 100, and the window 130"
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("new_interpreters")
 async def test_frozen_peers_are_awaited_together_and_reported_at_the_end(monkeypatch, caplog):
     monkeypatch.setattr("p2pledger.engine.gossip.driver._CONFIRM_TIMEOUT_MS", 500)
-    monkeypatch.setattr("p2pledger.engine.gossip.transport._PUBLISHER_TIMEOUT_S", 1.0)
+    monkeypatch.setattr(transport, "_PUBLISHER_LIMIT", transport._PUBLISHER_LIMIT._replace(timeout_s=1.0))
     async with AsyncExitStack() as processes, gossip.listen() as node:
         for _ in range(2):
             await processes.enter_async_context(frozen_receiver(node.address))

@@ -298,8 +298,6 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "p2pledger.engine.gossip.driver": {"Driver.listening": "on_listening", "Driver.stopped": "on_stopped"},
     "p2pledger.engine.gossip.duplicates": {
         "DuplicateFilter.keep": "store_run",
-        "DuplicateFilter.missing": "missing_count",
-        "ReceivedSequences.gaps": "gap_count",
         "ReceivedSequences.missing": "missing_count",
     },
     "p2pledger.engine.gossip.envelope": {"Envelope.keeping": "redact_except"},

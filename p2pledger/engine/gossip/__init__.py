@@ -2,7 +2,13 @@
 
 envelope.py     the signed format of messages
 duplicates.py   the sequence numbers that have arrived from each origin
+control.py      all other messages between nodes
 links.py        a relay, connected to the events and effects of sessions
+streams.py      the messages that exist of each origin, and a window of recent ones
+fetching.py     the peer from which each origin's messages come
+broadcast.py    the peers to which they go
+dialling.py     the links that the application has asked for
+membership.py   the links that discovery finds
 mesh.py         the protocol of one node; it and the files above do no I/O
 transport.py    sockets and backpressure, in Trio
 loops.py        calls between the transport and the caller's event loop

@@ -10,10 +10,12 @@ from math import inf
 from typing import Final, TypeVar
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.gossip.dialling import Address, DialTarget
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
 from p2pledger.engine.gossip.envelope import RUN_ID_BYTES
+from p2pledger.engine.gossip.links import KEY_BYTES
 from p2pledger.engine.gossip.loops import current_loop
-from p2pledger.engine.gossip.mesh import Mesh, Message
+from p2pledger.engine.gossip.mesh import Mesh, Message, PeerEvent
 from p2pledger.engine.gossip.subscription import Inbox, Signal
 from p2pledger.engine.gossip.transport import LOG, Transport
 from p2pledger.engine.network.effects import OBSERVER, Effect, Event, TimerFired
@@ -29,7 +31,7 @@ _CONFIRM_TIMEOUT_MS: Final = 10_000
 
 
 class Driver:
-    """Holds the state of a gossip ``Node``, and handles the calls of its transport (the interface ``Program``)."""
+    """Holds the state of a gossip ``Node``, and handles the calls of its transport (``TransportCallbacks``)."""
 
     def __init__(
         self,
@@ -37,16 +39,24 @@ class Driver:
         keypair: Keypair,
         admit: Callable[[bytes], bool] | None,
         validate: Callable[[Message], bool] | None,
+        *,
+        peers: Sequence[Address],
+        discover: bool,
+        waits: bool,
     ) -> None:
-        network_hash = tagged_hash(GOSSIP_NETWORK_TAG, network.encode())
+        network_hash, run_id = tagged_hash(GOSSIP_NETWORK_TAG, network.encode()), os.urandom(RUN_ID_BYTES)
+        identity = LocalIdentity(network_hash, keypair, OBSERVER, run_id.hex(), shares_keys=True)
+        self._first_peers = peers
+        self._discovers = discover
         guarded = None if validate is None else partial(self._run_callback, "validate", validate)
         self._admit = admit
         self._last_warning_s: dict[str, float] = {}
         self._confirming_since_ms: int | None = None
-        self.mesh = Mesh(network_hash, keypair, os.urandom(RUN_ID_BYTES), validate=guarded, warn=self._warn)
+        self.mesh = Mesh(network_hash, keypair, run_id, validate=guarded, warn=self._warn, now_ms=_now_ms())
         self.loop = current_loop()
-        self.transport = Transport(LocalIdentity(network_hash, keypair, OBSERVER, ""), self, self.loop)
-        self.inboxes: dict[str, list[Inbox]] = {}
+        self.transport = Transport(identity, self, self.loop, waits=waits)
+        self.inboxes: dict[str, list[Inbox[Message]]] = {}
+        self.peer_inboxes: list[Inbox[PeerEvent]] = []
         self.changed = Signal()
         self.port = 0
         self.is_open = True
@@ -58,6 +68,12 @@ class Driver:
             hint = "Use it inside of its async with block"
             raise self.failure or InvalidInput("this node is closed", hint=hint, code="closed")
 
+    def check_loop(self) -> None:
+        """Raise InvalidInput ``wrong_loop`` unless the caller runs on the node's loop, or the node has stopped."""
+        if not self.loop.is_current() and not self.has_stopped:
+            hint = "A node from gossip.start works in any thread, and on any asyncio loop"
+            raise InvalidInput("this node belongs to another event loop", hint=hint, code="wrong_loop")
+
     async def wait_until(self, condition: Callable[[], object]) -> None:
         """Wait for a condition on the node's state. Raises if the node closes first."""
         while not condition():
@@ -67,9 +83,12 @@ class Driver:
     def wake_transport(self) -> None:
         self.loop.notify(self.transport.wake)
 
-    def leave(self, address: tuple[str, int]) -> None:
+    def end_links(self, end: Callable[[], None]) -> None:
+        """Send the queued messages, and then call a function that disconnects peers."""
+        self.check_loop()
         self.mesh.sign_and_send(_now_ms(), _wall_ms())
-        self.mesh.leave(address)
+        end()
+        self._report_peers()
         self.wake_transport()
 
     async def finish(self) -> None:
@@ -81,8 +100,12 @@ class Driver:
 
     # The transport calls the following methods.
 
-    def on_listening(self, port: int) -> None:
-        self.port = port
+    def on_listening(self, address: Address) -> None:
+        others, self.port = [each for each in self._first_peers if each != address], address[1]
+        if self._discovers:
+            self.mesh.discover(address, others)
+        else:
+            self.mesh.fixed.targets.update({each: DialTarget() for each in others})
         self.changed.wake()
 
     def admits(self, key: bytes) -> bool:
@@ -93,10 +116,10 @@ class Driver:
             return []
         now_ms, missed = _now_ms(), 0
         if isinstance(events[0], TimerFired):
-            self.mesh.heartbeat(now_ms)
+            self.mesh.tick(now_ms)
         for message in self.mesh.handle(events, now_ms, _wall_ms()):
             for inbox in self.inboxes.get(message.topic, ()):
-                missed += inbox.put(message)
+                missed += inbox.put(message, len(message.data))
         if missed:
             self.mesh.counters.missed += missed
             self._warn("missed", f"a slow subscriber has missed messages ({self.mesh.counters.missed} so far)")
@@ -107,10 +130,12 @@ class Driver:
         self.mesh.sign_and_send(now_ms, _wall_ms())
         if is_last:
             self._confirming_since_ms = now_ms
-            self.mesh.targets.clear()
-            for key in self.mesh.links.sessions:
-                self.mesh.links.ping(key)
+            self.mesh.stop(now_ms)
         return self._collect_effects(now_ms)
+
+    def on_queue_recovered(self, link: bytes) -> list[Effect]:
+        self.mesh.broadcast.synchronise(link, _now_ms())
+        return self._collect_effects(_now_ms())
 
     def on_stopped(self, error: Exception | None) -> None:
         if self.has_stopped:
@@ -118,19 +143,29 @@ class Driver:
         if error is not None:
             self.failure = _to_node_error(error)
         self.is_open, self.has_stopped = False, True
-        self.mesh.discard_queue("the node was stopped")
+        self.mesh.discard_queue()
         for inboxes in self.inboxes.values():
             for inbox in inboxes:
                 inbox.close(self.failure)
+        for peer_inbox in self.peer_inboxes:
+            peer_inbox.close(self.failure)
         self.changed.wake()
+
+    def _report_peers(self) -> None:
+        for event in self.mesh.peer_events:
+            for inbox in self.peer_inboxes:
+                inbox.put(event, 0)
+        self.mesh.peer_events.clear()
 
     def _collect_effects(self, now_ms: int) -> list[Effect]:
         self.changed.wake()
+        self._report_peers()
         links, since_ms = self.mesh.links, self._confirming_since_ms
         if since_ms is not None:
             deadline_ms = min(max(since_ms, links.last_progress_ms) + _CONFIRM_TIMEOUT_MS, since_ms + MAX_AGE_MS)
             if not links.unanswered_pings or now_ms > deadline_ms:
-                for key in links.unanswered_pings:
+                for link in links.unanswered_pings:
+                    key = link[:KEY_BYTES]
                     self._warn("", f"peer {key.hex()} has not confirmed the last messages, and may have lost some")
                 links.unanswered_pings.clear()
                 self._confirming_since_ms = None

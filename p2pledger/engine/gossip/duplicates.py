@@ -12,6 +12,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_right
 from collections import OrderedDict
+from collections.abc import Iterator
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
@@ -33,22 +34,43 @@ MIN_GAPS: Final = 512
 class ReceivedSequences:
     """The sequence numbers that have arrived from one run of one origin."""
 
-    __slots__ = ("_bounds", "_count", "newest_ms")
+    __slots__ = ("_bounds", "count", "newest_ms")
 
     def __init__(self) -> None:
         self._bounds = array("Q")
         """The start and the exclusive end of each range, ascending."""
-        self._count = 0
+        self.count = 0
         self.newest_ms = 0
 
     @property
     def missing_count(self) -> int:
         """How many numbers between the lowest and the highest have not arrived."""
-        return self._bounds[-1] - self._bounds[0] - self._count if self._bounds else 0
+        return self.end - self.start - self.count
+
+    @property
+    def start(self) -> int:
+        return self._bounds[0] if self._bounds else 0
+
+    @property
+    def end(self) -> int:
+        return self._bounds[-1] if self._bounds else 0
 
     @property
     def gap_count(self) -> int:
         return len(self._bounds) // 2 - 1
+
+    def first_missing(self, start: int) -> int:
+        """Return the lowest number from ``start`` on that has not arrived."""
+        at = bisect_right(self._bounds, start)
+        return self._bounds[at] if at % 2 else start
+
+    def gaps(self, start: int, end: int) -> Iterator[tuple[int, int]]:
+        """Yield the ranges between ``start`` and ``end`` that have not arrived."""
+        while (start := self.first_missing(start)) < end:
+            at = bisect_right(self._bounds, start)
+            gap_end = min(self._bounds[at], end) if at < len(self._bounds) else end
+            yield start, gap_end
+            start = gap_end
 
     def add(self, number: int) -> bool:
         """Record a number, and return whether it is new."""
@@ -64,7 +86,7 @@ class ReceivedSequences:
                 del bounds[at + 1 : at + 3]
             if at and bounds[at - 1] == number:
                 del bounds[at - 1 : at + 1]
-        self._count += 1
+        self.count += 1
         return True
 
     def limit_gaps(self, count: int) -> None:
@@ -80,26 +102,24 @@ class DuplicateFilter:
         self._fragmented_runs: OrderedDict[ReceivedSequences, None] = OrderedDict()
         self._newest_evicted_ms = -1
         """The newest time of any forgotten run. Its envelopes stay expired even if the clock is set back."""
-        self._evicted_missing_count = 0
 
-    @property
-    def missing_count(self) -> int:
-        return self._evicted_missing_count + sum(run.missing_count for run in self._runs.values())
+    def get(self, stream_id: bytes) -> ReceivedSequences | None:
+        return self._runs.get(stream_id)
 
-    def is_expired(self, envelope: Envelope, wall_ms: int) -> bool:
-        return abs(envelope.time_ms - wall_ms) > MAX_AGE_MS or envelope.time_ms <= self._newest_evicted_ms
+    def is_expired(self, envelope: Envelope, wall_ms: int, backlog_ms: int = 0) -> bool:
+        """``backlog_ms`` is the time that the envelope may have waited in a queue for this node."""
+        is_recent = -MAX_AGE_MS <= wall_ms - envelope.time_ms <= MAX_AGE_MS + backlog_ms
+        return not is_recent or envelope.time_ms <= self._newest_evicted_ms
 
-    def find(self, envelope: Envelope, wall_ms: int) -> ReceivedSequences | None:
-        """Return the envelope's run, or None if there is no room for it. A new run is stored only by ``store_run``."""
-        run = self._runs.get(envelope.origin + envelope.run_id)
-        if run is None and len(self._runs) >= MAX_RUNS:
+    def make_room(self, envelope: Envelope, wall_ms: int) -> bool:
+        """Return whether ``store_run`` has room for the envelope's run."""
+        if len(self._runs) >= MAX_RUNS and envelope.origin + envelope.run_id not in self._runs:
             oldest = next(iter(self._runs.values()))
             if oldest.newest_ms >= wall_ms - MAX_AGE_MS:
-                return None
+                return False
             self._runs.popitem(last=False)
             self._newest_evicted_ms = max(self._newest_evicted_ms, oldest.newest_ms)
-            self._evicted_missing_count += oldest.missing_count
-        return ReceivedSequences() if run is None else run
+        return True
 
     def store_run(self, envelope: Envelope, run: ReceivedSequences) -> None:
         """Store the run of an envelope whose numbers have been added, and apply the limits on gaps."""

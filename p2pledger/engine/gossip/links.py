@@ -1,35 +1,77 @@
-"""Connects a relay, which knows its neighbours by key, to the events and effects of numbered sessions. No I/O."""
+"""Connects a relay and the gossip protocol to the events and effects of numbered sessions. No I/O.
+
+A *link* is identified by its peer's key, followed by the name in its handshake. A gossip node's name is its ``run_id``,
+so workers that share a key have links of their own.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from typing import Final
+from collections.abc import Iterable
+from hashlib import sha256
+from typing import Final, TypeVar
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.gossip.control import CONTROL_TYPES
 from p2pledger.engine.network.effects import Disconnect, Effect, Event, Received, Send, SessionClosed, SessionOpened
-from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Relay
-from p2pledger.primitives.chain.messages import Ping, Pong, decode_message
+from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay
+from p2pledger.primitives.chain.messages import (
+    HavePayloads,
+    MeshLink,
+    Message,
+    Payload,
+    PayloadHead,
+    Piece,
+    Ping,
+    Pong,
+    WantPayload,
+    decode_message,
+)
 from p2pledger.primitives.errors import PeerFault
 
+_T = TypeVar("_T")
+KEY_BYTES: Final = 32
+TICK_MS: Final = 100
+_TYPES: Final = CONTROL_TYPES | {
+    kind.type: kind for kind in (Ping, Pong, Payload, PayloadHead, Piece, HavePayloads, WantPayload, MeshLink)
+}
 _KEEPALIVE_PONG: Final = Pong(1)
 """An unsolicited pong. It tells a neighbour that awaits the answer to its ping that this node is slow, not frozen."""
+
+
+def link_id(key: bytes, name: str) -> bytes:
+    return key + name.encode()
+
+
+def is_legacy(link: bytes) -> bool:
+    """Return whether the peer runs release 0.4.0."""
+    return len(link) == KEY_BYTES
 
 
 class Links:
     """Connects a relay to its sessions. Call ``take_effects`` after each call on this object or on the relay."""
 
-    def __init__(self, relay: Relay) -> None:
+    def __init__(self, relay: Relay, seed: bytes = b"") -> None:
         self.relay = relay
         self.sessions: dict[bytes, int] = {}
-        """The session of each neighbour's key."""
+        """The session of each link."""
         self.unanswered_pings: Counter[bytes] = Counter()
-        """The number of unanswered pings for each neighbour's key."""
+        """The number of unanswered pings for each link."""
         self.last_progress_ms = 0
         """The last time that a neighbour with an unanswered ping reported that it is still reading."""
         self.faults: list[PeerFault] = []
         """The faults that ended sessions. The owner empties the list."""
         self.unconfirmed_peers: list[bytes] = []
         """The neighbours that were sent payloads, and left without answering a ping. The owner empties the list."""
+        self.control: list[tuple[bytes, Message]] = []
+        """The control messages that have arrived, with their links. The owner empties the list."""
+        self.closed: list[bytes] = []
+        """The links that have ended. The owner empties the list."""
+        self.silent_ticks: dict[bytes, int] = {}
+        """For each link, the ticks since its last frame."""
+        self._random = int.from_bytes(sha256(seed).digest()[:8], "big")
+        self._pongs: list[Effect] = []
+        """They are sent last, after any request that the frames before their pings have caused."""
         self._sessions_sent_to: set[int] = set()
         self._keys: dict[int, bytes] = {}
         self._last_keepalive_ms: dict[int, int] = {}
@@ -44,11 +86,30 @@ class Links:
                 except PeerFault as fault:
                     self.disconnect_for_fault(self._keys[number], fault)
             case SessionOpened(number, identity, is_dialled):
-                self.sessions[identity.node_key], self._keys[number] = number, identity.node_key
-                self.relay.on_connect(identity.node_key, is_dialled=is_dialled)
+                key = link_id(identity.node_key, identity.name)
+                self.sessions[key], self._keys[number], self.silent_ticks[key] = number, key, 0
+                self.relay.on_connect(key, is_dialled=is_dialled)
             case SessionClosed(number):
                 self._remove_session(number)
         return []
+
+    def tick(self) -> None:
+        self.silent_ticks = {link: ticks + 1 for link, ticks in self.silent_ticks.items()}
+
+    def send(self, link: bytes, message: Message) -> None:
+        self.relay.out.append(Outgoing(link, message, False))
+
+    def push(self, link: bytes, frames: Iterable[Message]) -> None:
+        """Send the frames of a payload. A full queue drops them."""
+        self.relay.out += [Outgoing(link, frame, True) for frame in frames]
+
+    def random_below(self, limit: int) -> int:
+        """Return a pseudorandom number, which depends only on the seed. The generator is Knuth's for MMIX."""
+        self._random = (self._random * 6364136223846793005 + 1442695040888963407) % 2**64
+        return self._random * limit >> 64
+
+    def shuffle(self, items: Iterable[_T]) -> list[_T]:
+        return sorted(items, key=lambda _: self.random_below(2**30))
 
     def ping(self, key: bytes) -> None:
         """Ask a neighbour to confirm that it has handled everything sent to it so far."""
@@ -67,13 +128,16 @@ class Links:
             self._remove_session(number)
 
     def take_effects(self) -> list[Effect]:
-        effects, self._effects = self._effects + self._relay_effects(), []
+        effects, self._effects, self._pongs = self._effects + self._relay_effects() + self._pongs, [], []
         return effects
 
     def _receive(self, number: int, payload: bytes, now_ms: int) -> list[Delivery]:
-        key, message = self._keys[number], decode_message(payload)
-        if isinstance(message, Ping):
-            self._effects.append(Send(number, Pong(message.sent_ms).encode()))
+        key, message = self._keys[number], decode_message(payload, _TYPES)
+        self.silent_ticks[key] = 0
+        if message.type in CONTROL_TYPES:
+            self.control.append((key, message))
+        elif isinstance(message, Ping):
+            self._pongs.append(Send(number, Pong(message.sent_ms).encode()))
         elif not isinstance(message, Pong):
             if now_ms >= self._last_keepalive_ms.setdefault(number, now_ms) + HEARTBEAT_MS:
                 self._last_keepalive_ms[number] = now_ms
@@ -88,7 +152,8 @@ class Links:
     def _remove_session(self, number: int) -> None:
         key = self._keys.pop(number, None)
         if key is not None:
-            del self.sessions[key]
+            del self.sessions[key], self.silent_ticks[key]
+            self.closed.append(key)
             self._last_keepalive_ms.pop(number, None)
             if self.unanswered_pings.pop(key, 0) and number in self._sessions_sent_to:
                 self.unconfirmed_peers.append(key)

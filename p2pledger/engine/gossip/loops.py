@@ -26,6 +26,16 @@ _T = TypeVar("_T")
 class TrioLoop:
     """The event loop of a Trio application."""
 
+    def __init__(self) -> None:
+        self._token = trio.lowlevel.current_trio_token()
+
+    def is_current(self) -> bool:
+        """Return whether the caller runs on this loop."""
+        try:
+            return trio.lowlevel.current_trio_token() is self._token
+        except RuntimeError:
+            return False
+
     @asynccontextmanager
     async def run_transport(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
         """Run the transport during the block, and cancel it at the end."""
@@ -57,6 +67,12 @@ class AsyncioLoop:
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._context = copy_context()
+
+    def is_current(self) -> bool:
+        try:
+            return asyncio.get_running_loop() is self._loop
+        except RuntimeError:
+            return False
 
     @asynccontextmanager
     async def run_transport(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:

@@ -8,29 +8,29 @@ Each envelope is one payload of the relay. A receiver checks it in this order:
     sequence numbers        messages that have arrived before are removed (``duplicates.py``)
     ``validate``            messages that the application rejects are removed
 
-The remaining messages are delivered, and pushed to every neighbour that the origin has not served itself. In a full
-mesh a message therefore crosses each of the origin's sessions once, and no other. The relay's announcements repair a
-push that was lost.
-
-The application chooses the topology, so all sessions carry pushes and the relay neither builds a mesh nor keeps scores.
-Large payloads are pushed too, because a push can wait for a slow neighbour (``transport.py``) and a fetch cannot.
+The remaining messages are delivered and passed on (``broadcast.py``). Peers of release 0.4.0 get them from the relay,
+which pushes to all of them that the origin has not served, and repairs losses by its announcements.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from array import array
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.gossip.duplicates import MAX_RUNS, DuplicateFilter
+from p2pledger.engine.gossip.broadcast import Broadcast
+from p2pledger.engine.gossip.dialling import Address, FixedLinks
+from p2pledger.engine.gossip.duplicates import MAX_RUNS, MIN_GAPS, DuplicateFilter
 from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_RECIPIENTS, Envelope
-from p2pledger.engine.gossip.links import Links
+from p2pledger.engine.gossip.links import KEY_BYTES, Links, is_legacy, link_id
+from p2pledger.engine.gossip.membership import Membership
+from p2pledger.engine.gossip.streams import OVERHEAD_BYTES, WINDOW_MS, StoredEnvelope, Streams
 from p2pledger.engine.network.effects import Dial, DialFailed, Effect, Event, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Relay
-from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 
@@ -40,9 +40,8 @@ _ENTRY_BYTES: Final = 8
 """The approximate encoding overhead of one message."""
 _RELAY_TIMEOUT_MS: Final = 10_000
 """How long a neighbour may take for a payload. Backpressure can delay an honest one by seconds."""
-_BACKOFF_MS: Final = Backoff(100, 3_000)
-_FAILURES_BEFORE_WARNING: Final = 4
-"""The number of consecutive failed dials before a warning. Nodes that start together need a few attempts."""
+_BACKLOG_PAUSE_MS: Final = 15_000
+"""Envelopes that follow each other on a link within this time count as one backlog."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,15 +80,12 @@ class Counters:
     callback_errors: int = 0
 
 
-@dataclass(slots=True)
-class DialTarget:
-    """An address to which the node stays connected. ``failure`` is the error code if the last dial attempt failed."""
+@dataclass(frozen=True, slots=True)
+class PeerEvent:
+    """A direct peer has connected or disconnected. Workers that share a ``key`` cause an event each."""
 
-    key: bytes = b""
-    failure: str = ""
-    failures: int = 0
-    is_dialling: bool = False
-    due_ms: int = 0
+    key: bytes
+    is_connected: bool
 
 
 class Mesh:
@@ -107,6 +103,7 @@ class Mesh:
         *,
         validate: Callable[[Message], bool] | None,
         warn: Callable[[str, str], None],
+        now_ms: int = 0,
     ) -> None:
         self._network = network
         self._keypair = keypair
@@ -118,12 +115,30 @@ class Mesh:
             keypair.public_key, relays=False, patience_ms=_RELAY_TIMEOUT_MS, shuns=False, max_incomplete_bytes=inf
         )
         self._queue: list[tuple[str, bytes]] = []
-        self._next_sequence = 0
+        self._heartbeat_ms = now_ms
+        self._backlogs: dict[bytes, tuple[int, int]] = {}
+        """For each link, the newest time of its envelopes, and when the last one arrived."""
+        self._legacy_links: list[bytes] = []
         self.queued_bytes = 0
-        self.links = Links(self._relay)
+        self.links = Links(self._relay, keypair.public_key + run_id)
         self.duplicate_filter = DuplicateFilter()
-        self.targets: dict[tuple[str, int], DialTarget] = {}
+        self.streams = Streams(keypair.public_key + run_id, self.duplicate_filter, now_ms)
+        self.broadcast = Broadcast(self.links, self.streams, warn, now_ms)
+        self.fixed = FixedLinks(self.links, link_id(keypair.public_key, run_id.hex()), warn)
+        self.membership: Membership | None = None
+        self.peers: set[bytes] = set()
+        """The links that are ready for messages."""
+        self.peer_events: list[PeerEvent] = []
+        """The changes of ``peers``. The owner empties the list."""
         self.counters = Counters()
+
+    def discover(self, address: Address, seeds: Iterable[Address]) -> None:
+        """Start to find peers, and to let them find this node at its listening address."""
+        self.membership = Membership(self.links, address, seeds, self.fixed.includes, self._warn)
+
+    def copy_counters(self) -> Counters:
+        unsent = self.counters.unsent - self.broadcast.sent_late
+        return replace(self.counters, missing=self.streams.missing_count, unsent=unsent)
 
     def publish(self, topic: str, data: bytes) -> None:
         """Queue a message within the limits of ``envelope.py``."""
@@ -132,27 +147,31 @@ class Mesh:
         self.counters.published += 1
 
     def sign_and_send(self, now_ms: int, wall_ms: int) -> None:
-        """Sign the queued messages, and send them to all neighbours."""
-        if not self.links.sessions:
-            self.discard_queue("no peer is connected")
+        """Sign and send the queued messages. Without a peer they wait in the window."""
         if not self._queue:
             return
-        origin = self._keypair.public_key
-        recipients = tuple([key[:KEY_PREFIX_BYTES] for key in self.links.sessions][:MAX_RECIPIENTS])
+        own, receivers = self.streams.own, self._legacy_links + self.broadcast.choose_recipients()
+        recipients = tuple(link[:KEY_PREFIX_BYTES] for link in receivers[:MAX_RECIPIENTS])
+        if not own.end:
+            own.start_ms = now_ms
         for entries in _split_into_envelopes(self._queue):
-            envelope = Envelope(origin, self._run_id, self._next_sequence, wall_ms, recipients, entries)
-            signature = self._keypair.sign(envelope.signed_bytes(self._network))
-            self._relay.publish(0, replace(envelope, signature=signature).encode(), now_ms)
-            self._next_sequence += len(entries)
+            envelope = Envelope(self._keypair.public_key, self._run_id, own.end, wall_ms, recipients, entries)
+            data = replace(envelope, signature=self._keypair.sign(envelope.signed_bytes(self._network))).encode()
+            own.end, own.end_ms = own.end + len(entries), now_ms
+            stored = self._to_stored(self._relay.publish(0, data, now_ms), data, range(envelope.first, own.end), now_ms)
+            stored.is_unsent = not receivers
+            self.broadcast.spread(own, stored, b"", ())
+        if not receivers:
+            self.counters.unsent += len(self._queue)
+            self._warn("alone", f"no peer is connected, so published messages wait for up to {WINDOW_MS // 1_000} s")
         self._queue, self.queued_bytes = [], 0
 
-    def discard_queue(self, why: str) -> None:
-        """Drop the queued messages. Their numbers stay used, so that receivers notice the gap."""
-        if self._queue:
-            self._next_sequence += len(self._queue)
-            self.counters.unsent += len(self._queue)
-            self._queue, self.queued_bytes = [], 0
-            self._warn("unsent", f"messages were not sent, because {why} ({self.counters.unsent} so far)")
+    def discard_queue(self) -> None:
+        """Drop the queued messages of a node that has stopped, and report all that it has never sent."""
+        self.counters.unsent += len(self._queue)
+        self._queue, self.queued_bytes = [], 0
+        if unsent := self.counters.unsent - self.broadcast.sent_late:
+            self._warn("", f"the node has stopped, and {unsent} of its messages were not sent")
 
     def handle(self, events: Sequence[Event], now_ms: int, wall_ms: int) -> list[Message]:
         """Apply events of the transport, and return the messages to deliver."""
@@ -164,11 +183,12 @@ class Mesh:
                 except PeerFault as fault:
                     self._disconnect_sender(delivery, fault)
             if isinstance(event, SessionOpened):
-                self.links.ping(event.identity.node_key)  # The answer shows that the other end is ready too.
-                if event.called is not None:
-                    self._on_connected(event.called, event.identity.node_key, now_ms)
+                self._on_opened(event, now_ms)
             elif isinstance(event, DialFailed):
-                self._on_dial_failed(event, now_ms)
+                self.fixed.on_dial_failed(event, now_ms)
+                if self.membership is not None:
+                    self.membership.on_dial_failed(event, now_ms)
+            self._forget_closed()
         messages: list[Message] = []
         for (delivery, envelope), is_valid in zip(opened, self._verify([each for _, each in opened]), strict=True):
             if is_valid:
@@ -177,32 +197,104 @@ class Mesh:
                 self._disconnect_sender(
                     delivery, PeerFault("the signature of a gossip envelope is not valid", code="bad_signature")
                 )
+        self._handle_control(now_ms)  # It comes last, because an offer or answer refers to the envelopes before it.
         while self.links.faults:
             self.counters.peer_faults += 1
             self._warn("peer_faults", f"a peer was disconnected: {self.links.faults.pop()}")
         while self.links.unconfirmed_peers:
-            key = self.links.unconfirmed_peers.pop().hex()
-            self._warn("unconfirmed", f"peer {key} disconnected before confirming its messages, and may have lost some")
+            link = self.links.unconfirmed_peers.pop()
+            if self.broadcast.is_stopping or is_legacy(link):
+                what = f"peer {link[:KEY_BYTES].hex()} disconnected before confirming its messages"
+                self._warn("unconfirmed", f"{what}, and may have lost some")
         self.counters.received += len(messages)
         return messages
 
-    def heartbeat(self, now_ms: int) -> None:
-        """Run the relay's periodic work. Call this every ``HEARTBEAT_MS``."""
-        self._relay.heartbeat(now_ms)
+    def tick(self, now_ms: int) -> None:
+        """Run the periodic work. Call this every ``TICK_MS``."""
+        self.links.tick()
+        self.broadcast.tick(now_ms)
+        if now_ms >= self._heartbeat_ms + HEARTBEAT_MS:
+            self._heartbeat_ms = now_ms
+            self._relay.heartbeat(now_ms)
 
-    def leave(self, address: tuple[str, int]) -> None:
+    def leave(self, address: Address) -> None:
         """Stop dialling an address, and end the session with its node."""
-        if (target := self.targets.pop(address, None)) is not None:
-            self.links.disconnect(target.key, "stopped", "this node has dropped the connection to the peer")
+        if (target := self.fixed.targets.pop(address, None)) is not None:
+            self._disconnect(target.link)
+        elif self.membership is not None and (seed := self.membership.seeds.pop(address, None)) is not None:
+            self._disconnect(seed.link)
+
+    def disconnect(self, key: bytes) -> None:
+        """End all sessions with a key."""
+        for link in [each for each in self.links.sessions if each[:KEY_BYTES] == key]:
+            self._disconnect(link)
+
+    def stop(self, now_ms: int) -> None:
+        """Stop dialling, and ask all peers to confirm their messages."""
+        self.fixed.targets.clear()
+        self.membership = None
+        self.broadcast.stop(now_ms)
+        for link in self._legacy_links:
+            self.links.ping(link)
 
     def take_effects(self, now_ms: int) -> list[Effect]:
         """Return the frames to send, the sessions to end, and the addresses that are due to be dialled."""
-        effects = self.links.take_effects()
-        for address, target in self.targets.items():
-            if target.key not in self.links.sessions and not target.is_dialling and target.due_ms <= now_ms:
-                target.is_dialling = True
-                effects.append(Dial(*address))
-        return effects
+        self.broadcast.flush(now_ms)
+        addresses = self.fixed.poll(now_ms) + ([] if self.membership is None else self.membership.poll(now_ms))
+        return [*self.links.take_effects(), *(Dial(*address) for address in dict.fromkeys(addresses))]
+
+    def _on_opened(self, event: SessionOpened, now_ms: int) -> None:
+        link = link_id(event.identity.node_key, event.identity.name)
+        if event.called is not None:
+            is_discovered = self.membership is not None and self.membership.on_dialled(event.called, link)
+            if not self.fixed.on_dialled(event.called, link, now_ms) and not is_discovered:
+                self._disconnect(link)
+                return
+        if is_legacy(link):
+            self._legacy_links.append(link)
+            self._add_peer(link)
+        else:
+            neighbour = self._relay.neighbours[link]
+            neighbour.is_linked = neighbour.gets_announcements = False
+            self.broadcast.on_opened(link, now_ms)
+        if self.membership is not None:
+            self.membership.on_opened(link, event)
+        self.links.ping(link)  # The answer shows that the other end is ready too.
+
+    def _handle_control(self, now_ms: int) -> None:
+        received, self.links.control = self.links.control, []
+        for link, message in received:
+            if link in self.links.sessions:
+                try:
+                    self.broadcast.receive(link, message, now_ms)
+                    self._add_peer(link)
+                    if self.membership is not None:
+                        self.membership.receive(link, message, now_ms)
+                except PeerFault as fault:
+                    self.links.disconnect_for_fault(link, fault)
+                self._forget_closed()
+
+    def _add_peer(self, link: bytes) -> None:
+        if link not in self.peers:
+            self.peers.add(link)
+            self.peer_events.append(PeerEvent(link[:KEY_BYTES], True))
+
+    def _disconnect(self, link: bytes) -> None:
+        self.links.disconnect(link, "stopped", "this node has dropped the connection to the peer")
+        self._forget_closed()
+
+    def _forget_closed(self) -> None:
+        while self.links.closed:
+            link = self.links.closed.pop()
+            self._backlogs.pop(link, None)
+            self.broadcast.on_closed(link)
+            if self.membership is not None:
+                self.membership.on_closed(link)
+            if link in self._legacy_links:
+                self._legacy_links.remove(link)
+            if link in self.peers:
+                self.peers.remove(link)
+                self.peer_events.append(PeerEvent(link[:KEY_BYTES], False))
 
     def _verify(self, envelopes: list[Envelope]) -> bytes:
         """Return one flag for each signature."""
@@ -214,18 +306,40 @@ class Mesh:
 
     def _accept(self, delivery: Delivery, envelope: Envelope, now_ms: int, wall_ms: int) -> list[Message]:
         """Relay and return the messages of a verified envelope that are new and valid."""
-        messages = self._select_new_valid(envelope, wall_ms)
+        messages = self._select_new_valid(delivery.source, envelope, now_ms, wall_ms)
+        identifier, data = delivery.id, delivery.data
         if messages and len(messages) == sum(not isinstance(entry, bytes) for entry in envelope.entries):
             served = {envelope.origin[:KEY_PREFIX_BYTES], *envelope.recipients}
-            self._relay.push(delivery, [key for key in self.links.sessions if key[:KEY_PREFIX_BYTES] not in served])
+            self._relay.push(delivery, [link for link in self._legacy_links if link[:KEY_PREFIX_BYTES] not in served])
         else:
             self._relay.reject(delivery)
-            if messages:
-                rest = envelope.redact_except({message.sequence - envelope.first for message in messages})
-                self._relay.publish(0, rest.encode(), now_ms)
+            if not messages:
+                return []
+            data = envelope.redact_except({message.sequence - envelope.first for message in messages}).encode()
+            identifier = self._relay.publish(0, data, now_ms)
+        numbers: Sequence[int] = range(messages[0].sequence, messages[-1].sequence + 1)
+        if len(numbers) > len(messages):
+            numbers = array("Q", (message.sequence for message in messages))
+        stream = self.streams.by_id[envelope.origin + envelope.run_id]
+        stored = self._to_stored(identifier, data, numbers, now_ms)
+        self.broadcast.spread(stream, stored, delivery.source, envelope.recipients)
         return messages
 
-    def _select_new_valid(self, envelope: Envelope, wall_ms: int) -> list[Message]:
+    def _to_stored(self, identifier: bytes, data: bytes, numbers: Sequence[int], now_ms: int) -> StoredEnvelope:
+        frames = self._relay.frames_of(identifier)
+        return StoredEnvelope(numbers, numbers[-1] + 1, frames, len(data) + OVERHEAD_BYTES, now_ms)
+
+    def _is_expired(self, link: bytes, envelope: Envelope, now_ms: int, wall_ms: int) -> bool:
+        """A slow node may need minutes for a peer's queue, so a backlog's age is judged from its newest envelope."""
+        newest_ms, arrived_ms = self._backlogs.get(link, (0, -inf))
+        backlog_ms = max(wall_ms - newest_ms, 0) if now_ms - arrived_ms < _BACKLOG_PAUSE_MS else 0
+        if self.duplicate_filter.is_expired(envelope, wall_ms, backlog_ms):
+            return True
+        if link in self.links.sessions:
+            self._backlogs[link] = max(newest_ms, envelope.time_ms), now_ms
+        return False
+
+    def _select_new_valid(self, link: bytes, envelope: Envelope, now_ms: int, wall_ms: int) -> list[Message]:
         origin, run_id, counters = envelope.origin, envelope.run_id, self.counters
         if run_id == self._run_id and origin == self._keypair.public_key:
             return []
@@ -234,52 +348,33 @@ class Mesh:
             for sequence, entry in enumerate(envelope.entries, envelope.first)
             if not isinstance(entry, bytes)
         ]
-        if self.duplicate_filter.is_expired(envelope, wall_ms):
+        if not present:
+            return []
+        if self._is_expired(link, envelope, now_ms, wall_ms):
             counters.expired += len(present)
             offset_s = abs(envelope.time_ms - wall_ms) // 1_000
             self._warn("expired", f"messages of {origin.hex()} were dropped: their time is {offset_s} s off this clock")
             return []
-        run = self.duplicate_filter.find(envelope, wall_ms)
-        if run is None:
+        if not self.duplicate_filter.make_room(envelope, wall_ms):
             counters.refused += len(present)
             self._warn("refused", f"messages of {origin.hex()} were dropped: {MAX_RUNS} other origins are active")
             return []
+        start, end = present[0].sequence, present[-1].sequence + 1
+        run = self.streams.extend(origin + run_id, start, end, now_ms, now_ms).received
         new = [message for message in present if run.add(message.sequence)]
         valid = new if self._validate is None else list(filter(self._validate, new))
         counters.duplicates += len(present) - len(new)
         counters.rejected += len(new) - len(valid)
         if valid or run.newest_ms:  # Origins whose messages are all rejected take no room.
             self.duplicate_filter.store_run(envelope, run)
+        else:
+            run.limit_gaps(MIN_GAPS)
         return valid
 
     def _disconnect_sender(self, delivery: Delivery, fault: PeerFault) -> None:
         self._relay.reject(delivery)
         self.links.disconnect_for_fault(delivery.source, fault)
-
-    def _on_connected(self, address: tuple[str, int], key: bytes, now_ms: int) -> None:
-        target = self.targets.get(address)
-        if target is None:
-            self.links.disconnect(key, "stopped", "this node has dropped the connection to the peer")
-            return
-        target.key, target.failure, target.is_dialling = key, "", False
-        target.due_ms, target.failures = now_ms + _BACKOFF_MS.first, 0
-
-    def _on_dial_failed(self, event: DialFailed, now_ms: int) -> None:
-        target = self.targets.get((event.host, event.port))
-        if target is None:
-            return
-        target.failure, target.is_dialling = event.code, False
-        target.due_ms = now_ms + _BACKOFF_MS.nth(target.failures)
-        target.failures += 1
-        if event.code == "duplicate_session":
-            # The peer has called too. Crossing calls may both fail, so the greater key then lets the other call first.
-            target.key = event.key
-            target.due_ms += 2 * HEARTBEAT_MS * (self._keypair.public_key > event.key)
-        elif event.code == "own_key" and not target.key:
-            del self.targets[event.host, event.port]
-            self._warn("", f"the node at {event.host}:{event.port} has this node's key, and will not be dialled again")
-        elif target.failures == _FAILURES_BEFORE_WARNING:
-            self._warn("", f"cannot connect to {event.host}:{event.port} ({event.code}); still trying")
+        self._forget_closed()
 
 
 def _split_into_envelopes(queue: list[tuple[str, bytes]]) -> Iterator[tuple[tuple[str, bytes], ...]]:

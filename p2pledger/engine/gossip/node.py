@@ -8,16 +8,18 @@ from dataclasses import replace
 from functools import partial
 from inspect import iscoroutinefunction
 from time import monotonic
-from typing import Final
+from typing import Final, Literal
 
 import anyio
 import anyio.lowlevel
 
 from p2pledger.engine.directory.contacts import address_text, host_and_port
+from p2pledger.engine.gossip.dialling import FAILURE_REASONS, DialTarget
 from p2pledger.engine.gossip.driver import Driver
 from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES
-from p2pledger.engine.gossip.mesh import Counters, DialTarget, Message
-from p2pledger.engine.gossip.subscription import Inbox, Subscription
+from p2pledger.engine.gossip.links import KEY_BYTES
+from p2pledger.engine.gossip.mesh import Counters, Message, PeerEvent
+from p2pledger.engine.gossip.subscription import Inbox, PeerEvents, Subscription
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.primitives.errors import InvalidInput, require_type
 from p2pledger.primitives.keys import Keypair
@@ -26,16 +28,13 @@ _MAX_QUEUED_BYTES: Final = 262_144
 """The bytes of messages waiting to be signed at which ``publish`` blocks."""
 _YIELD_INTERVAL_S: Final = 0.01
 """How long a task may keep publishing before it lets the queued messages be signed and sent."""
-_REFUSAL_MESSAGES: Final = {
-    "not_admitted": "one of the two nodes does not admit the other's key",
-    "wrong_network": "the node there belongs to another network",
-    "own_key": "the node there has this node's key",
-}
+_MAX_PEER_EVENTS: Final = 4_096
+_REFUSALS: Final = ("not_admitted", "wrong_network")
 """The failures after which ``join`` does not try again."""
 
 
 class Node:
-    """A running gossip node, from ``listen``. Use it on the event loop that opened it."""
+    """A running gossip node, from ``listen``. Any task of the event loop that opened it may use it."""
 
     def __init__(self, driver: Driver, host: str, key: bytes) -> None:
         self._driver = driver
@@ -57,61 +56,82 @@ class Node:
     @property
     def peers(self) -> frozenset[bytes]:
         """The keys of the directly connected nodes."""
-        return frozenset(() if self._driver.has_stopped else self._mesh.links.sessions)
+        return frozenset(() if self._driver.has_stopped else (link[:KEY_BYTES] for link in self._mesh.peers.copy()))
 
     @property
     def counters(self) -> Counters:
         """A copy of the node's counts of messages and losses."""
-        dropped_frames = self._driver.transport.dropped_frames
-        return replace(
-            self._mesh.counters, missing=self._mesh.duplicate_filter.missing_count, dropped_frames=dropped_frames
-        )
+        return replace(self._mesh.copy_counters(), dropped_frames=self._driver.transport.dropped_frames)
 
     async def join(self, address: str, *, timeout_s: float = 10.0) -> bytes:
         """Connect to the node at ``HOST:PORT``, and return its key. The node reconnects whenever the session ends.
         Raises CannotConnect if the node there refuses, or nobody answers within ``timeout_s``.
         """
         self._driver.check_open()
+        self._driver.check_loop()
         place, links = _parse_address(address), self._mesh.links
-        is_new = place not in self._mesh.targets
-        target = self._mesh.targets.setdefault(place, DialTarget())
+        refusals = (*_REFUSALS, "own_key") if address == self.address else _REFUSALS
+        is_new = place not in self._mesh.fixed.targets
+        target = self._mesh.fixed.targets.setdefault(place, DialTarget())
         target.failure = ""
         self._driver.wake_transport()
 
         def is_connected() -> bool:
-            return target.key in links.sessions and target.key not in links.unanswered_pings
+            return target.link in self._mesh.peers and target.link not in links.unanswered_pings
 
         try:
             with anyio.move_on_after(timeout_s):
-                await self._driver.wait_until(lambda: is_connected() or target.failure in _REFUSAL_MESSAGES)
+                await self._driver.wait_until(lambda: is_connected() or target.failure in refusals)
         finally:
             if is_new and not is_connected():
                 self.leave(address)
         if not is_connected():
             code = target.failure or CannotConnect.code
-            why = _REFUSAL_MESSAGES.get(code, f"no session was opened within {timeout_s:g} s ({code})")
+            why = FAILURE_REASONS.get(code, f"no session was opened within {timeout_s:g} s ({code})")
             raise CannotConnect(f"cannot join {address}", why=why, code=code)
-        return target.key
+        return target.link[:KEY_BYTES]
 
     def leave(self, address: str) -> None:
         """Disconnect from an address that this node has joined, and stop reconnecting. Messages that were published
         before get one more second to be sent.
         """
-        self._driver.leave(_parse_address(address))
+        self._driver.end_links(partial(self._mesh.leave, _parse_address(address)))
+
+    def disconnect(self, key: bytes) -> None:
+        """End the sessions with a peer, if there are any. It connects again unless ``admit`` refuses it from now on."""
+        if type(key) is not bytes or len(key) != KEY_BYTES:
+            raise InvalidInput(f"a peer's key must be {KEY_BYTES} bytes", hint="Pass an item of node.peers")
+        self._driver.end_links(partial(self._mesh.disconnect, key))
+
+    def watch_peers(self) -> PeerEvents:
+        """Queue an event for each present peer, and whenever one connects or disconnects. The newest 4,096 are kept."""
+        self._driver.check_open()
+        inbox, inboxes = Inbox[PeerEvent](_MAX_PEER_EVENTS, self._driver.check_loop), self._driver.peer_inboxes
+        for link in self._mesh.peers:
+            inbox.put(PeerEvent(link[:KEY_BYTES], True), 0)
+        inboxes.append(inbox)
+
+        def unsubscribe() -> None:
+            inboxes[:] = [each for each in inboxes if each is not inbox]
+            inbox.close()
+
+        return PeerEvents(inbox, unsubscribe)
 
     async def wait_for_peers(self, count: int = 1) -> None:
         """Wait until at least ``count`` nodes are directly connected."""
         await anyio.lowlevel.checkpoint()
-        await self._driver.wait_until(lambda: len(self.peers) >= count)
+        self._driver.check_loop()
+        await self._driver.wait_until(lambda: (0 if self._driver.has_stopped else len(self._mesh.peers)) >= count)
 
     async def publish(self, topic: str, data: bytes) -> None:
         """Send a message to the topic's subscribers on all other nodes. It returns once the message is queued, and
-        waits while the peers cannot keep up. A cancelled call publishes nothing. Raises InvalidInput ``too_large``
+        waits while a peer's queue is full. A cancelled call publishes nothing. Raises InvalidInput ``too_large``
         above ``MAX_MESSAGE_BYTES``.
         """
         topic = _validate_topic(topic)
         if type(data) is not bytes or len(data) > MAX_MESSAGE_BYTES:
             data = _validate_data(data)
+        self._driver.check_loop()
         mesh = self._mesh
         if not mesh.queued_bytes:
             await anyio.lowlevel.checkpoint_if_cancelled()
@@ -134,12 +154,13 @@ class Node:
         topic = _validate_topic(topic)
         if max_messages < 1:
             raise InvalidInput(f"max_messages must be at least 1, not {max_messages}")
-        inbox, inboxes = Inbox(max_messages), self._driver.inboxes
+        inbox, inboxes = Inbox[Message](max_messages, self._driver.check_loop), self._driver.inboxes
         inboxes.setdefault(topic, []).append(inbox)
 
         def unsubscribe() -> None:
             if others := [each for each in inboxes.pop(topic, ()) if each is not inbox]:
                 inboxes[topic] = others
+            inbox.close()
 
         return Subscription(inbox, unsubscribe)
 
@@ -153,12 +174,15 @@ async def listen(
     keypair: Keypair | None = None,
     admit: Callable[[bytes], bool] | None = None,
     validate: Callable[[Message], bool] | None = None,
+    discover: bool = False,
+    slow_peers: Literal["wait", "skip"] = "wait",
 ) -> AsyncIterator[Node]:
     """Run a gossip node during an ``async with`` block, under Trio or asyncio.
 
     ``address`` is ``HOST:PORT``; port 0 takes a free one. The node joins ``peers`` in the background, and keeps trying
-    those that are down. Call ``wait_for_peers`` before publishing: without a peer, a message is dropped. Only nodes
-    with the same ``network`` name connect. Without a ``keypair`` it makes a new one.
+    those that are down. With ``discover`` they are only seeds, from which it learns of other nodes. Only nodes with the
+    same ``network`` name connect. Without a ``keypair`` it makes a new one. ``slow_peers`` says whether ``publish``
+    waits for a peer whose queue is full, or leaves that peer behind.
 
     ``admit(key)`` decides whether a node may be a direct peer. ``validate(message)`` decides whether another node's
     message is delivered and relayed. Both are plain functions that run on the caller's event loop. An exception in
@@ -177,11 +201,13 @@ async def listen(
         keypair = Keypair.generate()
     require_type("keypair", keypair, Keypair, "Use Keypair.generate() or Keypair.from_seed(seed)")
     require_type("network", network, str)
-    driver = Driver(network, keypair, admit, validate)
+    require_type("discover", discover, bool, "Pass the seeds' addresses as peers")
+    if slow_peers not in ("wait", "skip"):
+        raise InvalidInput(f'slow_peers must be "wait" or "skip", not {slow_peers!r}')
+    driver = Driver(network, keypair, admit, validate, peers=places, discover=discover, waits=slow_peers == "wait")
     try:
         async with driver.loop.run_transport(partial(driver.transport.run, (host, port))):
             await driver.wait_until(lambda: driver.port)
-            driver.mesh.targets.update({place: DialTarget() for place in places if place != (host, driver.port)})
             driver.wake_transport()
             try:
                 yield Node(driver, host, keypair.public_key)

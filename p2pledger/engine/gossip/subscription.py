@@ -1,18 +1,20 @@
-"""A bounded queue of one topic's messages, on the application's event loop."""
+"""Bounded queues of a topic's messages and of peer events, which the node fills on its event loop."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from threading import Lock
 from time import monotonic
-from typing import Final, Self
+from typing import Final, Generic, Self, TypeVar
 
 import anyio
 import anyio.lowlevel
 
-from p2pledger.engine.gossip.mesh import Message
+from p2pledger.engine.gossip.mesh import Message, PeerEvent
 from p2pledger.primitives.errors import InvalidInput
 
+_T = TypeVar("_T")
 MAX_QUEUE_BYTES: Final = 64 * 1_048_576
 _YIELD_INTERVAL_S: Final = 0.1
 """How long a subscriber may take queued messages without yielding to other tasks.
@@ -38,71 +40,87 @@ class Signal:
             self._event = None
 
 
-class Inbox:
-    """The bounded queue of a subscription: the node puts messages in, and the subscriber takes them out."""
+class Inbox(Generic[_T]):
+    """The bounded queue of a subscription. Any thread may ``take`` from it, and the rest runs on the node's loop."""
 
-    def __init__(self, max_messages: int) -> None:
-        self._max_messages = max_messages
-        self._messages: deque[Message] = deque()
+    def __init__(self, max_items: int, check_loop: Callable[[], None]) -> None:
+        self._max_items = max_items
+        self._check_loop = check_loop
+        self._items: deque[tuple[_T, int]] = deque()
         self._size_bytes = 0
+        self._lock = Lock()
         self._changed = Signal()
         self._next_yield_s = 0.0
         self._is_closed = False
         self._failure: Exception | None = None
         self.missed = 0
 
-    def put(self, message: Message) -> int:
-        """Queue a message, and return how many old ones were dropped for it."""
-        self._messages.append(message)
-        self._size_bytes += len(message.data)
-        self._changed.wake()
+    def put(self, item: _T, size_bytes: int) -> int:
+        """Queue an item, and return how many old ones were dropped for it."""
         dropped = 0
-        while len(self._messages) > self._max_messages or self._size_bytes > MAX_QUEUE_BYTES:
-            self._size_bytes -= len(self._messages.popleft().data)
-            dropped += 1
+        with self._lock:
+            self._items.append((item, size_bytes))
+            self._size_bytes += size_bytes
+            while len(self._items) > self._max_items or self._size_bytes > MAX_QUEUE_BYTES:
+                self._size_bytes -= self._items.popleft()[1]
+                dropped += 1
+        self._changed.wake()
         self.missed += dropped
         return dropped
 
-    async def get(self) -> Message | None:
-        """Return the next message, or None once the inbox is closed and empty."""
-        if self._messages and monotonic() > self._next_yield_s:
+    def take(self) -> _T | None:
+        with self._lock:
+            if not self._items:
+                return None
+            item, size_bytes = self._items.popleft()
+            self._size_bytes -= size_bytes
+            return item
+
+    def has_ended(self) -> bool:
+        """Return whether the inbox is closed and empty. Then raise the error that stopped its node, if any."""
+        if (has_ended := self._is_closed and not self._items) and self._failure is not None:
+            raise self._failure
+        return has_ended
+
+    async def wait(self) -> None:
+        """Wait until there is an item, or the inbox is closed."""
+        while not self._items and not self._is_closed:
+            self._check_loop()
+            await self._changed.wait()
+
+    async def get(self, wait: Callable[[], Awaitable[None]]) -> _T | None:
+        """Return the next item, or None after the last. ``wait`` runs the method ``wait`` on the node's loop."""
+        if self._items and monotonic() > self._next_yield_s:
             await anyio.lowlevel.checkpoint()
             self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
-        while not self._messages:
-            if self._failure is not None:
-                raise self._failure
-            if self._is_closed:
-                return None
-            await self._changed.wait()
+        while (item := self.take()) is None and not self.has_ended():
+            await wait()
             self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
-        message = self._messages.popleft()
-        self._size_bytes -= len(message.data)
-        return message
+        return item
 
     def close(self, failure: Exception | None = None) -> None:
-        self._is_closed, self._failure = True, failure
+        self._failure, self._is_closed = failure, True
         self._changed.wake()
 
 
-class Subscription:
-    """The messages of one topic, from ``Node.subscribe``. Read them with ``async for`` or ``receive``.
+class InboxReader(Generic[_T]):
+    """The application's end of an inbox."""
 
-    It is closed by ``close``, at the end of a ``with`` block, or with its node. Iteration then ends after the queued
-    messages.
-    """
-
-    def __init__(self, inbox: Inbox, unsubscribe: Callable[[], None]) -> None:
+    def __init__(
+        self, inbox: Inbox[_T], unsubscribe: Callable[[], None], wait: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
         self._inbox = inbox
         self._unsubscribe = unsubscribe
+        self._wait = wait or inbox.wait
 
     @property
     def missed(self) -> int:
         """How many messages were dropped because the queue was full. The oldest are dropped first."""
         return self._inbox.missed
 
-    async def receive(self) -> Message:
+    async def receive(self) -> _T:
         """Wait for the next message. Raises InvalidInput ``closed`` if none can come."""
-        message = await self._inbox.get()
+        message = await self._inbox.get(self._wait)
         if message is None:
             raise InvalidInput("this subscription is closed", code="closed")
         return message
@@ -110,13 +128,12 @@ class Subscription:
     def close(self) -> None:
         """Stop queueing messages. Closing twice is harmless."""
         self._unsubscribe()
-        self._inbox.close()
 
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> Message:
-        message = await self._inbox.get()
+    async def __anext__(self) -> _T:
+        message = await self._inbox.get(self._wait)
         if message is None:
             raise StopAsyncIteration
         return message
@@ -126,3 +143,15 @@ class Subscription:
 
     def __exit__(self, *exception: object) -> None:
         self.close()
+
+
+class Subscription(InboxReader[Message]):
+    """The messages of one topic, from ``Node.subscribe``. Read them with ``async for`` or ``receive``.
+
+    It is closed by ``close``, at the end of a ``with`` block, or with its node. Iteration then ends after the queued
+    messages.
+    """
+
+
+class PeerEvents(InboxReader[PeerEvent]):
+    """The arrivals and departures of direct peers, from ``Node.watch_peers``. It is used like a ``Subscription``."""

@@ -2,13 +2,13 @@
 
 Three kinds of task pass work to the protocol, on the application's loop, and apply its effects: the reader of each
 session, the heartbeat, and one task that fetches published messages. A task then waits while a session to which it has
-pushed has a long queue. A waiting reader slows its peer down through TCP, so a slow node holds back publishers several
+pushed has a full queue. A waiting reader slows its peer down through TCP, so a slow node holds back publishers several
 hops away.
 
-Readers that wait for each other around a cycle would deadlock. Publishers therefore stop at a much shorter queue than
+Readers that wait for each other around a cycle would deadlock. Publishers therefore stop at a shorter queue than
 readers do, which leaves room for the messages under way. A session that takes nothing for seconds counts as stalled,
 and nobody waits for it until it has recovered. That keeps a frozen peer from stopping the others, and breaks any
-deadlock that remains. Frames that do not fit its queue are dropped.
+deadlock that remains. Frames that do not fit its queue are dropped, and offered again once it has room.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ import logging
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import trio
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES
+from p2pledger.engine.gossip.links import TICK_MS, link_id
 from p2pledger.engine.gossip.loops import AsyncioLoop, TrioLoop
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import (
@@ -36,37 +36,54 @@ from p2pledger.engine.network.effects import (
     SessionOpened,
     TimerFired,
 )
-from p2pledger.engine.network.relay import HEARTBEAT_MS
+from p2pledger.engine.network.frames import encode_frame
 from p2pledger.engine.network.transport import CLIENT, Address, Identity, LocalIdentity, Sessions
 from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.background import background_tasks
 
 LOG: Final = logging.getLogger("p2pledger.gossip")
-_PUSH_LIMIT_BYTES: Final = 48 * 1_048_576
-_PUBLISHER_LIMIT_BYTES: Final = 262_144
-_READER_LIMIT_BYTES: Final = 2 * MAX_MESSAGE_BYTES
-_READER_TIMEOUT_S: Final = 5.0
-_PUBLISHER_TIMEOUT_S: Final = 10.0
-"""How long a publisher waits for a session.
+_MIB: Final = 1_048_576
+_PUSH_LIMIT_BYTES: Final = 48 * _MIB
+_SHORT_QUEUE_BYTES: Final = 262_144
+_WRITER_TURN_S: Final = 0.02
+_RECOVERY_BYTES: Final = 8 * _MIB
+"""A stalled session has recovered when it has taken this much, or its queue is short."""
 
-It exceeds a reader's wait, so that a neighbour that waits for a stalled peer does not count as stalled itself.
-"""
+
+class _Limit(NamedTuple):
+    """The queue at which a task waits, and for how long the session may take nothing.
+
+    Peers of release 0.4.0 get a shorter queue, because they drop messages that have waited for two minutes.
+    """
+
+    queue_bytes: int
+    legacy_queue_bytes: int
+    timeout_s: float
+
+
+_READER_LIMIT: Final = _Limit(40 * _MIB, 8 * _MIB, 5.0)
+_PUBLISHER_LIMIT: Final = _Limit(24 * _MIB, _SHORT_QUEUE_BYTES, 10.0)
+"""Its timeout exceeds a reader's, so a neighbour that waits for a stalled peer does not count as stalled itself."""
 
 
 class TransportCallbacks(Protocol):
     """The callbacks through which the transport reaches its gossip node. They run on the application's event loop."""
 
-    def on_listening(self, port: int) -> None: ...
+    def on_listening(self, address: Address) -> None: ...
     def admits(self, key: bytes) -> bool: ...
     def handle(self, events: Sequence[Event]) -> list[Effect]: ...
     def flush(self, is_last: bool) -> list[Effect]: ...
+    def on_queue_recovered(self, link: bytes) -> list[Effect]: ...
     def on_stopped(self, error: Exception | None) -> None: ...
 
 
 class Transport:
     """The sessions of one node. The application calls ``wake``, ``finish`` and ``mark_confirmed`` through its loop."""
 
-    def __init__(self, local: LocalIdentity, program: TransportCallbacks, loop: TrioLoop | AsyncioLoop) -> None:
+    def __init__(
+        self, local: LocalIdentity, program: TransportCallbacks, loop: TrioLoop | AsyncioLoop, *, waits: bool
+    ) -> None:
+        self._waits = waits
         self._callbacks = program
         self._loop = loop
         self._sessions = Sessions(
@@ -84,12 +101,15 @@ class Transport:
         """
         self._stalled_sessions: dict[int, int] = {}
         """For each stalled session, the number of bytes that had been written to it when it stalled."""
+        self._progress: dict[int, tuple[int, float]] = {}
+        """For each session with a queue, the bytes written to it, and since when that number has stood still."""
         self._overflowed_sessions: set[int] = set()
         self._last_pushed: dict[int, tuple[Session, int]] = {}
         """By number, each session that was sent payloads, and the value of its ``frames_out`` once all are written."""
         self._wake_event = trio.Event()
         self._confirmed = trio.Event()
         self._is_finishing = False
+        self._scope = trio.CancelScope()
         self.dropped_frames = 0
 
     def wake(self) -> None:
@@ -100,6 +120,10 @@ class Transport:
         """Send the remaining messages, wait for ``mark_confirmed``, and stop."""
         self._is_finishing = True
         self.wake()
+
+    def abort(self) -> None:
+        """Stop without sending the remaining messages."""
+        self._scope.cancel()
 
     def mark_confirmed(self) -> None:
         """Signal that all peers have confirmed the last messages, or that the application has stopped waiting."""
@@ -112,11 +136,12 @@ class Transport:
             port = await self._sessions.listen(*address)
             async with background_tasks() as nursery:
                 await nursery.start(self._sessions.run)
-                await self._loop.call(partial(self._callbacks.on_listening, port))
+                await self._loop.call(partial(self._callbacks.on_listening, (address[0], port)))
                 nursery.start_soon(self._run_heartbeat)
-                await self._send_published()
-                await self._confirmed.wait()
-                await self._sessions.stop()
+                with self._scope:
+                    await self._send_published()
+                    await self._confirmed.wait()
+                    await self._sessions.stop()
         except Exception as error:
             failure = error
         finally:
@@ -137,11 +162,12 @@ class Transport:
         match events[0]:
             case Received(number):
                 # Two readers that each waited for the session from which they read would deadlock.
-                await self._wait_for_room(receivers - {number}, _READER_LIMIT_BYTES, _READER_TIMEOUT_S)
+                await self._wait_for_room(receivers - {number}, _READER_LIMIT)
             case SessionOpened(number) if session := self._sessions.get(number):
-                session.limit_unsent(_PUBLISHER_LIMIT_BYTES)
+                session.limit_unsent(_SHORT_QUEUE_BYTES)
             case SessionClosed(number):
                 self._stalled_sessions.pop(number, None)
+                self._progress.pop(number, None)
                 self._overflowed_sessions.discard(number)
                 self._count_unwritten(number)
 
@@ -154,31 +180,52 @@ class Transport:
 
     async def _run_heartbeat(self) -> None:
         while True:
-            await trio.sleep(HEARTBEAT_MS / 1_000)
+            await trio.sleep(TICK_MS / 1_000)
             await self._run_protocol_step(partial(self._callbacks.handle, [TimerFired()]))
+            for number, (session, _) in list(self._last_pushed.items()):
+                self._idle_since_s(number, session)
+                if number in self._overflowed_sessions and 2 * session.queued_bytes < _PUSH_LIMIT_BYTES:
+                    self._overflowed_sessions.remove(number)
+                    link = link_id(session.identity.node_key, session.identity.name)
+                    await self._run_protocol_step(partial(self._callbacks.on_queue_recovered, link))
+
+    def _idle_since_s(self, number: int, session: Session) -> float:
+        """Return the time since which a session has taken nothing from its queue."""
+        progress = self._progress.get(number)
+        if progress is None or progress[0] != session.counters.bytes_out or not session.queued_bytes:
+            progress = self._progress[number] = session.counters.bytes_out, trio.current_time()
+        return progress[1]
 
     async def _send_published(self) -> None:
         is_last = False
         while not is_last:
             await self._wake_event.wait()
             self._wake_event, is_last = trio.Event(), self._is_finishing
-            receivers = await self._run_protocol_step(partial(self._callbacks.flush, is_last))
-            if not is_last:
-                await self._wait_for_room(receivers, _PUBLISHER_LIMIT_BYTES, _PUBLISHER_TIMEOUT_S)
+            receivers = await self._run_protocol_step(partial(self._callbacks.flush, False))
+            await self._wait_for_room(receivers, _PUBLISHER_LIMIT)
+        # A slow peer may need longer for its queue than a confirmation may take.
+        for number, (session, last) in list(self._last_pushed.items()) if self._waits else ():
+            await self._wait_until_written(number, session, last)
+        await self._run_protocol_step(partial(self._callbacks.flush, True))
+
+    async def _wait_until_written(self, number: int, session: Session, frames: int) -> None:
+        await self._wait_while(lambda: session.counters.frames_out < frames, number, session, _PUBLISHER_LIMIT)
 
     async def _run_protocol_step(self, step: Callable[[], list[Effect]]) -> set[int]:
-        """Run a step of the protocol and apply its effects. Return the sessions to which it has sent."""
+        """Run a step of the protocol and apply its effects. Return the sessions to which it has pushed."""
 
         def run() -> set[int]:
             effects = step()
             self._effects.extend(effects)
-            return {effect.session for effect in effects if isinstance(effect, Send)}
+            return {effect.session for effect in effects if isinstance(effect, Send) and effect.bulk}
 
         receivers = await self._loop.call(run)
+        frames: dict[bytes, bytes] = {}
         while self._effects:
             match self._effects.popleft():
                 case Send(number, payload, bulk=True):
-                    if not self._push(number, payload):
+                    frame = frames.get(payload) or frames.setdefault(payload, encode_frame(payload))
+                    if not self._push(number, payload, frame):
                         self.dropped_frames += 1
                 case Send(number, payload):
                     self._sessions.send(number, payload)
@@ -188,58 +235,46 @@ class Transport:
                     self._sessions.end(number, code, sentence)
         return receivers
 
-    def _push(self, number: int, payload: bytes) -> bool:
+    def _push(self, number: int, payload: bytes, frame: bytes) -> bool:
         """Queue a frame of a payload on a session. Return False if the session has ended or its queue is full.
 
         A full queue takes no more until it is half empty. Otherwise the small first frame of a large payload would
         still fit, and the receiver would reserve space for pieces that never come.
         """
         session = self._sessions.get(number)
-        if session is None or session.close_reason is not None:
+        if session is None or session.close_reason is not None or number in self._overflowed_sessions:
             return False
-        if number in self._overflowed_sessions and 2 * session.queued_bytes > _PUSH_LIMIT_BYTES:
-            return False
-        if session.send(payload, bulk=True):
-            self._overflowed_sessions.discard(number)
+        if session.send(payload, bulk=True, frame=frame):
             self._last_pushed[number] = session, session.counters.frames_out + session.queued_frames
             return True
         self._overflowed_sessions.add(number)
-        LOG.warning("the queue for peer %s is full, so messages for it are dropped", session.identity.node_key.hex())
+        LOG.warning("the queue for peer %s is full, so it is left behind", session.identity.node_key.hex())
         return False
 
-    async def _wait_for_room(self, numbers: set[int], limit_bytes: int, timeout_s: float) -> None:
-        """Wait for all sessions together: several frozen peers must not make this node look frozen too."""
-        full: list[tuple[int, Session]] = []
-        for number in numbers:
-            session = self._sessions.get(number)
-            if session is None:
-                continue
-            if number in self._stalled_sessions and (
-                session.queued_bytes < _PUBLISHER_LIMIT_BYTES
-                or session.counters.bytes_out > self._stalled_sessions[number] + _READER_LIMIT_BYTES
-            ):
-                del self._stalled_sessions[number]
-            if session.queued_bytes >= limit_bytes:
-                full.append((number, session))
-        if full:
-            async with trio.open_nursery() as nursery:
-                for number, session in full:
-                    nursery.start_soon(self._wait_for_session, number, session, limit_bytes, timeout_s)
+    async def _wait_for_room(self, numbers: set[int], limit: _Limit) -> None:
+        """Wait until these sessions have room, or have stalled. Their timeouts run concurrently."""
+        for number in numbers if self._waits else ():
+            if (session := self._sessions.get(number)) is not None:
+                await self._wait_while(partial(_is_full, session, limit), number, session, limit)
 
-    async def _wait_for_session(self, number: int, session: Session, limit_bytes: int, timeout_s: float) -> None:
-        while (
-            session.queued_bytes >= limit_bytes
-            and session.close_reason is None
-            and number not in self._stalled_sessions
+    async def _wait_while(self, condition: Callable[[], bool], number: int, session: Session, limit: _Limit) -> None:
+        stalled, counters = self._stalled_sessions, session.counters
+        if number in stalled and (
+            session.queued_bytes < _SHORT_QUEUE_BYTES or counters.bytes_out > stalled[number] + _RECOVERY_BYTES
         ):
-            sent_bytes = session.counters.bytes_out
-            with trio.move_on_after(timeout_s) as waiting:
+            del stalled[number]
+        while condition() and session.close_reason is None and number not in stalled:
+            sent_bytes, deadline = counters.bytes_out, self._idle_since_s(number, session) + limit.timeout_s
+            # The writer gets a turn in any case, since this process may be the one that was paused.
+            with trio.move_on_at(max(deadline, trio.current_time() + _WRITER_TURN_S)) as waiting:
                 await session.wait_queued_below(session.queued_bytes)
-            is_idle = waiting.cancelled_caught and session.counters.bytes_out == sent_bytes
-            if is_idle and number not in self._stalled_sessions:
-                self._stalled_sessions[number] = sent_bytes
-                key = session.identity.node_key.hex()
-                LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, timeout_s)
+            if waiting.cancelled_caught and counters.bytes_out == sent_bytes and number not in stalled:
+                stalled[number], key = sent_bytes, session.identity.node_key.hex()
+                LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, limit.timeout_s)
+
+
+def _is_full(session: Session, limit: _Limit) -> bool:
+    return session.queued_bytes >= (limit.queue_bytes if session.identity.name else limit.legacy_queue_bytes)
 
 
 def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:

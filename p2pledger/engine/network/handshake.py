@@ -165,6 +165,8 @@ class LocalIdentity:
     keypair: Keypair
     role: int
     name: str
+    shares_keys: bool = False
+    """Whether several nodes may have one key. They must then have different names."""
 
     def __post_init__(self) -> None:
         if len(self.name.encode()) > _MAX_NAME_BYTES:
@@ -284,7 +286,9 @@ class Handshake:
         if hello.genesis_hash != local.genesis_hash:
             hashes = f"the genesis here is {local.genesis_hash.hex()}, not {hello.genesis_hash.hex()}"
             raise PeerFault(f"only one end has accepted a restart of the network: {hashes}", code="wrong_genesis")
-        if hello.node_key == local.keypair.public_key and (hello.role == CLIENT) is (local.role == CLIENT):
+        is_sibling = local.shares_keys and hello.name not in ("", local.name)
+        is_same_kind = (hello.role == CLIENT) is (local.role == CLIENT)
+        if hello.node_key == local.keypair.public_key and is_same_kind and not is_sibling:
             raise PeerFault("both ends have the same node key", code="own_key")
         if self._expected_key is not None and hello.node_key != self._expected_key:
             raise PeerFault(

@@ -127,6 +127,7 @@ class Neighbour:
     """The number of requested payloads that this neighbour has announced and not yet delivered."""
     allowance: TokenBucket = field(default_factory=TokenBucket)
     known: dict[bytes, None] = field(default_factory=dict)
+    gets_announcements: bool = True
 
     def mark_known(self, identifier: bytes) -> None:
         known = self.known
@@ -327,6 +328,11 @@ class Relay:
                 self.counters.forwarded += 1
                 for message in kept.messages:
                     self._send(key, message, bulk=True)
+
+    def frames_of(self, identifier: bytes) -> tuple[Message, ...]:
+        """Return the messages that carry a cached payload; none if it has left the cache."""
+        kept = self._cache.get(identifier)
+        return () if kept is None else kept.messages
 
     def reject(self, delivery: Delivery) -> None:
         """Mark a delivered payload as invalid: do not forward it, and lower its sender's score."""
@@ -542,6 +548,8 @@ class Relay:
         if not fresh:
             return
         for key, neighbour in self.neighbours.items():
+            if not neighbour.gets_announcements:
+                continue
             lacking = [identifier for identifier in fresh if identifier not in neighbour.known]
             for at in range(0, len(lacking), MAX_PAYLOAD_IDS):
                 self._send(key, HavePayloads(tuple(lacking[at : at + MAX_PAYLOAD_IDS])))

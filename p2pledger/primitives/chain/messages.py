@@ -659,12 +659,12 @@ def _shape_of(kind: type[Message]) -> Shape | None:
     return ("record", ("number", kind.type, kind.type), *shapes)
 
 
-def decode_message(payload: bytes) -> Message:
+def decode_message(payload: bytes, types: Mapping[int, type[Message]] = _MESSAGE_TYPES) -> Message:
     """Decode the message in a frame. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_message``."""
     values = decode(payload, limit_bytes=MAX_MESSAGE_BYTES, what="message")
     if type(values) is not tuple or not values or type(values[0]) is not int:
         raise PeerFault("a message is not an array that starts with its type", code="malformed")
-    kind = _MESSAGE_TYPES.get(values[0])
+    kind = types.get(values[0])
     if kind is None:
         raise PeerFault(f"message type {values[0]} is unknown", code="unknown_message")
     shape = _shape_of(kind)

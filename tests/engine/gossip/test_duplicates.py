@@ -13,6 +13,7 @@ from p2pledger.engine.gossip.duplicates import (
     ReceivedSequences,
 )
 from p2pledger.engine.gossip.envelope import Envelope
+from p2pledger.engine.gossip.streams import Streams
 
 
 @given(st.lists(st.integers(0, 30), max_size=100))
@@ -48,15 +49,23 @@ def test_only_recently_active_runs_keep_many_gaps():
 def test_a_run_is_forgotten_only_when_its_envelopes_have_expired_for_good():
     runs = DuplicateFilter()
     for number in range(MAX_RUNS):
-        run = runs.find(envelope(number, 1_000), 1_000)
+        assert runs.make_room(envelope(number, 1_000), 1_000)
+        run = ReceivedSequences()
         assert run.add(0)
         assert run.add(2)
         runs.store_run(envelope(number, 1_000), run)
     last_ms = 1_000 + MAX_AGE_MS
-    assert runs.find(envelope(MAX_RUNS, last_ms), last_ms) is None
-    assert not runs.find(envelope(0, 1_000), last_ms).add(0)
+    assert not runs.make_room(envelope(MAX_RUNS, last_ms), last_ms)
+    assert not runs.get(envelope(0).origin + envelope(0).run_id).add(0)
     assert not runs.is_expired(envelope(0, 1_000), last_ms)
 
-    assert runs.find(envelope(MAX_RUNS, last_ms), last_ms + 1).add(0)
+    assert runs.make_room(envelope(MAX_RUNS, last_ms), last_ms + 1)
     assert runs.is_expired(envelope(0, 1_000), 1_000), "the clock was set back"
-    assert runs.missing_count == MAX_RUNS
+
+
+def test_the_losses_of_forgotten_streams_stay_counted():
+    streams = Streams(bytes(40), DuplicateFilter(), 0)
+    for number in range(1, 2 * MAX_RUNS + 1):
+        streams.extend(number.to_bytes(40), 5, 6, number, number)
+    assert streams.missing_count == 2 * MAX_RUNS
+    assert len(streams.by_id) <= MAX_RUNS + 1

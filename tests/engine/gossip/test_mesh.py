@@ -6,9 +6,10 @@ from hashlib import sha256
 import msgpack
 import pytest
 
+from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
 from p2pledger.engine.gossip.envelope import MAX_ENTRIES, MAX_MESSAGE_BYTES, Envelope
-from p2pledger.engine.gossip.mesh import DialTarget, Mesh
+from p2pledger.engine.gossip.mesh import Mesh
 from p2pledger.engine.network.effects import (
     OBSERVER,
     Dial,
@@ -46,7 +47,7 @@ def signed(*data, first=0, run_id=b"run-0001", time_ms=WALL_MS, recipients=(), n
 
 
 class Node:
-    """A mesh with three neighbours, on the sessions 0, 1 and 2."""
+    """A mesh with three neighbours of release 0.4.0, on the sessions 0, 1 and 2."""
 
     def __init__(self, validate=None):
         self.warnings = []
@@ -114,9 +115,9 @@ def test_an_envelope_expires_beyond_two_minutes(sign):
 def test_a_gap_is_counted_until_it_is_filled():
     node = Node()
     node.receive(signed(b"a", first=5), signed(b"d", first=8))
-    assert node.mesh.duplicate_filter.missing_count == 2
+    assert node.mesh.streams.missing_count == 2
     assert node.receive(signed(b"b", b"c", first=6)) == [b"b", b"c"]
-    assert node.mesh.duplicate_filter.missing_count == 0
+    assert node.mesh.streams.missing_count == 0
 
 
 def test_a_rejected_message_is_removed_and_the_rest_relayed():
@@ -138,7 +139,7 @@ def test_a_filtering_relay_does_not_suppress_a_long_burst_on_a_slower_path():
     for burst in bursts:
         assert len(node.receive(burst.redact_except(range(0, 500, 2)))) == 250
     assert len(node.receive(*bursts, session=1)) == 5_000
-    assert node.mesh.duplicate_filter.missing_count == 0
+    assert node.mesh.streams.missing_count == 0
 
 
 def test_many_neighbours_may_send_the_largest_message_at_once():
@@ -177,7 +178,7 @@ def test_recipients_of_the_origin_get_an_announcement_instead_of_a_copy():
     node, envelope = Node(), signed(b"x", recipients=(NEIGHBOURS[1].public_key[:8],))
     node.receive(envelope)
     assert node.sent() == [(2, Payload(0, envelope.encode()))]
-    node.mesh.heartbeat(500)
+    node.mesh.tick(500)
     [(session, announcement)] = node.sent()
     node.receive_frames([WantPayload(announcement.ids[0], 0)], session)
     assert node.sent() == [(1, Payload(0, envelope.encode()))]
@@ -227,7 +228,7 @@ def test_entries_beyond_the_limits_are_refused(entries):
 
 def test_an_address_is_redialled_with_backoff_and_one_warning():
     node, address, calls_ms = Node(), ("127.0.0.1", 7400), []
-    node.mesh.targets[address] = DialTarget()
+    node.mesh.fixed.targets[address] = DialTarget()
     for now_ms in range(0, 10_000, 100):
         if node.mesh.take_effects(now_ms) == [Dial(*address)]:
             calls_ms.append(now_ms)
@@ -238,7 +239,7 @@ def test_an_address_is_redialled_with_backoff_and_one_warning():
 
 def test_an_inbound_peer_is_dialled_only_after_its_session_ends():
     node, address = Node(), ("127.0.0.1", 7400)
-    node.mesh.targets[address] = DialTarget()
+    node.mesh.fixed.targets[address] = DialTarget()
     assert node.mesh.take_effects(0) == [Dial(*address)]
     node.mesh.handle([DialFailed(*address, "duplicate_session", NEIGHBOURS[0].public_key)], 0, WALL_MS)
     assert node.mesh.take_effects(60_000) == []
@@ -259,9 +260,17 @@ def test_a_peer_that_leaves_without_confirming_its_messages_is_reported(has_publ
     assert ["before confirming" in text for text in node.warnings] == [True] * (has_published and not has_confirmed)
 
 
-def test_an_address_with_the_own_key_is_dialled_once():
+def test_an_address_with_the_own_key_is_dialled_again_since_it_may_be_a_balancer():
     node, address = Node(), ("localhost", 7400)
-    node.mesh.targets[address] = DialTarget()
+    node.mesh.fixed.targets[address] = DialTarget()
     assert node.mesh.take_effects(0) == [Dial(*address)]
     node.mesh.handle([DialFailed(*address, "own_key")], 0, WALL_MS)
-    assert node.mesh.take_effects(60_000) == []
+    assert node.mesh.take_effects(60_000) == [Dial(*address)]
+
+
+def test_an_unbroken_backlog_does_not_expire():
+    node = Node()
+    for number in range(30):
+        assert node.receive(signed(b"x", first=number), after_ms=10_000 * number) == [b"x"]
+    assert node.receive(signed(b"x", first=30), session=1, after_ms=300_000) == []
+    assert node.receive(signed(b"x", first=31), after_ms=330_000) == []

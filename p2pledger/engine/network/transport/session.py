@@ -142,8 +142,11 @@ class Session:
         """The number of frames not yet written to the socket, excluding those in flight on a modelled link."""
         return len(self._queue) + (self._partial_write[0] if self._partial_write else 0)
 
-    def send(self, payload: bytes, *, bulk: bool = False) -> bool:
-        """Queue one frame. Return False if it was dropped, because the queue is full or the session is ending."""
+    def send(self, payload: bytes, *, bulk: bool = False, frame: bytes = b"") -> bool:
+        """Queue one frame. Return False if it was dropped, because the queue is full or the session is ending.
+
+        ``frame`` is the payload as ``encode_frame`` returns it, if many queues should share its memory.
+        """
         size_bytes = HEADER_BYTES + len(payload)
         if self.close_reason is not None:
             return False
@@ -156,7 +159,7 @@ class Session:
                 )
                 self._write_scope.cancel()
             return False
-        self._queue.append(encode_frame(payload))
+        self._queue.append(frame or encode_frame(payload))
         self._queued_bytes += size_bytes
         if len(self._queue) == 1:
             self.on_frame_queued(self)

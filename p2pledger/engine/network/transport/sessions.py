@@ -26,6 +26,7 @@ from typing import Final
 import trio
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.forking import release_after_fork
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.events import (
     CLIENT,
@@ -174,6 +175,8 @@ class Sessions:
         for extra in listeners[1:] if port == 0 else []:
             await extra.aclose()
         self._listeners += listeners[:1] if port == 0 else listeners
+        for listener in self._listeners:
+            release_after_fork(listener.socket)
         return int(listeners[0].socket.getsockname()[1])
 
     def set_peers(self, addresses: Mapping[bytes, Address]) -> None:
@@ -299,6 +302,7 @@ class Sessions:
                 self._log("error", "accept_failed", (("sentence", str(error)),))
                 await trio.sleep(_BACKOFF_S.first)
                 continue
+            release_after_fork(raw.socket)
             self._pending_handshakes += 1
             self._nursery.start_soon(self._handle_inbound, raw)
 
@@ -386,14 +390,15 @@ class Sessions:
         """Run one session from its handshake to its end. Raises the errors of ``open_session``.
 
         ``met`` gets the node key of the other end as soon as it is proved, whether there will be a session or not.
-        ``opened`` is called when the handshake has succeeded.
+        Where nodes share keys, its name follows. ``opened`` is called when the handshake has succeeded.
         """
         held: list[bytes] = []
         counted: list[Caller] = []
 
         def admit(identity: Identity) -> tuple[str, str] | None:
+            key = identity.node_key + identity.name.encode() if self._local.shares_keys else identity.node_key
             if met is not None:
-                met.append(identity.node_key)
+                met.append(key)
             kept = min(_RESERVED_OUTBOUND_SESSIONS, self._max_sessions // 4) if is_server else 0
             if len(self._sessions) >= self._max_sessions - kept:
                 return "too_many_sessions", f"{len(self._sessions)} sessions are open here"
@@ -402,12 +407,12 @@ class Sessions:
             if identity.node_key in self._banned:
                 return _BANNED_REFUSAL
             is_node = identity.role != CLIENT
-            if is_node and identity.node_key in self._connected_keys:
+            if is_node and key in self._connected_keys:
                 return "duplicate_session", "a session with this node key is open"
             refusal = self._admit(identity)
             if refusal is None and is_node:
-                self._connected_keys.add(identity.node_key)
-                held.append(identity.node_key)
+                self._connected_keys.add(key)
+                held.append(key)
             if refusal is None and caller is not None:
                 caller.sessions += 1
                 counted.append(caller)

@@ -1,0 +1,250 @@
+"""Spreads envelopes along one tree for each stream, and their numbers over all other links. No I/O.
+
+This is Plumtree (Leitao, Pereira and Rodrigues, 2007) with two changes. Each stream has its own tree, so concurrent
+publishers do not prune each other's branches. And a tree grows by requests instead of being pruned from a flood, so
+even a stream's first message crosses few links more than once.
+
+    an envelope is pushed to    the stream's children; an origin adopts up to ``FAN_OUT`` peers as children
+                                peers with at most two links, which gain nothing from a choice
+    its numbers are offered to  all other peers: to a few at each tick, or at once while the tree is growing
+
+A new link begins with the offers and extents of all streams, so a reconnection needs no mechanism of its own.
+``fetching.py`` acts on offers. Peers of release 0.4.0 take no part, and the relay floods them (``mesh.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container
+from dataclasses import dataclass, field
+from typing import Final
+
+from p2pledger.engine.gossip.control import MAX_ITEMS, Extents, Fetch, Fetched, LinkStatus, Offers, Prune
+from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES
+from p2pledger.engine.gossip.fetching import Fetcher
+from p2pledger.engine.gossip.links import KEY_BYTES, Links, link_id
+from p2pledger.engine.gossip.streams import OVERHEAD_BYTES, WINDOW_BYTES, StoredEnvelope, Stream, Streams
+from p2pledger.primitives.chain.messages import Message
+from p2pledger.primitives.errors import PeerFault
+
+FAN_OUT: Final = 8
+_MAX_FLOODED_LINKS: Final = 2
+_OFFERS_PER_TICK: Final = 2
+_MAX_OFFER_DELAY_MS: Final = 1_000
+_KEEPALIVE_MS: Final = 2_000
+_AGE_ERROR_MS: Final = 500
+"""The allowance for the time that an age spends in transit."""
+_LOSS_REPORT_DELAY_MS: Final = 5_000
+_MAX_AGE_MS: Final = 2**48
+
+
+@dataclass(slots=True)
+class _Peer:
+    """A link whose ``LinkStatus`` has arrived, and the offers and extents that it has yet to be sent."""
+
+    started_ms: int
+    wants_all: bool
+    offers: dict[bytes, tuple[int, int]] = field(default_factory=dict)
+    extents: dict[bytes, None] = field(default_factory=dict)
+    offered_ms: int = 0
+    is_urgent: bool = False
+    served_bytes: int = 0
+    """The bytes that its requests have cost in this tick."""
+
+    def offer(self, stream: Stream, start: int, end: int) -> None:
+        earlier = self.offers.get(stream.id)
+        self.offers[stream.id] = (start, end) if earlier is None else (min(start, earlier[0]), max(end, earlier[1]))
+
+
+class Broadcast:
+    """One node's part in all trees. Call ``flush`` after a group of other calls."""
+
+    def __init__(self, links: Links, streams: Streams, warn: Callable[[str, str], None], now_ms: int) -> None:
+        self._links = links
+        self._streams = streams
+        self._warn = warn
+        self._started_ms = now_ms
+        self._fetcher = Fetcher(links)
+        self._opened_ms: dict[bytes, int] = {}
+        self._suspected_losses: dict[bytes, int] = {}
+        """For each stream with missing messages, the time at which to report them."""
+        self._wants_all = True
+        self._has_urgent_offers = False
+        self.is_stopping = False
+        self.peers: dict[bytes, _Peer] = {}
+        self.sent_late = 0
+        """The own messages that were published without a peer, and fetched later."""
+
+    def on_opened(self, link: bytes, now_ms: int) -> None:
+        self._opened_ms[link] = now_ms
+        self._links.send(link, LinkStatus(now_ms - self._started_ms, self._wants_all))
+
+    def on_closed(self, link: bytes) -> None:
+        self._opened_ms.pop(link, None)
+        if self.peers.pop(link, None) is not None:
+            self._fetcher.on_closed(link)
+            for stream in self._streams.by_id.values():
+                stream.children.discard(link)
+                if stream.parent == link:
+                    stream.parent = b""
+
+    def choose_recipients(self) -> list[bytes]:
+        """Return the links to which this node pushes its own envelopes."""
+        children = self._streams.own.children
+        if len(children) < min(FAN_OUT, len(self.peers)):
+            others = self._links.shuffle(link for link in self.peers if link not in children)
+            children.update(others[: FAN_OUT - len(children)])
+        return [link for link, peer in self.peers.items() if peer.wants_all or link in children]
+
+    def spread(self, stream: Stream, envelope: StoredEnvelope, source: bytes, served: Container[bytes]) -> None:
+        """Store, push and offer a new envelope. ``served`` are the key prefixes to which its origin has sent it."""
+        origin = link_id(stream.id[:KEY_BYTES], stream.id[KEY_BYTES:].hex())
+        is_growing = not stream.stored or self._fetcher.is_fetching(stream)
+        if source == origin and source in self.peers and envelope.end == stream.received.end:
+            self._fetcher.set_parent(stream, source)
+        self._streams.store(stream, envelope)
+        for link, peer in self.peers.items():
+            if link in (source, origin):
+                continue
+            is_served = link[:KEY_PREFIX_BYTES] in served
+            if link in stream.children or (peer.wants_all and not is_served):
+                self._links.push(link, envelope.frames)
+                if len(envelope.frames) == 1:  # A receiver may lack the room to assemble a larger one.
+                    continue
+            elif is_growing and not is_served:
+                peer.is_urgent = True
+                self._has_urgent_offers |= bool(source)  # An origin lets its children offer first.
+            peer.offer(stream, envelope.numbers[0], envelope.end)
+
+    def receive(self, link: bytes, message: Message, now_ms: int) -> None:
+        """Handle a control message. Raises PeerFault."""
+        peer, streams = self.peers.get(link), self._streams
+        if peer is None:
+            if not isinstance(message, LinkStatus) or link not in self._opened_ms:
+                raise PeerFault("a gossip link must begin with its status", code="malformed")
+            started_ms = self._opened_ms[link] - min(message.uptime_ms, _MAX_AGE_MS) - _AGE_ERROR_MS
+            self.peers[link] = _Peer(started_ms, message.wants_all)
+            self.synchronise(link, now_ms)
+            return
+        match message:
+            case Offers(ranges, is_last):
+                for stream_id, start, end in ranges:
+                    if stream_id != streams.own.id and start < end:
+                        self._fetcher.on_offer(link, streams.extend(stream_id, start, end, now_ms, now_ms), start, end)
+                if is_last:
+                    self._fetcher.on_stopping(link)
+            case Fetch():
+                self._serve(link, peer, message)
+            case Fetched(stream_id) if stream_id in streams.by_id:
+                self._fetcher.on_fetched(link, streams.by_id[stream_id], message)
+            case Prune(stream_id) if stream_id in streams.by_id:
+                streams.by_id[stream_id].children.discard(link)
+            case Extents(extents):
+                for extent in extents:
+                    self._on_extent(link, extent, now_ms)
+            case LinkStatus(_, wants_all):
+                peer.wants_all = wants_all
+
+    def synchronise(self, link: bytes, now_ms: int) -> None:
+        """Tell a peer of everything that it may have missed."""
+        if (peer := self.peers.get(link)) is not None:
+            for stream in self._streams.by_id.values():
+                peer.extents[stream.id] = None
+                if stream.stored and (start := stream.first_since(peer.started_ms)) < stream.stored[-1].end:
+                    peer.offer(stream, start, stream.stored[-1].end)
+            self._send_offers(link, now_ms, is_last=self.is_stopping)
+
+    def stop(self, now_ms: int) -> None:
+        """Let all peers fetch what they lack. They have done so when ``Links`` has no unanswered ping."""
+        self.is_stopping = True
+        for link in self.peers:
+            self._send_offers(link, now_ms, is_last=True)
+
+    def flush(self, now_ms: int) -> None:
+        if self._wants_all != (len(self.peers) <= _MAX_FLOODED_LINKS):
+            self._wants_all = not self._wants_all
+            for link in self._opened_ms:
+                self._links.send(link, LinkStatus(now_ms - self._started_ms, self._wants_all))
+        if self._has_urgent_offers:
+            self._has_urgent_offers = False
+            for link in self._links.shuffle(link for link, peer in self.peers.items() if peer.is_urgent)[:FAN_OUT]:
+                self._send_offers(link, now_ms)
+
+    def tick(self, now_ms: int) -> None:
+        self._streams.expire(now_ms)
+        self._fetcher.tick()
+        while self._fetcher.exhausted:
+            stream = self._fetcher.exhausted.pop()
+            self._share_extent(stream, b"")
+            self._suspected_losses.setdefault(stream.id, now_ms + _LOSS_REPORT_DELAY_MS)
+        quota = _OFFERS_PER_TICK
+        for link, peer in sorted(self.peers.items(), key=lambda item: item[1].offered_ms):
+            peer.served_bytes, idle_ms = 0, now_ms - peer.offered_ms
+            has_news = bool(peer.offers or peer.extents)
+            is_due = peer.is_urgent or quota > 0 or idle_ms >= _MAX_OFFER_DELAY_MS
+            if (has_news and is_due) or idle_ms >= _KEEPALIVE_MS:
+                quota -= has_news
+                self._send_offers(link, now_ms)
+        self._report_losses(now_ms)
+
+    def _send_offers(self, link: bytes, now_ms: int, *, is_last: bool = False) -> None:
+        peer, extents = self.peers[link], []
+        for stream in filter(None, map(self._streams.by_id.get, peer.extents)):
+            if stream.end:
+                ages = now_ms - max(stream.start_ms, peer.started_ms), now_ms - stream.end_ms
+                extents.append((stream.id, stream.first_since(peer.started_ms), stream.end, *ages))
+        for at in range(0, len(extents), MAX_ITEMS):
+            self._links.send(link, Extents(tuple(extents[at : at + MAX_ITEMS])))
+        offers = [(stream_id, *numbers) for stream_id, numbers in peer.offers.items()]
+        for at in range(0, len(offers) or 1, MAX_ITEMS):
+            self._links.send(link, Offers(tuple(offers[at : at + MAX_ITEMS]), is_last))
+        peer.offers, peer.extents, peer.offered_ms, peer.is_urgent = {}, {}, now_ms, False
+        if is_last:
+            self._links.ping(link)
+
+    def _serve(self, link: bytes, peer: _Peer, request: Fetch) -> None:
+        stream = self._streams.by_id.get(request.stream)
+        if stream is not None:
+            if request.grafts:
+                stream.children.add(link)
+            peer.served_bytes += OVERHEAD_BYTES
+            for envelope in stream.select(request.ranges):
+                if peer.served_bytes > WINDOW_BYTES:
+                    peer.offer(stream, envelope.numbers[0], stream.stored[-1].end)
+                    break
+                peer.served_bytes += envelope.size_bytes
+                self._links.push(link, envelope.frames)
+                if envelope.is_unsent:
+                    envelope.is_unsent = False
+                    self.sent_late += len(envelope.numbers)
+        self._links.send(link, Fetched(request.stream, request.token))
+        if self.is_stopping:
+            self._links.ping(link)
+
+    def _on_extent(self, link: bytes, extent: tuple[bytes, int, int, int, int], now_ms: int) -> None:
+        stream_id, start, end, *ages_ms = extent
+        start_ms, end_ms = (now_ms - min(age_ms, _MAX_AGE_MS) for age_ms in ages_ms)
+        known = self._streams.by_id.get(stream_id)
+        is_forgotten = known is None and end_ms <= self._streams.forgotten_ms + _AGE_ERROR_MS
+        if known is self._streams.own or is_forgotten or start > end:
+            return
+        is_news = known is None or start < known.start or end > known.end
+        stream = self._streams.extend(stream_id, start, end, start_ms, end_ms)
+        if is_news:
+            self._share_extent(stream, link)
+        if stream.missing_count > stream.reported_losses:
+            self._suspected_losses.setdefault(stream_id, now_ms + _LOSS_REPORT_DELAY_MS)
+
+    def _share_extent(self, stream: Stream, source: bytes) -> None:
+        for link, peer in self.peers.items():
+            if link != source:
+                peer.extents[stream.id] = None
+
+    def _report_losses(self, now_ms: int) -> None:
+        for stream_id, due_ms in list(self._suspected_losses.items()):
+            stream = self._streams.by_id.get(stream_id)
+            if stream is None or stream.missing_count <= stream.reported_losses:
+                del self._suspected_losses[stream_id]
+            elif now_ms >= due_ms and not self._fetcher.has_backlog(stream):
+                count = stream.reported_losses = stream.missing_count
+                why = "they are too old, or other nodes have rejected them"
+                self._warn("missing", f"{count} messages of {stream_id[:KEY_BYTES].hex()} cannot be fetched: {why}")

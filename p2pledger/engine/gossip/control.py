@@ -1,0 +1,99 @@
+"""The messages that gossip nodes exchange besides payloads (docs/reference/protocol/gossip.md).
+
+Peers of release 0.4.0 know none of them. They are recognised by the empty name in their handshake.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives.chain.messages import Addresses, Message
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.schema.forms import within
+
+MAX_ITEMS: Final = 4_096
+"""The maximum length of a list in one message."""
+StreamId: TypeAlias = Annotated[bytes, within(40, 40)]
+"""An origin's key, followed by its ``run_id``."""
+
+
+@dataclass(frozen=True, slots=True)
+class LinkStatus(Message):
+    """The first message on a link. It is repeated whenever ``wants_all`` changes."""
+
+    type: ClassVar[int] = 100
+    uptime_ms: int
+    wants_all: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Offers(Message):
+    """The sender has new messages in each ``(stream, start, end)``. With ``is_last`` it is about to stop."""
+
+    type: ClassVar[int] = 101
+    ranges: Annotated[tuple[tuple[StreamId, int, int], ...], within(0, MAX_ITEMS)]
+    is_last: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Extents(Message):
+    """The numbers that were published while the receiver ran, whether or not the sender still has their messages.
+
+    Each item is ``(stream, start, end, age of start, age of end)``, with the ages in milliseconds.
+    """
+
+    type: ClassVar[int] = 102
+    extents: Annotated[tuple[tuple[StreamId, int, int, int, int], ...], within(0, MAX_ITEMS)]
+
+
+@dataclass(frozen=True, slots=True)
+class Fetch(Message):
+    """Requests ascending ranges of a stream. With ``grafts`` the receiver also pushes all its later envelopes."""
+
+    type: ClassVar[int] = 103
+    stream: StreamId
+    token: int
+    ranges: Annotated[tuple[tuple[int, int], ...], within(0, MAX_ITEMS)]
+    grafts: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Fetched(Message):
+    """Follows the envelopes that answer the ``Fetch`` with this token."""
+
+    type: ClassVar[int] = 104
+    stream: StreamId
+    token: int
+
+
+@dataclass(frozen=True, slots=True)
+class Prune(Message):
+    """Ends the pushes of a stream."""
+
+    type: ClassVar[int] = 105
+    stream: StreamId
+
+
+@dataclass(frozen=True, slots=True)
+class Introduce(Message):
+    """Gives the sender's listening address, and requests ``Addresses``.
+
+    An empty ``ip`` stands for that of the connection. ``is_fixed`` asks the receiver not to evict the link.
+    """
+
+    type: ClassVar[int] = 106
+    ip: Annotated[bytes, within(0, 16)]
+    port: Annotated[int, within(0, 65_535)]
+    is_fixed: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Evict(Message):
+    """The sender has too many links, and closes this one."""
+
+    type: ClassVar[int] = 107
+
+
+CONTROL_TYPES: Final[dict[int, type[Message]]] = {
+    kind.type: kind for kind in (LinkStatus, Offers, Extents, Fetch, Fetched, Prune, Introduce, Evict, Addresses)
+}

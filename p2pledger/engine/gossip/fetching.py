@@ -1,0 +1,159 @@
+"""Chooses the peer from which a node gets each stream: the receiving half of ``broadcast.py``. No I/O.
+
+A node without a parent fetches from the first peer that offers a message, and makes it the parent. A node with a parent
+expects offered messages to be pushed. If one is late, it may only be queued on the parent's link, and fetching it would
+add to the load. The node therefore sends the parent an empty request first. It turns to another peer once that request
+is answered, the link falls silent, or the answer takes seconds.
+
+Each offer is requested once, so a message that no peer has causes no lasting traffic. Timeouts count ticks rather than
+time: a node that was itself paused must not blame its peers.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.gossip.control import MAX_ITEMS, Fetch, Fetched, Prune
+from p2pledger.engine.gossip.duplicates import MAX_RUNS
+from p2pledger.engine.gossip.links import Links
+from p2pledger.engine.gossip.streams import Stream
+from p2pledger.primitives.codec import U64_MAX
+
+_LAST_TOKEN: Final = 0
+"""The token of a request to a peer that is stopping."""
+_LATE_TICKS: Final = 2
+_FIRST_SILENCE_TICKS: Final = 8
+"""How long a link may be silent after a request, until its round trip is known."""
+_ANSWER_TICKS: Final = 30
+"""How long a busy link may take to answer. It doubles at each timeout, since this node may be the slow one."""
+
+
+@dataclass(slots=True)
+class _Backlog:
+    """The offers of a stream that contain missing messages, by link, and the request in progress."""
+
+    offers: dict[bytes, tuple[int, int]] = field(default_factory=dict)
+    late_end: int = 0
+    """The numbers below this one are late from ``late_tick`` on."""
+    late_tick: int = 0
+    has_probed_parent: bool = False
+    asked: bytes = b""
+    asked_tick: int = 0
+    answer_ticks: int = _ANSWER_TICKS
+
+
+class Fetcher:
+    """Requests offered messages that are not pushed in time."""
+
+    def __init__(self, links: Links) -> None:
+        self._links = links
+        self._backlogs: dict[Stream, _Backlog] = {}
+        self._silence_ticks: dict[bytes, int] = {}
+        self._tick = _LAST_TOKEN + 1
+        self.exhausted: list[Stream] = []
+        """The streams whose newest messages no peer has supplied. The owner empties the list."""
+
+    def has_backlog(self, stream: Stream) -> bool:
+        return stream in self._backlogs
+
+    def is_fetching(self, stream: Stream) -> bool:
+        backlog = self._backlogs.get(stream)
+        return backlog is not None and bool(backlog.asked)
+
+    def on_offer(self, link: bytes, stream: Stream, start: int, end: int) -> None:
+        if stream.received.first_missing(start) < end:
+            if len(self._backlogs) > 2 * MAX_RUNS:  # Half of them belong to forgotten streams.
+                del self._backlogs[next(iter(self._backlogs))]
+            offers = self._backlogs.setdefault(stream, _Backlog()).offers
+            earlier = offers.get(link, (start, end))
+            offers[link] = min(start, earlier[0]), max(end, earlier[1])
+            self._advance(stream)
+
+    def on_fetched(self, link: bytes, stream: Stream, answer: Fetched) -> None:
+        if _LAST_TOKEN < answer.token <= self._tick:
+            round_trip = self._tick - answer.token
+            self._silence_ticks[link] = min(_LATE_TICKS + 2 * round_trip, _ANSWER_TICKS)
+        backlog = self._backlogs.get(stream)
+        if backlog is not None and (backlog.asked, backlog.asked_tick) == (link, answer.token):
+            backlog.asked = b""
+            self._advance(stream)
+
+    def on_stopping(self, link: bytes) -> None:
+        """Request everything that a peer has offered, while it is still there."""
+        for stream, backlog in self._backlogs.items():
+            gaps = stream.received.gaps(*backlog.offers.pop(link, (0, 0)))
+            while ranges := tuple(islice(gaps, MAX_ITEMS)):
+                self._links.send(link, Fetch(stream.id, _LAST_TOKEN, ranges, False))
+
+    def on_closed(self, link: bytes) -> None:
+        self._silence_ticks.pop(link, None)
+        for backlog in self._backlogs.values():
+            backlog.offers.pop(link, None)
+            if backlog.asked == link:
+                backlog.asked = b""
+
+    def set_parent(self, stream: Stream, link: bytes) -> None:
+        if stream.parent not in (b"", link):
+            self._links.send(stream.parent, Prune(stream.id))
+        stream.parent = link
+
+    def tick(self) -> None:
+        self._tick += 1
+        for stream in list(self._backlogs):
+            self._advance(stream)
+
+    def _advance(self, stream: Stream) -> None:
+        """Send a stream's next request, if one is due."""
+        backlog = self._backlogs[stream]
+        if backlog.asked:
+            waited = self._tick - backlog.asked_tick
+            if waited >= backlog.answer_ticks:
+                backlog.answer_ticks *= 2
+            elif not self._is_silent(backlog.asked, waited):
+                return
+            backlog.asked = b""
+        offers = backlog.offers = {
+            link: (first, end)
+            for link, (start, end) in backlog.offers.items()
+            if (first := stream.received.first_missing(start)) < end
+        }
+        if not offers:
+            del self._backlogs[stream]
+            if stream.end > stream.received.end:
+                self.exhausted.append(stream)
+            return
+        link = stream.parent
+        if link not in offers:
+            link = min(offers, key=lambda each: (offers[each][0], -offers[each][1]))
+            if stream.parent and self._awaits_parent(stream, backlog, *offers[link]):
+                return
+        start, end = offers.pop(link)
+        grafts = end > stream.received.end  # A peer that is ahead does not depend on this node.
+        ranges = tuple(islice(stream.received.gaps(start, U64_MAX if grafts else end), MAX_ITEMS))
+        if len(ranges) == MAX_ITEMS and ranges[-1][1] < end:
+            offers[link], grafts = (ranges[-1][1], end), False
+        if grafts:
+            self.set_parent(stream, link)
+        self._request(link, backlog, Fetch(stream.id, self._tick, ranges, grafts))
+
+    def _awaits_parent(self, stream: Stream, backlog: _Backlog, start: int, end: int) -> bool:
+        """Return whether the parent may still push an offered range in time. Probe the parent when it is late."""
+        if start >= backlog.late_end:
+            backlog.late_end, backlog.late_tick, backlog.has_probed_parent = end, self._tick + _LATE_TICKS, False
+        if self._tick < backlog.late_tick:
+            return True
+        if backlog.has_probed_parent or self._is_silent(stream.parent, _LATE_TICKS):
+            return False
+        backlog.has_probed_parent = True
+        self._request(stream.parent, backlog, Fetch(stream.id, self._tick, (), False))
+        return True
+
+    def _is_silent(self, link: bytes, waited_ticks: int) -> bool:
+        silent_ticks = min(waited_ticks, self._links.silent_ticks.get(link, waited_ticks))
+        return silent_ticks >= self._silence_ticks.get(link, _FIRST_SILENCE_TICKS)
+
+    def _request(self, link: bytes, backlog: _Backlog, request: Fetch) -> None:
+        backlog.asked, backlog.asked_tick = link, request.token
+        self._links.send(link, request)

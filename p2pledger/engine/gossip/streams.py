@@ -1,0 +1,143 @@
+"""What a node knows of each *stream*, the messages of one run of one origin: which exist, and the recent ones.
+
+Recent envelopes stay in a window, from which peers fetch what they missed. A stream's *extent* outlasts the window, so
+a peer that returns too late still learns how much it has lost.
+
+A node is owed the messages that were published while it ran. That is judged by ages on monotonic clocks, because Unix
+clocks may differ by minutes. Extents are unsigned: a peer can inflate the count of missing messages, but cannot make a
+node skip one.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right, insort
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from math import inf
+from operator import attrgetter
+from typing import Final
+
+from p2pledger.engine.gossip.duplicates import MAX_RUNS, DuplicateFilter, ReceivedSequences
+from p2pledger.engine.gossip.envelope import MAX_ENTRIES
+from p2pledger.primitives.chain.messages import Message
+
+WINDOW_MS: Final = 60_000
+WINDOW_BYTES: Final = 64 * 1_048_576
+OVERHEAD_BYTES: Final = 512
+"""The approximate memory of a stored envelope, beyond its encoding."""
+_END: Final = attrgetter("end")
+
+
+@dataclass(slots=True, eq=False)
+class StoredEnvelope:
+    """An envelope as the relay's frames. ``numbers`` are those of its messages, and ``end`` follows the last."""
+
+    numbers: Sequence[int]
+    end: int
+    frames: tuple[Message, ...]
+    size_bytes: int
+    arrived_ms: int
+    is_unsent: bool = False
+    """Whether this node is the origin, and has had no peer to send it to."""
+
+
+@dataclass(slots=True, eq=False)
+class Stream:
+    """The numbers from ``start`` up to ``end`` were published between ``start_ms`` and ``end_ms``."""
+
+    id: bytes
+    received: ReceivedSequences
+    start: int
+    end: int
+    start_ms: int
+    end_ms: int
+    stored: list[StoredEnvelope] = field(default_factory=list)
+    """The envelopes in the window, sorted by ``end``."""
+    parent: bytes = b""
+    """The link that pushes this stream to the node."""
+    children: set[bytes] = field(default_factory=set)
+    reported_losses: int = 0
+
+    @property
+    def missing_count(self) -> int:
+        return self.end - self.start - self.received.count
+
+    def first_since(self, since_ms: int) -> int:
+        """Return the lowest number that is known to have arrived since a time, or ``end``."""
+        if since_ms <= self.start_ms:
+            return self.start
+        return next((each.numbers[0] for each in self.stored if each.arrived_ms >= since_ms), self.end)
+
+    def select(self, ranges: Iterable[tuple[int, int]]) -> Iterator[StoredEnvelope]:
+        """Yield each stored envelope that has a message in one of these ranges, once."""
+        ascending, at, current = sorted(ranges), 0, 0
+        starts = [start for start, _ in ascending]
+        while current < len(ascending):
+            at = bisect_right(self.stored, starts[current], at, key=_END)
+            if at == len(self.stored):
+                return
+            envelope = self.stored[at]
+            numbers = envelope.numbers
+            if envelope.end - ascending[current][1] > MAX_ENTRIES:  # This and all later ones begin after the range.
+                current += 1
+                continue
+            overlapping = ascending[max(0, bisect_right(starts, numbers[0]) - 1) : bisect_left(starts, envelope.end)]
+            if any(numbers[bisect_left(numbers, start)] < end for start, end in overlapping):
+                yield envelope
+            at += 1
+
+
+class Streams:
+    """At most ``MAX_RUNS`` streams of other nodes, this node's own, and the window of their envelopes."""
+
+    def __init__(self, own_id: bytes, duplicate_filter: DuplicateFilter, now_ms: int) -> None:
+        self._filter = duplicate_filter
+        self._window: deque[tuple[Stream, StoredEnvelope]] = deque()
+        self._window_bytes = 0
+        self._forgotten_losses = 0
+        self.forgotten_ms: float = -inf
+        """The newest ``end_ms`` of a forgotten stream."""
+        self.own = Stream(own_id, ReceivedSequences(), 0, 0, now_ms, now_ms)
+        self.by_id = {own_id: self.own}
+
+    @property
+    def missing_count(self) -> int:
+        streams = list(self.by_id.values())  # Another thread may be reading the counters.
+        return self._forgotten_losses + sum(each.missing_count for each in streams if each is not self.own)
+
+    def extend(self, stream_id: bytes, start: int, end: int, start_ms: int, end_ms: int) -> Stream:
+        """Record that these numbers exist, and return their stream."""
+        stream = self.by_id.get(stream_id)
+        if stream is None:
+            if len(self.by_id) > MAX_RUNS:
+                self._forget_oldest()
+            received = self._filter.get(stream_id) or ReceivedSequences()
+            known = (received.start, received.end) if received.count else (start, end)
+            stream = self.by_id[stream_id] = Stream(stream_id, received, *known, start_ms, end_ms)
+            self._forgotten_losses -= received.missing_count
+        if start < stream.start:
+            stream.start, stream.start_ms = start, min(start_ms, stream.start_ms)
+        if end > stream.end:
+            stream.end, stream.end_ms = end, end_ms
+        return stream
+
+    def store(self, stream: Stream, envelope: StoredEnvelope) -> None:
+        insort(stream.stored, envelope, key=_END)
+        self._window.append((stream, envelope))
+        self._window_bytes += envelope.size_bytes
+        self.expire(envelope.arrived_ms)
+
+    def expire(self, now_ms: int) -> None:
+        window = self._window
+        while window and (self._window_bytes > WINDOW_BYTES or window[0][1].arrived_ms < now_ms - WINDOW_MS):
+            stream, envelope = window.popleft()
+            del stream.stored[bisect_left(stream.stored, envelope.end, key=_END)]
+            self._window_bytes -= envelope.size_bytes
+
+    def _forget_oldest(self) -> None:
+        others = [each for each in self.by_id.values() if each is not self.own]
+        for stream in sorted(others, key=lambda each: (bool(each.stored), each.end_ms))[: MAX_RUNS // 8]:
+            del self.by_id[stream.id]
+            self._forgotten_losses += stream.missing_count
+            self.forgotten_ms = max(self.forgotten_ms, stream.end_ms)

@@ -1,0 +1,152 @@
+"""Gossip nodes in memory, on links with delays. Nodes can be killed, suspended and silently partitioned."""
+
+import random
+from collections import Counter
+from heapq import heappop, heappush
+from itertools import count
+
+from p2pledger.engine.gossip.dialling import DialTarget
+from p2pledger.engine.gossip.links import TICK_MS, link_id
+from p2pledger.engine.gossip.mesh import Mesh
+from p2pledger.engine.network.effects import (
+    OBSERVER,
+    Dial,
+    DialFailed,
+    Disconnect,
+    Identity,
+    Received,
+    Send,
+    SessionClosed,
+    SessionOpened,
+)
+from p2pledger.engine.network.frames import HEADER_BYTES
+from p2pledger.primitives.keys import Keypair
+
+WALL_MS = 1_800_000_000_000
+
+
+class Node:
+    def __init__(self, network, address, validate):
+        keypair, run_id = Keypair.from_seed(network.random.randbytes(32)), network.random.randbytes(8)
+        self.address, self.identity = address, Identity(keypair.public_key, OBSERVER, run_id.hex())
+        self.link, self.warnings = link_id(keypair.public_key, run_id.hex()), []
+        self.mesh = Mesh(bytes(32), keypair, run_id, validate=validate, warn=self.warn, now_ms=network.now_ms)
+        self.sessions, self.arrivals_ms, self.delivered = {}, {}, Counter()
+        self.received_bytes = self.pushed_frames = self.side = 0
+        self.is_running = True
+
+    def warn(self, _, text):
+        self.warnings.append(text)
+
+    @property
+    def counters(self):
+        return self.mesh.copy_counters()
+
+
+class Network:
+    def __init__(self, seed=0, delay_ms=(1, 20)):
+        self.random, self.delay_ms = random.Random(seed), delay_ms
+        self.now_ms, self.nodes, self.balancers = 0, {}, {}
+        self._queue, self._held, self._numbers = [], [], count(1)
+
+    def add(self, *, seeds=None, peers=(), address=None, validate=None):
+        """Start a node. With a list of ``seeds`` it discovers."""
+        node = Node(self, address or ("10.0.0.1", 1 + len(self.nodes)), validate)
+        self.nodes[node.address] = node
+        if seeds is not None:
+            node.mesh.discover(node.address, seeds)
+        node.mesh.fixed.targets.update({peer.address: DialTarget() for peer in peers})
+        self._after(self.random.randrange(TICK_MS), self._tick, node)
+        return node
+
+    def publish(self, node, *payloads):
+        for data in payloads:
+            node.mesh.publish("t", data)
+        node.mesh.sign_and_send(self.now_ms, WALL_MS + self.now_ms)
+        self._apply_effects(node)
+
+    def kill(self, node):
+        node.is_running = False
+        for session in list(node.sessions):
+            self._close(node, session)
+
+    def split(self, nodes, *, resets=False):
+        """Hold all frames between these nodes and the others. With ``resets`` their sessions end, and lose them."""
+        for node in nodes:
+            node.side = 1
+        for node in self.nodes.values() if resets else ():
+            for session, (other, _) in list(node.sessions.items()):
+                if other.side != node.side:
+                    self._deliver(node, node, [SessionClosed(session)])
+
+    def heal(self):
+        for node in self.nodes.values():
+            node.side = 0
+        held, self._held = self._held, []
+        for delivery in held:
+            self._deliver(*delivery)
+
+    def run(self, seconds):
+        end_ms = self.now_ms + round(1_000 * seconds)
+        while self._queue and self._queue[0][0] <= end_ms:
+            self.now_ms, _, function, arguments = heappop(self._queue)
+            function(*arguments)
+        self.now_ms = end_ms
+
+    def _after(self, delay_ms, function, *arguments):
+        heappush(self._queue, (self.now_ms + delay_ms, next(self._numbers), function, arguments))
+
+    def _tick(self, node):
+        if node.is_running:
+            node.mesh.tick(self.now_ms)
+            self._apply_effects(node)
+            self._after(TICK_MS, self._tick, node)
+
+    def _deliver(self, sender, node, events):
+        if sender.side != node.side:
+            self._held.append((sender, node, events))
+        elif node.is_running:
+            if isinstance(events[0], SessionClosed):
+                node.sessions.pop(events[0].session, None)
+            elif isinstance(events[0], Received):
+                node.received_bytes += sum(HEADER_BYTES + len(event.payload) for event in events)
+            for message in node.mesh.handle(events, self.now_ms, WALL_MS + self.now_ms):
+                node.delivered[message.data] += 1
+                node.arrivals_ms[message.data] = self.now_ms
+            self._apply_effects(node)
+
+    def _apply_effects(self, node):
+        frames = {}
+        for effect in node.mesh.take_effects(self.now_ms):
+            match effect:
+                case Send(session, payload, bulk) if session in node.sessions:
+                    if session not in frames:
+                        other, delay_ms = node.sessions[session]
+                        self._after(delay_ms, self._deliver, node, other, frames.setdefault(session, []))
+                    frames[session].append(Received(session, payload))
+                    node.pushed_frames += bulk
+                case Disconnect(session):
+                    self._close(node, session)
+                case Dial(host, port):
+                    delay_ms = self.random.randint(*self.delay_ms)
+                    self._after(6 * delay_ms, self._connect, node, (host, port), delay_ms)
+
+    def _close(self, node, session):
+        other, delay_ms = node.sessions.pop(session)
+        self._after(delay_ms, self._deliver, node, other, [SessionClosed(session)])
+
+    def _connect(self, node, address, delay_ms):
+        other = self.random.choice(self.balancers[address]) if address in self.balancers else self.nodes.get(address)
+        if other is None or not (other.is_running and node.is_running):
+            self._deliver(node, node, [DialFailed(*address, "cannot_connect")])
+        elif other.side != node.side:
+            self._after(5_000, self._deliver, node, node, [DialFailed(*address, "cannot_connect")])
+        elif other is node:
+            self._deliver(node, node, [DialFailed(*address, "own_key")])
+        elif other.link in node.mesh.links.sessions or node.link in other.mesh.links.sessions:
+            self._deliver(node, node, [DialFailed(*address, "duplicate_session", other.link)])
+        else:
+            session = next(self._numbers)
+            node.sessions[session], other.sessions[session] = (other, delay_ms), (node, delay_ms)
+            self._deliver(node, node, [SessionOpened(session, other.identity, True, *address, address)])
+            self._deliver(other, other, [SessionOpened(session, node.identity, False, node.address[0], 50_000)])

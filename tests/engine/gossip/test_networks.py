@@ -1,0 +1,180 @@
+"""Membership, fan-out and recovery in whole networks, without sockets."""
+
+from collections import Counter
+
+import pytest
+
+from p2pledger.engine.gossip.broadcast import FAN_OUT
+from p2pledger.engine.gossip.membership import MAX_LINKS
+from p2pledger.engine.gossip.streams import WINDOW_MS
+from tests.engine.gossip.network import Network
+from tests.sizes import sized
+
+
+def discovered(network, count):
+    seed = network.add(seeds=[])
+    nodes = [seed, *(network.add(seeds=[seed.address]) for _ in range(count - 1))]
+    network.run(2)
+    return nodes
+
+
+def linked(network, count, reach):
+    """Nodes of which each has joined the ``reach`` ones before it."""
+    nodes = []
+    for _ in range(count):
+        nodes.append(network.add(peers=nodes[-reach:]))
+    network.run(1)
+    return nodes
+
+
+def publish(network, origins, pause_s=0.02):
+    """Publish 1 KB at each origin, and return the origin and time of each payload."""
+    published = {}
+    for origin in origins:
+        published[data := network.random.randbytes(1_000)] = origin, network.now_ms
+        network.publish(origin, data)
+        network.run(pause_s)
+    return published
+
+
+def assert_delivered_once(nodes, published):
+    for node in nodes:
+        assert [node.delivered[data] for data in published] == [origin is not node for origin, _ in published.values()]
+        assert (node.counters.missing, node.counters.unsent, node.counters.peer_faults) == (0, 0, 0)
+
+
+@pytest.mark.slow
+def test_500_nodes_with_churn_get_everything_at_a_bounded_cost():
+    network, published = Network(), {}
+    nodes = discovered(network, 500)
+    leaving = [nodes[0], *network.random.sample(nodes[1:], 49)]
+    staying = [node for node in nodes if node not in leaving]
+    before_bytes = sum(node.received_bytes for node in staying)
+    for at in range(0, 50, 5):
+        # Random origins are the worst case: each message needs a new tree.
+        published |= publish(network, network.random.choices(staying, k=sized(1, full=30)), 0.1)
+        for node in leaving[at : at + 5]:
+            network.kill(node)
+            network.add(seeds=[network.random.choice(staying).address])
+    network.run(2)
+    assert_delivered_once(staying, published)
+    cost = (sum(node.received_bytes for node in staying) - before_bytes) / (1_000 * len(published) * (len(staying) - 1))
+    print(f"{cost:.2f} bytes received for each byte of payload")
+    assert cost <= 3
+    assert max(len(node.mesh.peers) for node in staying) <= MAX_LINKS
+
+
+def test_a_full_mesh_carries_one_copy_to_each_node():
+    network = Network()
+    nodes = linked(network, 24, 24)
+    published = publish(network, nodes[:1] * 40)
+    network.run(0.5)
+    assert_delivered_once(nodes, published)
+    assert sum(node.pushed_frames for node in nodes) <= 1.05 * 23 * 40
+    assert nodes[0].pushed_frames <= (FAN_OUT + 2) * 40
+
+
+def test_a_tree_grows_around_a_silent_node():
+    network = Network(delay_ms=(1, 2))
+    origin, *others = discovered(network, 30)
+    publish(network, [origin] * 10)
+    others.sort(key=lambda node: node.pushed_frames)
+    assert others[-1].pushed_frames >= 20
+    network.split([others.pop()])
+    for limit_ms in 800, 20:
+        published = publish(network, [origin] * 10, 0.1)
+        assert (
+            max(node.arrivals_ms[data] - at_ms for node in others for data, (_, at_ms) in published.items()) < limit_ms
+        )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("resets", [False, True])
+@pytest.mark.parametrize("seed", range(sized(1, full=20)))
+def test_a_partition_heals_without_the_seed(seed, resets):
+    network = Network(seed)
+    first, *nodes = discovered(network, 30)
+    network.kill(first)
+    network.split(nodes[: 14 - seed % 14], resets=resets)
+    published = publish(network, nodes[::3], 1.5)
+    network.heal()
+    network.run(15)
+    assert_delivered_once(nodes, published)
+
+
+def test_a_restarted_seed_is_found_again():
+    network = Network()
+    seed, *nodes = discovered(network, 16)
+    network.kill(seed)
+    network.run(5)
+    nodes += [network.add(seeds=[], address=seed.address), network.add(seeds=[seed.address])]
+    published = publish(network, nodes[-3:], 3)
+    assert_delivered_once(nodes, published)
+
+
+@pytest.mark.parametrize("seed", range(sized(2, full=20)))
+def test_nodes_find_each_other_through_a_balancer(seed):
+    network, balancer = Network(seed), ("10.0.0.2", 7400)
+    nodes = network.balancers[balancer] = [network.add(seeds=[balancer]) for _ in range(8)]
+    assert_delivered_once(nodes, publish(network, nodes[:2], 10))
+
+
+@pytest.mark.parametrize("isolated", [0, 2])
+def test_an_outage_within_the_window_loses_nothing(isolated):
+    network = Network()
+    nodes = linked(network, 3, 1)
+    network.split([nodes[isolated]], resets=True)
+    published = publish(network, nodes[:1] * 10, 4)
+    assert nodes[0].counters.unsent == (0 if isolated else 10)
+    network.heal()
+    network.run(9)
+    assert_delivered_once(nodes, published)
+    assert list(nodes[2].delivered) == list(published)
+
+
+@pytest.mark.parametrize("earlier", [0, 3])
+def test_older_losses_are_reported_without_a_further_message(earlier):
+    network = Network()
+    origin = network.add()
+    publish(network, [origin] * earlier)
+    network.run(5)
+    near = network.add(peers=[origin])
+    network.run(5)
+    far = network.add(peers=[near])
+    network.run(1)
+    network.split([origin], resets=True)
+    publish(network, [origin] * 10)
+    network.run(WINDOW_MS / 1_000)
+    network.heal()
+    network.run(15)
+    for node in near, far:
+        assert (node.counters.missing, node.delivered) == (10, Counter())
+        assert sum(text.startswith("10 messages of") for text in node.warnings) == 1
+
+
+def test_a_new_node_is_not_owed_earlier_messages():
+    network = Network()
+    nodes = discovered(network, 6)
+    publish(network, nodes)
+    network.run(1)
+    late = network.add(seeds=[nodes[0].address])
+    published = publish(network, nodes, 0.3)
+    assert (late.delivered, late.counters.missing) == (Counter(list(published)), 0)
+
+
+def test_a_message_that_a_parent_rejects_comes_by_another_path():
+    network = Network()
+    origin = network.add()
+    filters = [network.add(peers=[origin], validate=lambda message: message.data[0] % 2 == 0) for _ in range(3)]
+    last = network.add(peers=[*filters, network.add(peers=[network.add(peers=[network.add(peers=[origin])])])])
+    hidden = network.add(peers=filters, validate=lambda message: True)
+    network.run(1)
+    for first in range(0, 30, 3):
+        network.publish(origin, *(bytes([number]) for number in range(first, first + 3)))
+        network.run(0.05)
+    network.run(3)
+    assert last.delivered == Counter(bytes([number]) for number in range(30))
+    assert hidden.delivered == Counter(bytes([number]) for number in range(0, 30, 2))
+    before_bytes = hidden.received_bytes
+    network.run(4)
+    assert hidden.received_bytes - before_bytes < 100, "it has stopped asking"

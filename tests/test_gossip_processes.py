@@ -1,0 +1,132 @@
+"""Gossip among processes that fail, and with a process of release 0.4.0."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from p2pledger import Keypair, gossip
+from tests.released.history import environment_of, program_of
+from tests.sizes import sized
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("new_interpreters")]
+
+MEMBER = """
+import json, sys, threading
+from p2pledger import gossip
+
+refused, received = set(), []
+with gossip.start(peers=sys.argv[1:], discover=True, admit=lambda key: key.hex() not in refused) as node:
+    messages = node.subscribe("t")
+    threading.Thread(target=lambda: [received.append(each.data.decode()) for each in messages]).start()
+    for line in sys.stdin:
+        command = json.loads(line)
+        refused = set(command.get("refuse", refused))
+        for key in command.get("refuse", ()):
+            node.disconnect(bytes.fromhex(key))
+        if "publish" in command:
+            node.publish("t", command["publish"].encode())
+        state = {"address": node.address, "key": node.key.hex(), "peers": len(node.peers), "received": received}
+        print(json.dumps(state), flush=True)
+"""
+RELEASED_RELAY = """
+import trio
+from p2pledger import gossip
+
+async def main():
+    async with gossip.listen() as node:
+        questions = node.subscribe("question")
+        print(node.address, hasattr(gossip, "start"), flush=True)
+        async for message in questions:
+            await node.publish("answer", b"%d %d" % (len(message.data), node.counters.peer_faults))
+
+trio.run(main)
+"""
+
+
+@pytest.fixture
+def spawn():
+    def spawn(*arguments, **options):
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+        process = stack.enter_context(subprocess.Popen([sys.executable, "-c", *arguments], **pipes, **options))
+        stack.callback(process.kill)
+        return process
+
+    with ExitStack() as stack:
+        yield spawn
+
+
+def request(process, **command):
+    print(json.dumps(command), file=process.stdin, flush=True)
+    return json.loads(process.stdout.readline())
+
+
+def until(condition):
+    deadline = time.monotonic() + 50
+    while not condition() and time.monotonic() < deadline:
+        time.sleep(0.1)
+    assert condition()
+
+
+def test_survivors_of_kills_a_suspension_and_a_split_get_each_message_once(spawn):
+    def publish(rounds):
+        for _ in range(rounds):
+            for process in survivors:
+                published[text := str(len(published))] = process
+                request(process, publish=text)
+            time.sleep(0.5)
+
+    def has_everything(process):
+        return sorted(request(process)["received"]) == sorted(
+            text for text, by in published.items() if by is not process
+        )
+
+    seed, published, kills = spawn(MEMBER), {}, sized(1, full=5)
+    address = request(seed)["address"]
+    suspended, *others = [spawn(MEMBER, address) for _ in range(sized(8, full=29))]
+    until(lambda: all(request(process)["peers"] >= 4 for process in [suspended, *others]))
+    survivors = others[kills:]
+    publish(1)
+    suspended.send_signal(signal.SIGSTOP)
+    for process in seed, *others[:kills]:
+        process.kill()
+    sides = survivors[::2], survivors[1::2]
+    for side, other_side in sides, sides[::-1]:
+        keys = [request(process)["key"] for process in other_side]
+        for process in side:
+            request(process, refuse=keys)
+    publish(sized(2, full=20))
+    assert not any(map(has_everything, survivors))
+    for process in survivors:
+        request(process, refuse=[])
+    until(lambda: all(map(has_everything, survivors)))
+    suspended.send_signal(signal.SIGCONT)
+    publish(1)
+    until(lambda: all(map(has_everything, [suspended, *survivors])))
+
+
+def test_a_node_of_the_last_release_relays_for_new_ones(spawn, caplog):
+    relay = spawn(RELEASED_RELAY, env=os.environ | environment_of(program_of("c7905d87")))
+    address, is_new = relay.stdout.readline().split()
+    assert is_new == "False"
+    keypair = Keypair.generate()
+    with (
+        gossip.start(peers=[address], discover=True) as first,
+        gossip.start(keypair=keypair) as second,
+        gossip.start() as third,
+    ):
+        first.wait_for_peers(timeout_s=30)
+        second.join(address)
+        third.join(second.address)
+        questions, answers = first.subscribe("question"), third.subscribe("answer")
+        for size in 10, 200_000:
+            third.publish("question", bytes(size))
+            assert len(questions.receive(timeout_s=30).data) == size
+            assert answers.receive(timeout_s=30).data == b"%d 0" % size
+        with gossip.start(keypair=keypair, peers=[address]):
+            until(lambda: "another session with this key" in caplog.text)
