@@ -31,6 +31,7 @@ from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 from time import process_time
+from typing import Any
 
 from p2pledger.ledger.books import Books
 from p2pledger.ledger.chainspec import Chainspec
@@ -121,9 +122,9 @@ class Market:
     def salt(self) -> bytes:
         return next(self._salts).to_bytes(16, "big")
 
-    def sign(self, operations: Iterable[Operation], *signers: bytes) -> bytes:
+    def sign(self, operations: Iterable[Operation], *signers: bytes, **fields: Any) -> bytes:
         body = Transaction(self.spec.network_id, self.last.height + 9_000, self.salt(), signers[0], tuple(operations))
-        return body.sign([KEYS[signer] for signer in signers])
+        return replace(body, **fields).sign([KEYS[signer] for signer in signers])
 
     def do(self, operations: Iterable[Operation], *signers: bytes) -> None:
         if any(codes := self.execute([self.sign(operations, *signers)])):
@@ -181,6 +182,24 @@ def trade(market: Market, price: int = 1_000) -> list[bytes]:
     seller, buyer, share, quantity = market.draw()
     legs = Transfer(seller, buyer, share, quantity), Transfer(buyer, seller, CASH, quantity * price)
     return [market.sign(legs, seller, buyer)]
+
+
+def transfer(market: Market) -> list[bytes]:
+    payer, payee, _, amount = market.draw()
+    return [market.sign([Transfer(payer, payee, CASH, amount)], payer)]
+
+
+def entry(market: Market, is_paid: bool = False, has_once: bool = False) -> list[bytes]:
+    """Return a replica's command of 200 bytes with an idempotency key, by one of the channel's 32 writers."""
+    from p2pledger.primitives.market.channels import AppendEntry  # Early releases lack it.
+
+    by, payee, _, amount = market.draw()
+    appended, fields = AppendEntry(by, VENUE, "store", market.random.randbytes(200), b"\xf2" + market.salt()), {}
+    if has_once:
+        from p2pledger.primitives.chain.idempotency import Once
+
+        fields["once"] = Once(*[market.random.randbytes(16)] * 3)
+    return [market.sign([appended, *[Transfer(by, payee, CASH, amount)] * is_paid], by, **fields)]
 
 
 def omnibus_trade(market: Market) -> list[bytes]:
@@ -245,6 +264,12 @@ def repo(market: Market) -> list[bytes]:
 
 def books(market: Market) -> None:
     market.do([SetBook(VENUE, f"S{number}", each, CASH, 10**6, 1) for number, each in enumerate(SHARES)], VENUE)
+
+
+def channel(market: Market) -> None:
+    from p2pledger.primitives.market.channels import OpenChannel
+
+    market.do([OpenChannel(VENUE, "store", tuple(sorted(BROKERS)))], VENUE)
 
 
 def netting(market: Market, mode: NettingMode = NettingMode.BOTH) -> None:
@@ -347,6 +372,10 @@ class Kind:
 
 KINDS = {
     "plain": Kind(trade),
+    "transfer": Kind(transfer),
+    "entry": Kind(entry, [channel]),
+    "entry-once": Kind(partial(entry, has_once=True), [channel]),
+    "entry-paid": Kind(partial(entry, is_paid=True), [channel]),
     "order": Kind(order, [books]),
     "two-sided": Kind(instructions),
     "venue-gross": Kind(partial(instructions, by_venue=True)),

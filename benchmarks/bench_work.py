@@ -5,8 +5,8 @@
 First a block forgets many expired transactions.
 
 Then come full blocks of ordinary, refused and guarded transactions, each executed once, against half a default view:
-transfers, trading orders, instructions, allocations and crossings. The last of a group joins the slowest static
-work with the slowest surcharges.
+transfers, trading orders, instructions, allocations, crossings and channel entries. The last of a group joins the
+slowest static work with the slowest surcharges.
 
 Then come the worst blocks of the exchange, all in Python, against their work and that of the matches of a block.
 
@@ -57,6 +57,7 @@ from p2pledger.primitives.chain.work import (
     simple_flag_tables,
 )
 from p2pledger.primitives.codec import decode, encode
+from p2pledger.primitives.market.channels import MAX_DATA_BYTES, AppendEntry, OpenChannel
 from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
 from p2pledger.primitives.market.instructions import (
     MAX_LEGS,
@@ -239,7 +240,7 @@ def batches_of(world: World, signed: Sequence[bytes]) -> list[core.Columns]:
 
 def with_permissions(world: World) -> World:
     """The most permissions that a ledger may have. All cover every bulk operation, and all must be weighed."""
-    codes, operator = (1, 2, 34, 50, 52, 56, 57, 58, 74, 165), account("operator")
+    codes, operator = (1, 2, 34, 50, 52, 56, 57, 58, 74, 141, 165), account("operator")
     for number in range(MOST_PERMISSIONS - 1):
         world.do(SetPermission(operator, f"rule {number}", Effect.DENY, RoleNumber.AUDITOR, b"", codes), "operator")
     return world
@@ -394,6 +395,21 @@ def settlements(world: World, trades: Sequence[Instruct], together: int) -> list
     return batches_of(world, signed[: block_limits(world.version).work // (2 + together * SIMPLE_DEALINGS["settle"])])
 
 
+def worst_entries(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
+    world.do(OpenChannel(ALICE, "store", (BOB,)), "alice")
+    entry, payment = AppendEntry(BOB, ALICE, "store", b"", b"\xf2" + SALT_MARK), Transfer(BOB, ALICE, RULED, 1)
+    largest = replace(entry, data=bytes(MAX_DATA_BYTES))
+    cases: dict[str, Sequence[Operation]] = {
+        "empty entries": [entry],
+        "largest entries": [largest],
+        "paid entries": [entry, payment],
+        "refused entries": [replace(entry, channel="other")],
+        "entries whose 63rd payment fails": [largest, *[payment] * 62, replace(payment, amount=0)],
+    }
+    for what, operations in cases.items():
+        yield what, full_block(world, template_of(world, operations))
+
+
 def worst_in_stop(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     stop = StopMarket(account("regulator"), account("court"), bytes([1]) * 16, world.now_ms + DAY_MS, bytes(32))
     world.do(stop, "regulator", "court")
@@ -434,7 +450,7 @@ def full_blocks(block_work: int) -> bool:
     for title, prepare in (("one permission", lambda world: world), ("256 permissions", with_permissions)):
         founded_world = prepare(guarded_world(block_work=block_work))
         print(f"{'full blocks, ' + title:<36}{'count':>7}{'Python':>8}{'deferred':>10}{'ms':>6}  other receipts")
-        for blocks_of in worst_transfers, worst_dealings, worst_in_stop:
+        for blocks_of in worst_transfers, worst_dealings, worst_entries, worst_in_stop:
             world = copy(founded_world)
             blocks = [(*timed_full_block(world, what, batches), batches) for what, batches in blocks_of(world)]
             slowest_ms = max(slowest_ms, *(took_ms for took_ms, _, _ in blocks))

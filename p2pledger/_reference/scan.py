@@ -30,8 +30,9 @@ ALONE = frozenset({56, 58})
 """The operations that the compiled core executes if a transaction has nothing else: settle, and taking an offer."""
 TOGETHER = frozenset({34, 50, 52, 56, 165, 166})
 """The operations of which the compiled core executes any mix: allocate, instruct, affirm, settle, enter, cancel."""
-DEALINGS = ALONE | TOGETHER
-"""The operations whose movements depend on the state, and not only on their fields."""
+APPEND_ENTRY = 141
+DEALINGS = ALONE | TOGETHER | {APPEND_ENTRY}
+"""The operations whose movements, if any, depend on the state, and not only on their fields."""
 INSTRUCT = 50
 PLACE_OFFER = 57
 TAKE_OFFER = 58
@@ -56,6 +57,7 @@ class Row:
     operation_count: int
     plain: bool
     is_of_one_group: bool
+    is_simple_entry: bool
     bulk: bool
     rules_version: int
     public_keys: bytes
@@ -210,16 +212,18 @@ class Columns:
 
         costs: for each of 256 codes two big-endian numbers of 4 bytes, the cost of an operation and of each of its
         bytes. Code 0 stands for the signed transaction itself. A second such table may follow, for simple transactions.
-        A third replaces it, and also applies to those that are simple from rules version 6 on.
+        A third replaces it, and also applies to those that are simple from rules version 6 on. A fourth does
+        the same for version 7.
         """
         given = as_bytes(costs, "costs")
-        if len(given) not in (2 * 256 * 8, 3 * 256 * 8):
+        if len(given) not in (2 * 256 * 8, 3 * 256 * 8, 4 * 256 * 8):
             given = as_width(given, 256 * 8, "costs")
         tables = list(struct.iter_unpack(">II", given))
         usual, simple = tables[:256], tables[-256:]
         works = []
         for row in self._rows:
-            is_grouped = len(tables) == 3 * 256 and row.is_of_one_group
+            is_grouped = len(tables) >= 3 * 256 and row.is_of_one_group
+            is_grouped |= len(tables) == 4 * 256 and row.is_simple_entry
             table = simple if row.is_simple or is_grouped else usual
             reader, sizes = Reader(self.data, row.operations_at, row.end), [(0, row.end - row.start)]
             if row.once:
@@ -353,6 +357,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
     codes = [
         code if has_first_schema or code in (INSTRUCT, AFFIRM, TAKE_OFFER) else 0 for code, _, has_first_schema in found
     ]
+    is_entry = [code for code in codes if code != 1] == [APPEND_ENTRY]  # One entry, and any transfers.
     return Row(
         start=start,
         end=reader.position,
@@ -364,7 +369,9 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         operation_count=operation_count,
         plain=all(number in PLAIN for number in codes),
         is_of_one_group=any(group.issuperset(codes) and operation_count <= most for group, most in SIMPLE_GROUPS),
-        bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
+        is_simple_entry=is_entry and operation_count <= SIMPLE_OPERATIONS,
+        bulk=is_entry
+        or all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
         or all(number in TOGETHER for number in codes),
         rules_version=max(ONCE_RULES * has_once, *(rules_version for _, rules_version, _ in found)),
         once=once,

@@ -98,8 +98,8 @@ struct p2l_row {
     uint32_t once_at; /* of the idempotency key, which ends the body; 0 without one */
     uint32_t first_signature, signature_count;
     uint32_t plain; /* transfers, locks and releases alone */
-    uint32_t bulk;  /* these, allocations, crossings, standing offers, instructions and trading orders */
-    uint32_t groups; /* the P2L_SIMPLE_ group that has all of its operations, or 0 */
+    uint32_t bulk;  /* these, allocations, crossings, standing offers, instructions, trading orders and entries */
+    uint32_t groups; /* the P2L_SIMPLE_ groups that have all of its operations */
     uint32_t call;  /* one call of a program, and nothing else */
     uint32_t rules_version; /* the first that knows all of its operations */
 };
@@ -108,12 +108,13 @@ struct p2l_row {
 enum { P2L_ONCE_HEAD = 49 };
 
 /* A simple transaction (primitives/chain/work.py) has at most so many operations. They are all plain or, `with_groups`, all of
- * one group. */
+ * one group. The group of transfers and at most one channel entry counts only `with_entries`. */
 enum { P2L_SIMPLE_OPERATIONS = 64, P2L_MAX_SIMPLE_DEALINGS = 16 };
-enum { P2L_SIMPLE_MOVEMENTS = 1, P2L_SIMPLE_DEALINGS = 2 };
-static inline int p2l_is_simple(const struct p2l_row *row, int with_groups)
+enum { P2L_SIMPLE_MOVEMENTS = 1, P2L_SIMPLE_DEALINGS = 2, P2L_SIMPLE_ENTRY = 4 };
+static inline int p2l_is_simple(const struct p2l_row *row, int with_groups, int with_entries)
 {
-    return (with_groups ? row->groups : row->plain) != 0 && row->operation_count <= P2L_SIMPLE_OPERATIONS;
+    const uint32_t groups = with_entries ? row->groups : row->groups & ~(uint32_t)P2L_SIMPLE_ENTRY;
+    return (with_groups ? groups : row->plain) != 0 && row->operation_count <= P2L_SIMPLE_OPERATIONS;
 }
 
 /* One row per transaction, and its signatures. `data` belongs to the caller and must outlive the columns. */

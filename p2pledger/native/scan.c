@@ -215,12 +215,16 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
         return 0;
     if (schema != SCHEMAS[number] && number != TAKE_OFFER && number != INSTRUCT && number != AFFIRM) /* the core reads no other later schema */
         row->plain = row->bulk = row->groups = *only_dealings = 0;
-    row->plain &= number <= RELEASE;
     if (number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
         number == CANCEL_TRADING_ORDER)
         row->groups &= P2L_SIMPLE_DEALINGS;
+    else if (number == TRANSFER)
+        row->groups &= P2L_SIMPLE_MOVEMENTS | P2L_SIMPLE_ENTRY;
+    else if (number == APPEND_ENTRY)
+        row->groups &= row->plain ? P2L_SIMPLE_ENTRY : 0; /* a second one follows an operation that is not plain */
     else
         row->groups &= number <= RELEASE || number == ALLOCATE || number == CROSS ? P2L_SIMPLE_MOVEMENTS : 0;
+    row->plain &= number <= RELEASE;
     row->call = number == CALL_PROGRAM && row->operation_count == 1 && schema == SCHEMAS[number];
     *only_dealings &= number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
                       number == CANCEL_TRADING_ORDER || number == ALLOCATE;
@@ -325,11 +329,12 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
     row->operation_count = (uint32_t)count;
     uint32_t only_dealings = 1;
     row->plain = row->bulk = row->rules_version = 1;
-    row->groups = P2L_SIMPLE_MOVEMENTS | (count <= P2L_MAX_SIMPLE_DEALINGS ? P2L_SIMPLE_DEALINGS : 0);
+    row->groups = P2L_SIMPLE_MOVEMENTS | P2L_SIMPLE_ENTRY | (count <= P2L_MAX_SIMPLE_DEALINGS ? P2L_SIMPLE_DEALINGS : 0);
     for (uint64_t i = 0; i < count; i++)
         if (!read_operation(reader, row, &only_dealings))
             return P2L_MALFORMED;
     row->bulk |= only_dealings; /* what a settlement or a fill moves is told apart, and cannot be sorted among transfers */
+    row->bulk |= (row->groups & P2L_SIMPLE_ENTRY) != 0;
     row->once_at = 0;
     if (has_once && !read_once(reader, row))
         return P2L_MALFORMED;

@@ -25,6 +25,7 @@ from p2pledger.market.conditions.retired import Horizon, RetiredIds
 from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.containment import BULK_OPERATIONS
 from p2pledger.market.execution.surcharges import FREE_REFUSALS, FREE_TRADING_REFUSALS
+from p2pledger.market.features.channels.rows import ChannelRow
 from p2pledger.market.features.exchange import order_rules, rows, uncrossing
 from p2pledger.market.features.idempotency.rules import MAX_COMPARED, KeyPeriod, UsedKey
 from p2pledger.market.features.links.indexes import CROSSINGS
@@ -63,7 +64,7 @@ from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCou
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK, MAX_EFFORT
-from p2pledger.primitives.market import trading
+from p2pledger.primitives.market import channels, trading
 from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
@@ -220,6 +221,11 @@ def header() -> str:
         "PROGRAM_MAX_EVENT_BYTES_PER_PARTY": gas.MAX_EVENT_BYTES_PER_PARTY,
         "PROGRAM_MAX_STORED_OUTPUT": receipts.MAX_STORED_OUTPUT,
     }
+    entries = {
+        "CHANNEL_ROW": ChannelRow.kind,
+        "CHANNEL_MAX_MEMBERS": channels.MAX_MEMBERS,
+        "CHANNEL_KEY_TAG": channels.IDEMPOTENT_COMMAND_TAG[0],
+    }
     selectors = {
         f"SYSTEM_{name.partition('(')[0].upper()}": int.from_bytes(core.keccak256(name.encode())[:4], signed=True)
         for name in host.SYSTEM_FUNCTIONS
@@ -261,6 +267,7 @@ def header() -> str:
         ("Corporate actions: the kind of the rows of holders, and ways of rounding", actions),
         ("Programs: kinds of rows, gas and limits", programs),
         ("The selectors of the system functions, as signed numbers", selectors),
+        ("Channels", entries),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

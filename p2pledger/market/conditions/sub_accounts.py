@@ -29,7 +29,7 @@ CUSTOMER_OPERATIONS: Final = frozenset(
         "elect", "cast_ballot", "pay_obligation", "set_off_obligations", "retry_task", "cancel_task",
     }
 )  # fmt: skip
-"""The operations that a broker signs for a sub-account. They include all that the core executes, except calls."""
+"""The operations that a broker signs for a sub-account. The core executes no others but calls and entries."""
 
 
 def require_customer_business(

@@ -52,6 +52,7 @@ from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.chain.transactions import Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MAX_EFFORT, is_simple, surcharge_of
+from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Settle
 from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.parties import Allocate
@@ -110,7 +111,7 @@ def _of_operation(books: Books, place: BlockContext, operation: Operation) -> Gu
             found = max(
                 _of_holdings(books, place, each, operation.account) for each in (operation.asset, operation.target)
             )
-        case Instruct() | Settle() | EnterTradingOrder() | CancelTradingOrder():
+        case Instruct() | Settle() | EnterTradingOrder() | CancelTradingOrder() | AppendEntry():
             found = _of_accounts(place, account_flags(books, operation.by))
         case Affirm():
             found = _of_accounts(place, account_flags(books, operation.account))

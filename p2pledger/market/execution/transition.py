@@ -18,10 +18,10 @@ Before the transactions the engine's own rows are updated (``elections/``), and 
 are updated (``market/features/indexes/``).
 
 Rule by rule in Python is slow. So a block is executed in runs: the core executes transfers, locks, releases, standing
-offers, instructions, trading orders and plain calls of programs by the same rules, those about holders, permissions and
-calendars included, until it meets a transaction that it cannot decide; that one is executed here, over the same tree,
-and the core resumes after it. It runs scheduled tasks in the same way. The result is that of strict order,
-which ``execute_block_in_python`` shows to the tests.
+offers, instructions, trading orders, channel entries and plain calls of programs by the same rules, those about
+holders, permissions and calendars included, until it meets a transaction that it cannot decide; that one is executed
+here, over the same tree, and the core resumes after it. It runs scheduled tasks in the same way. The result is that of
+strict order, which ``execute_block_in_python`` shows to the tests.
 
 During a market-wide stop the core executes no transaction, and rule 6 refuses business with ``market_stopped``.
 

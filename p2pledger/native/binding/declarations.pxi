@@ -121,7 +121,7 @@ cdef extern from "p2l.h" nogil:
     void p2l_columns_free(p2l_columns *columns)
     int p2l_batch_scan(p2l_columns *columns, const uint8_t *network, const p2l_limits *limits, const uint8_t *digest)
     enum: P2L_COSTS
-    int p2l_is_simple(const p2l_row *row, int with_groups)
+    int p2l_is_simple(const p2l_row *row, int with_groups, int with_entries)
     uint64_t p2l_columns_work(const p2l_columns *columns, size_t index, const uint8_t *costs)
     void p2l_columns_root(const p2l_columns *columns, uint8_t *root)
     int p2l_columns_verify(const p2l_columns **all, size_t number, uint8_t *flags)

@@ -143,14 +143,14 @@ cdef class Columns:
     def work(self, costs):
         """The work of each transaction, by a table of costs."""
         cdef bytes table = as_bytes(costs, "costs")
-        if len(table) != 2 * P2L_COSTS and len(table) != 3 * P2L_COSTS:
+        if len(table) not in (2 * P2L_COSTS, 3 * P2L_COSTS, 4 * P2L_COSTS):
             table = as_width(table, P2L_COSTS, "costs")
         cdef const uint8_t *usual = pointer(table)
         cdef const uint8_t *simple = usual + len(table) - P2L_COSTS
-        cdef int with_groups = len(table) == 3 * P2L_COSTS
+        cdef int groups = len(table) >= 3 * P2L_COSTS, entries = len(table) == 4 * P2L_COSTS
         cdef size_t i
         return [
-            p2l_columns_work(&self.native, i, simple if p2l_is_simple(&self.native.rows[i], with_groups) else usual)
+            p2l_columns_work(&self.native, i, simple if p2l_is_simple(&self.native.rows[i], groups, entries) else usual)
             for i in range(self.native.count)
         ]
 

@@ -108,6 +108,7 @@ enum {
     GATE_IDEMPOTENCY_KEYS = 7,
     GATE_FACE_VALUES = 7,
     GATE_ORDERED_SWEEP = 7,
+    GATE_SIMPLE_ENTRIES = 7,
 };
 
 /* Operations. */
@@ -125,6 +126,7 @@ enum {
     CALL_PROGRAM = 218,
     ALLOCATE = 34,
     CROSS = 74,
+    APPEND_ENTRY = 141,
     DECLARE_DEFAULT = 101,
 };
 
@@ -583,6 +585,13 @@ enum {
     SYSTEM_WAKE_AT = -134196042,
     SYSTEM_OUTAGE = 929545036,
     SYSTEM_FINISH = 811517598,
+};
+
+/* Channels. */
+enum {
+    CHANNEL_ROW = 220,
+    CHANNEL_MAX_MEMBERS = 32,
+    CHANNEL_KEY_TAG = 242,
 };
 
 /* Who instructs. */

@@ -349,7 +349,7 @@ int p2l_eligibility_check(struct p2l_conditions *conditions, const struct p2l_ho
 static unsigned operation_bit(uint64_t operation)
 {
     static const uint64_t JUDGED[] = {TRANSFER, LOCK, PLACE_OFFER, INSTRUCT, AFFIRM, SETTLE, TAKE_OFFER,
-                                      ENTER_TRADING_ORDER, CANCEL_TRADING_ORDER, ALLOCATE, CROSS};
+                                      ENTER_TRADING_ORDER, CANCEL_TRADING_ORDER, ALLOCATE, CROSS, APPEND_ENTRY};
     for (unsigned i = 0; i < sizeof JUDGED / sizeof *JUDGED; i++)
         if (operation == JUDGED[i])
             return 1U << i;

@@ -15,7 +15,7 @@
  * Where the time of the block is known, offers and assets with rules about holders or permissions are judged as well
  * (conditions.c), as are omnibus accounts and trust limits, and instructions enter and settle (trades.h), as in market/. Everyday
  * refusals are decided here, with the name of their rule (refusals.h). Rare ones are left undecided, for Python.
- * Given the block's gas, plain calls of programs run here too (calls.h).
+ * Given the block's gas, plain calls of programs run here too (calls.h). So do channel entries (channels.h).
  *
  * Where work is counted, a simple transaction that meets flags may bear a surcharge (market/execution/surcharges.py). Python counts those, so
  * this path leaves it each transaction that bears one. Once the budget is spent, it answers block_full itself. */
@@ -24,6 +24,7 @@
 #include "exchange/exchange.h"
 #include "market/assets.h"
 #include "market/calls.h"
+#include "market/channels.h"
 #include "market/concerns.h"
 #include "market/credit.h"
 #include "market/crossings.h"
@@ -62,6 +63,7 @@ union terms {
     struct p2l_call call;
     struct p2l_allocation allocation;
     struct p2l_crossing crossing;
+    struct p2l_channel_entry entry;
 };
 
 /* One transaction of the window. */
@@ -101,6 +103,7 @@ struct execution {
     struct p2l_trading *trading;
     struct p2l_calls *calls; /* or NULL */
     int has_ruled_asset;     /* the transaction at hand has moved one with permissions or corporate actions */
+    struct p2l_paid_key paid_key; /* of that transaction */
 };
 
 /* Windows ------------------------------------------------------------------------------------------------------- */
@@ -152,6 +155,12 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
         operation->account = operation->other = terms->call.by;
         return 1;
     }
+    if (operation->number == APPEND_ENTRY) {
+        if (!p2l_channel_entry_read(reader, &terms->entry))
+            return 0;
+        operation->account = operation->other = terms->entry.by;
+        return 1;
+    }
     if (operation->number == ALLOCATE) {
         if (!p2l_allocation_read(reader, &terms->allocation))
             return 0;
@@ -184,11 +193,12 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
            p2l_read_bytes(reader, 32, &operation->other);
 }
 
-/* About an instruction, an offer or a trading order, which says itself what moves; or an allocation, which moves nothing. */
+/* About an instruction, an offer or a trading order, which says itself what moves; or an allocation or entry, which moves nothing. */
 static int is_dealing(const struct operation *operation)
 {
     return operation->number == INSTRUCT || operation->number == AFFIRM || operation->number == SETTLE ||
-           operation->number == TAKE_OFFER || operation->number == ALLOCATE || is_trading(operation);
+           operation->number == TAKE_OFFER || operation->number == ALLOCATE || operation->number == APPEND_ENTRY ||
+           is_trading(operation);
 }
 
 /* The identifier of the instruction that an operation makes or names, or NULL. */
@@ -608,6 +618,8 @@ static int apply(struct execution *execution, const struct operation *operation)
         return UNDECIDED;
     if (operation->number == ALLOCATE)
         return p2l_allocation_apply(dealings, &terms->allocation);
+    if (operation->number == APPEND_ENTRY)
+        return p2l_channel_append(dealings, execution->columns, &terms->entry, &execution->paid_key);
     if (operation->number == CROSS)
         return cross(execution, operation, &terms->crossing);
     if (operation->number == PLACE_OFFER)
@@ -711,7 +723,8 @@ static enum guarding guarding_of(struct execution *execution, const struct step 
     const uint64_t rules_version = execution->place->rules_version;
     enum guarding found = row->plain ? UNGUARDED : RULED;
     uint64_t flags;
-    if (execution->place->surcharges == P2L_SURCHARGES_OFF || !p2l_is_simple(row, rules_version >= GATE_SIMPLE_DEALINGS))
+    if (execution->place->surcharges == P2L_SURCHARGES_OFF ||
+        !p2l_is_simple(row, rules_version >= GATE_SIMPLE_DEALINGS, rules_version >= GATE_SIMPLE_ENTRIES))
         return UNGUARDED;
     flags = flags_of(&window->accounts[step->payer_at]);
     for (size_t i = step->operations_at; i < step->operations_at + row->operation_count; i++) {
@@ -843,14 +856,15 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     }
     for (i = 0; i < row->operation_count; i++) {
         const int is_allocation = operations[i].number == ALLOCATE;
+        const int is_entry = operations[i].number == APPEND_ENTRY; /* No broker signs one for a sub-account. */
         uint32_t debited = operations[i].number == RELEASE || is_allocation ? operations[i].other_at : operations[i].account_at;
         if (is_allocation && window->terms[step->operations_at + i].allocation.house == NULL)
             return UNDECIDED;
-        if (debited == checked)
+        if (debited == checked && !is_entry)
             continue;
         reason = check_authority(&window->accounts[debited], allowed, signers, row->signature_count);
         if (reason == P2L_REASON_UNAUTHORISED)
-            reason = check_broker(execution, row, window->accounts[debited].key, NULL);
+            reason = is_entry ? UNDECIDED : check_broker(execution, row, window->accounts[debited].key, NULL);
         if (reason != P2L_REASON_OK)
             return refuse(code, reason, i, row, guarding);
         checked = debited;
@@ -874,7 +888,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     moved = execution->dealings.moved->size;
     p2l_rule_clear(rule);
     execution->dealings.has_pool_leg = execution->dealings.has_met_new_flags = 0;
-    exchange->has_begun_work = execution->has_ruled_asset = 0;
+    exchange->has_begun_work = execution->has_ruled_asset = execution->paid_key.is_used = 0;
     execution->dealings.is_surchargeable = execution->dealings.has_surcharges && guarding == RULED;
     /* A transaction that is not simple bears a surcharge for any further match. */
     exchange->effort_left = !execution->dealings.has_surcharges ? UINT64_MAX : guarding == RULED ? MAX_EFFORT_MATCHES : 0;
@@ -894,6 +908,9 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         i = 0;
         p2l_books_keep(&execution->books);
         p2l_journal_keep(&execution->dealings.journal);
+        if (execution->paid_key.is_used &&
+            p2l_identifier_remember(execution->state, execution->paid_key.id, execution->place->time_ms, 0) != P2L_OK)
+            return P2L_NO_MEMORY;
     } else {
         p2l_books_take_back(&execution->books);
         p2l_journal_take_back(&execution->dealings.journal);

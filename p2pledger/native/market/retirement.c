@@ -46,6 +46,26 @@ int p2l_is_no_duplicate(const struct p2l_state *state, const uint8_t id[32], uin
     return day >= horizon && (found == 0 || (found > 0 && day_in(value) < horizon));
 }
 
+int p2l_identifier_check(const struct p2l_state *state, const uint8_t id[32])
+{
+    const uint8_t *value;
+    uint64_t horizon = 0;
+    const int found = p2l_packed_find(state, &IDS, id, &value);
+    if (found < 0 || (found && read_horizon(state, &horizon) < 0))
+        return P2L_UNDECIDED;
+    return found && day_in(value) >= horizon ? P2L_REASON_IDENTIFIER_USED : P2L_REASON_OK;
+}
+
+int p2l_identifier_remember(struct p2l_state *state, const uint8_t id[32], uint64_t time_ms, uint64_t day)
+{
+    uint8_t entry[ENTRY];
+    if (day < time_ms / DAY_MS)
+        day = time_ms / DAY_MS;
+    memcpy(entry, id, ID);
+    p2l_store32(entry + ID, day < UINT32_MAX ? (uint32_t)day : UINT32_MAX);
+    return p2l_packed_add(state, &IDS, entry);
+}
+
 static enum verdict visit_page(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t *key, struct p2l_span row)
 {
     uint8_t kept[PACKED_MAX_ENTRIES * ENTRY];
@@ -159,15 +179,11 @@ static void retire_rows(struct p2l_state *state, struct p2l_sweep *sweep, unsign
 
 static void retire_half(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32], uint64_t trade_day)
 {
-    const uint64_t today = sweep->time_ms / DAY_MS, day = today > trade_day ? today : trade_day;
-    uint8_t entry[ENTRY];
     retire_rows(state, sweep, INSTRUCTIONS, id);
     retire_rows(state, sweep, LEGS, id);
     retire_rows(state, sweep, AFFIRMATIONS, id);
-    memcpy(entry, id, ID);
-    p2l_store32(entry + ID, day < UINT32_MAX ? (uint32_t)day : UINT32_MAX);
     if (sweep->status == P2L_OK)
-        sweep->status = p2l_packed_add(state, &IDS, entry);
+        sweep->status = p2l_identifier_remember(state, id, sweep->time_ms, trade_day);
     sweep->cost += RETIRED_ROW_COST;
 }
 

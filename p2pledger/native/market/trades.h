@@ -58,6 +58,9 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
 
 /* Whether a new record is dated within the duplicate window, and no retired one had its identifier (retirement.c). */
 int p2l_is_no_duplicate(const struct p2l_state *state, const uint8_t id[32], uint64_t day);
+/* The two steps of use_identifier in conditions/retired.py. The first returns a reason, and the second a status. */
+int p2l_identifier_check(const struct p2l_state *state, const uint8_t id[32]);
+int p2l_identifier_remember(struct p2l_state *state, const uint8_t id[32], uint64_t time_ms, uint64_t day);
 
 /* Whether the task of an instruction falls on a day that was closed at short notice, so that Python has to postpone it. */
 static inline int p2l_is_due_on_closed_day(const struct p2l_calendar *calendar, const struct p2l_instruction *row)

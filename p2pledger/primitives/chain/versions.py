@@ -160,6 +160,7 @@ class Gate(Enum):
     IDEMPOTENCY_KEYS = 7, "A transaction may carry an idempotency key, whose repeats are refused for at least a day."
     FACE_VALUES = 7, "A security can have a face value, which a split divides."
     ORDERED_SWEEP = 7, "Retention reads instructions in the order in which they ended, as far as they are due."
+    SIMPLE_ENTRIES = 7, "A channel entry, alone or with transfers, is a simple transaction, and may bear a surcharge."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -7,6 +7,7 @@ adds a surcharge (``market/execution/surcharges.py``). It has at most 64 operati
     transfer, lock, release                                                from rules version 5 on
     these, allocate, cross                                                 from rules version 6 on
     instruct, affirm, settle, enter_trading_order, cancel_trading_order    from rules version 6 on, at most 16
+    transfer, and one append_entry                                         from rules version 7 on
 
 A transaction with an idempotency key bears the charge of the transaction itself four times.
 
@@ -22,7 +23,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.primitives.chain.transactions import all_operations
+from p2pledger.primitives.chain.transactions import Transfer, all_operations
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
@@ -77,6 +78,8 @@ SIMPLE_DEALINGS: Final[Mapping[str, int]] = MappingProxyType(
 Both batch scanners know these operations. The work covers the worst case without a surcharge, such as an order with two
 fills under holder rules and 256 permissions.
 """
+SIMPLE_ENTRY_WORK: Final = 100
+"""The work of a channel entry in a simple transaction. As in the scan, ``block_bytes`` bounds the hashing of data."""
 
 
 @cache
@@ -84,16 +87,18 @@ def cost_tables(rules_version: int) -> bytes:
     """Return the work charges of a rules version, as the tables that ``core.Columns.work`` takes.
 
     A table is indexed by operation code, and entry 0 is the transaction itself. The first table has the ordinary
-    charges, a second those of simple transactions under rules version 5, and a third those from version 6 on.
+    charges, a second those of simple transactions under rules version 5, and the next those of versions 6 and 7.
     """
     by_code = {code: _operation_work(rules_version, kind) for code, kind in all_operations().items()}
     costs = [by_code.get(code, (TRANSACTION_WORK, 0)) for code in range(256)]
     if Gate.SURCHARGES.applies(rules_version):
         costs += [(SIMPLE_TRANSACTION_WORK, 0), *[(SIMPLE_OPERATION_WORK, 0)] * 255]
-    if Gate.SIMPLE_DEALINGS.applies(rules_version):
-        by_name = {**SIMPLE_MOVEMENTS, **SIMPLE_DEALINGS}
-        simple = {code: by_name.get(operation_name(kind), 0) for code, kind in all_operations().items()}
-        costs += [(simple.get(code, SIMPLE_TRANSACTION_WORK), 0) for code in range(256)]
+    grouped = {**SIMPLE_MOVEMENTS, **SIMPLE_DEALINGS}
+    with_entries = {**grouped, "append_entry": SIMPLE_ENTRY_WORK}
+    for gate, by_name in (Gate.SIMPLE_DEALINGS, grouped), (Gate.SIMPLE_ENTRIES, with_entries):
+        if gate.applies(rules_version):
+            simple = {code: by_name.get(operation_name(kind), 0) for code, kind in all_operations().items()}
+            costs += [(simple.get(code, SIMPLE_TRANSACTION_WORK), 0) for code in range(256)]
     return b"".join(struct.pack(">II", *cost) for cost in costs)
 
 
@@ -115,6 +120,8 @@ def is_simple(operations: Sequence[Operation], rules_version: int) -> bool:
     names = {operation_name(type(operation)) for operation in operations}
     if not Gate.SIMPLE_DEALINGS.applies(rules_version):
         return names <= _PLAIN_OPERATIONS
+    if names - {"transfer"} == {"append_entry"} and Gate.SIMPLE_ENTRIES.applies(rules_version):
+        return sum(not isinstance(each, Transfer) for each in operations) == 1
     return names <= SIMPLE_MOVEMENTS.keys() or (
         names <= SIMPLE_DEALINGS.keys() and len(operations) <= MAX_SIMPLE_DEALINGS
     )

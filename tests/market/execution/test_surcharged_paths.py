@@ -23,6 +23,7 @@ from p2pledger.primitives.chain.work import simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
+from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.links import AgreeLink, Cross
@@ -277,3 +278,17 @@ def test_the_open_business_of_a_frozen_brokers_customer(ending, seen):
     bid = venue.bid("bob", 5, 20, **(venue.FOK if ending == "fill or kill" else {}))
     world.block(world.signed(venue.cancel(resting, "sse") if ending == "cancel" else bid, "sse", "bob"))
     assert world.books.holding(BOND, hers).total == 399
+
+
+@pytest.mark.parametrize("frozen", ["dave", "bob", "broker"])
+def test_channel_entries(frozen, seen):
+    hers = customers.open_sub(world := customers.with_customer())
+    world.do(OpenChannel(BOB, "store", tuple(sorted((hers, customers.BROKER)))), "bob")
+    customers.order_over(world, account(frozen), Power.FREEZE, catches_later=True)
+    seen.clear()
+    for by in BOB, customers.BROKER, hers, customers.DAVE:
+        entry = AppendEntry(by, BOB, "store", b"data", b"\xf2key")
+        paid = [[entry, Transfer(source, customers.DAVE, BOND, 1)] for source in (hers, BOB, BOB)]
+        world.block(*(world.signed(each, "bob", "broker", "dave") for each in (entry, *paid)))
+    assert seen.total() == 16
+    assert min(seen[False, True], seen[True, False]) >= 2

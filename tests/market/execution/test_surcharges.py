@@ -15,6 +15,7 @@ from p2pledger.market.features.exchange.rows import open_order
 from p2pledger.market.features.validators.elastic import current_period
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.work import COSTS, cost_tables, is_simple, simple_flag_tables
+from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
 from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from p2pledger.primitives.market.parties import Allocate
@@ -106,6 +107,13 @@ def test_version_6_adds_two_groups_of_simple_operations(implementation):
             == [is_simple(each, version) for each in simple + others]
             == expected
         )
+
+
+def test_refused_entries_spend_the_budget_and_defer_later_ones():
+    world, entry = narrow_world(10_000), AppendEntry(ALICE, ALICE, "store", b"data")
+    world.do(OpenChannel(ALICE, "store"), "alice")
+    titles = run(world, ("csdc", sent(world, *[entry] * 20, *[replace(entry, channel="other")] * 8, entry, PLAIN)))
+    assert titles == ["ok"] * 20 + ["unknown_channel"] * 4 + ["block_full"] * 5 + ["ok"]
 
 
 @pytest.mark.parametrize("costly", [GUARDED, INELIGIBLE, Transfer(ALICE, BOB, RULED, 10**9)])

@@ -75,8 +75,11 @@ def test_the_blocks_of_a_walk(compared, monkeypatch, seed):
 
 @pytest.mark.parametrize(
     "name",
-    ["plain", "order", "auction", "two-sided", "venue-gross", "cross-register", "omnibus-customers", "netted", "fail"],
-)
+    [
+        "plain", "order", "auction", "two-sided", "venue-gross", "cross-register", "omnibus-customers", "netted",
+        "fail", "entry-once", "entry-paid",
+    ],
+)  # fmt: skip
 def test_everyday_business_is_not_left_to_python(compared, business, monkeypatch, name):
     monkeypatch.setitem(business.measure.__globals__, "history_of", compared)
     options = Namespace(count=120, block=50, write=2, no_index=False)

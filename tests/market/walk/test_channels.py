@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pledger import core
 from p2pledger.primitives.market.channels import CHANNEL_OPERATIONS, AppendEntry
 from p2pledger.primitives.schema.forms import operation_name
 from tests.market.walk.room import KINDS, SeededDice
@@ -19,3 +20,5 @@ def test_the_walk_meets_all_of_the_channels():
     assert not wanted & {line.split()[-1] for line in walker.tally.missing()}
     assert walker.tally.others["entries with payments"]
     assert walker.tally.others["repeated payments"]
+    assert walker.tally.others["entries in Python"]
+    assert walker.tally.others["entries in the core"] or not core.compiled

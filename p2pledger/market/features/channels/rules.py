@@ -7,6 +7,8 @@ A transaction has one entry at most. Otherwise two entries, perhaps of different
 
 Replicas can drop a repeated entry, but cannot undo its payment. So the ledger remembers the idempotency keys of paid
 entries. They outlive the channel, so that its owner cannot make a repeat pay again by reopening it.
+
+The core appends entries too (``native/market/channels.c``): keep both in sync.
 """
 
 from __future__ import annotations

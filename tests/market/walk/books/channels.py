@@ -28,9 +28,10 @@ class Channels:
 
     def block(self, block, height, sent, outcome):
         if any(isinstance(each, OpenChannel | AppendEntry | CloseChannel) for each in block.operations):
-            for data, receipt in zip(sent, outcome.receipts(), strict=True):
+            for index, (data, receipt) in enumerate(zip(sent, outcome.receipts(), strict=True)):
                 if receipt.succeeded:
-                    yield from self._enter(SignedTransaction.decode(data), height, block.time_ms)
+                    path = "Python" if index in outcome.told else "the core"
+                    yield from self._enter(SignedTransaction.decode(data), height, block.time_ms, path)
                 elif receipt.reason is Reason.IDENTIFIER_USED:
                     yield from self._refuse(SignedTransaction.decode(data).transaction.operations)
         rows = block.after.rows(ChannelRow)
@@ -44,7 +45,7 @@ class Channels:
             if (_key_of(entries[0]), entries[0].by, entries[0].header) not in self._paid_keys:
                 yield "an unused idempotency key was refused"
 
-    def _enter(self, signed, height, time_ms):
+    def _enter(self, signed, height, time_ms, path):
         acts = signed.transaction.operations
         if sum(isinstance(act, AppendEntry) for act in acts) > 1:
             yield "a transaction has two entries"
@@ -62,6 +63,7 @@ class Channels:
                     yield "a stranger has appended an entry"
                 paid = [[one.source, one.target, one.asset, one.amount] for one in acts if isinstance(one, Transfer)]
                 record = msgpack.packb([1, height, time_ms, signed.id, act.by, act.header, act.data, paid])
+                self._counts[f"entries in {path}"] += 1
                 channel.count += 1
                 channel.running_hash = sha256(b"p2pl.en1" + channel.running_hash + record).digest()
                 self._counts["entries with payments"] += bool(paid)
