@@ -37,7 +37,7 @@ class Store:
 
 async def run_party(cluster: p2pledger.Cluster, party: str, node: str, last_position: int) -> None:
     ledger = await cluster.ledger(party, node)
-    async with replicate(ledger, Store(), owner="broker-1", channel="store", by=party) as replica:
+    async with replicate(ledger, Store(), owner="broker-1", channel="store", by=party, version=1) as replica:
         command = json.dumps(["append", "guests", f"{party};"]).encode()
         result = await replica.submit(command, once="arrival")
         assert await replica.submit(command, once="arrival") == result  # A repeat is not applied again.

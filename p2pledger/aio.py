@@ -51,6 +51,9 @@ if TYPE_CHECKING:  # These are imported on first use, so that a client loads no 
     import p2pledger.client.api.executions
     from p2pledger.client.api import index  # noqa: F401 (in a base class)
     from p2pledger.client.confidential.audit import PoolAudit
+    from p2pledger.client.replica import replica
+    from p2pledger.client.replica.link import Payment
+    from p2pledger.client.replica.state import Disagreement, StateMachine
     from p2pledger.cluster import embedded, local  # noqa: F401
     from p2pledger.services.relay import clusters, linked, relayer  # noqa: F401
     from p2pledger.services.relay.options import ClusterOptions
@@ -65,10 +68,12 @@ __all__ = [
     "LinkedLedgers",
     "Node",
     "Relayer",
+    "Replica",
     "Stream",
     "audit_pool",
     "connect",
     "connect_linked",
+    "replicate",
     "run_node",
     "write_opening",
 ]
@@ -76,6 +81,7 @@ __all__ = [
 _T = TypeVar("_T")
 _P = ParamSpec("_P")
 _Inner = TypeVar("_Inner")
+_Machine = TypeVar("_Machine", bound="StateMachine")
 _Opened = TypeVar("_Opened", bound=sync.Blocking[Any])
 
 
@@ -376,6 +382,67 @@ def run_node(
     require_real_threads()
     host = partial(hosted_node.HostedNode, directory, member, outbox, ready_within_s)
     return embedded.run_in_asyncio(host, sync.Ledger.opened, Ledger)
+
+
+class Replica(_Awaited["replica.Replica[_Machine]"], Generic[_Machine]):
+    """A ``replication.Replica`` for any task and loop. Its machine runs in the ledger's thread, so reads copy."""
+
+    blocking: sync.Replica[_Machine]
+
+    @property
+    def position(self) -> int:
+        """The number of the channel's entries that the state reflects."""
+        return self.status().position
+
+    @property
+    def disagreements(self) -> tuple[Disagreement, ...]:
+        """The last digests that differed from this replica's."""
+        return self.inner.disagreements
+
+    def status(self) -> replica.ReplicaStatus:
+        """Return the replica's state and lag, without waiting."""
+        return self.blocking.status()
+
+    async def submit(
+        self, data: bytes, *, once: str = "", pay: Payment | None = None, timeout_s: float = 60.0
+    ) -> bytes:
+        """Append an entry, and return the result of ``apply``."""
+        return await self.run_trio(self.inner.submit, data, once=once, pay=pay, timeout_s=timeout_s)
+
+    async def query(
+        self,
+        select: Callable[[_Machine], _T],
+        *,
+        linearizable: bool = False,
+        min_position: int = 0,
+        timeout_s: float = 60.0,
+    ) -> _T:
+        """Call ``select`` with the machine between two entries, and return a copy of its result."""
+        query = partial(self.inner.query, select, linearizable=linearizable, min_position=min_position)
+        return await self.run_trio(query, timeout_s=timeout_s)
+
+    async def read(self, *, timeout_s: float = 60.0) -> _Machine:
+        """Return a copy of the machine with every entry that was final before this call."""
+        return await self.query(lambda machine: machine, linearizable=True, timeout_s=timeout_s)
+
+    async def wait_for(self, position: int, *, timeout_s: float = 60.0) -> _Machine:
+        """Return a copy of the machine once it has reached a position."""
+        return await self.query(lambda machine: machine, min_position=position, timeout_s=timeout_s)
+
+    async def export(self) -> bytes:
+        """Return a snapshot of the replica, for ``start_from`` of another."""
+        return await self.query(lambda _: self.inner.export())
+
+
+@asynccontextmanager
+async def replicate(
+    ledger: Ledger, machine: _Machine, **options: Unpack[replica.Options]
+) -> AsyncIterator[Replica[_Machine]]:
+    """``sync.replicate`` for ``async with`` in asyncio. A failure cancels no task: calls and closing raise it."""
+    if not isinstance(ledger, Ledger):
+        raise InvalidInput("aio.replicate needs a ledger of p2pledger.aio", code="usage")
+    async with Replica[_Machine](await _opened(lambda: sync.replicate(ledger.blocking, machine, **options))) as running:
+        yield running
 
 
 add_released_names(__name__)

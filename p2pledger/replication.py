@@ -5,12 +5,13 @@
         result = await replica.submit(b"colour=green", once="request-17")
 
 The ledger orders the entries of a channel. Each replica verifies them against the validators' certificates, and applies
-them to its own copy of the state machine. It works in Trio and in asyncio.
+them to its own copy of the state machine. ``replicate`` runs the machine on the caller's loop, Trio or asyncio.
+``sync.replicate`` and ``aio.replicate`` take the same arguments, and run it in the ledger's thread.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -19,8 +20,9 @@ from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Diverged, EntriesPruned, Entry, MachineFailed, ReplicaStopped
+from p2pledger.client.replica.hosting import host_in_asyncio
 from p2pledger.client.replica.link import Payment, resolve_verified_account
-from p2pledger.client.replica.replica import LoopBridge, MachineT, Replica, Settings, open_replica
+from p2pledger.client.replica.replica import LoopBridge, MachineT, Replica, ReplicaStatus, Settings, open_replica
 from p2pledger.client.replica.state import Disagreement, StateMachine
 from p2pledger.primitives.errors import InvalidInput
 
@@ -35,6 +37,7 @@ __all__ = [
     "MachineFailed",
     "Payment",
     "Replica",
+    "ReplicaStatus",
     "ReplicaStopped",
     "StateMachine",
     "TimedOut",
@@ -59,6 +62,9 @@ def replicate(
     save_every_s: float = 5.0,
     timeout_s: float = 60.0,
     trust_node: bool = False,
+    version: int = 0,
+    migrations: Mapping[int, Callable[[bytes], bytes]] | None = None,
+    share_directory: bool = False,
 ) -> AbstractAsyncContextManager[Replica[MachineT]]:
     """Run a replica of ``machine``, a new object in its initial state, for an ``async with`` block.
 
@@ -68,13 +74,30 @@ def replicate(
     its state. It stops if more than half of the ``witnesses`` agree on another; by default the owner and the writers.
     ``trust_node`` applies entries a block earlier and without certificates, on the word of the ledger's only node.
 
+    ``version`` is that of the state machine. Only digests of the same version are compared. A snapshot of another
+    version is used only if ``migrations`` has a function for that version, which converts it for ``restore``.
+    With ``share_directory``, several workers start from one directory, and one of them at a time saves to it.
+
     A replica that stops cancels the block, which then raises ReplicaStopped, or InvalidInput ``unknown_channel`` or
     ``not_entitled``. Engines other than simplex raise InvalidInput ``wrong_engine``.
     """
     settings = Settings(
-        owner, channel, by, directory, start_from, witnesses, checkpoint_every, save_every_s, timeout_s, trust_node
+        owner,
+        channel,
+        by,
+        directory,
+        start_from,
+        witnesses,
+        checkpoint_every,
+        save_every_s,
+        timeout_s,
+        trust_node,
+        version,
+        migrations,
+        share_directory,
     )
-    return open_replica(*_bridged(ledger), machine, settings)
+    opening = open_replica(*_bridged(ledger), machine, settings)
+    return opening if isinstance(ledger, Ledger) else host_in_asyncio(opening, ledger.run_trio)
 
 
 async def account_id(ledger: Ledger | aio.Ledger, name: str) -> bytes:
@@ -97,5 +120,9 @@ def _bridged(ledger: Ledger | aio.Ledger) -> tuple[Ledger, LoopBridge]:
     from p2pledger import aio
 
     if not isinstance(ledger, aio.Ledger):
-        raise InvalidInput("a replica needs a ledger returned by p2pledger.connect or aio.connect", code="usage")
+        raise InvalidInput(
+            "a replica needs a ledger returned by p2pledger.connect or aio.connect",
+            hint="In blocking code, use sync.replicate",
+            code="usage",
+        )
     return ledger.inner, ledger.run_trio

@@ -65,6 +65,9 @@ if TYPE_CHECKING:  # These are imported on first use, so that a client loads no 
     import p2pledger.client.api.executions
     from p2pledger.client.api import index  # noqa: F401 (in a base class)
     from p2pledger.client.confidential.audit import PoolAudit
+    from p2pledger.client.replica import replica
+    from p2pledger.client.replica.link import Payment
+    from p2pledger.client.replica.state import Disagreement, StateMachine
     from p2pledger.cluster import embedded, local  # noqa: F401
     from p2pledger.services.relay import clusters, linked, relayer  # noqa: F401
     from p2pledger.services.relay.options import ClusterOptions
@@ -80,11 +83,13 @@ __all__ = [
     "LinkedLedgers",
     "Node",
     "Relayer",
+    "Replica",
     "Stream",
     "audit_pool",
     "connect",
     "connect_linked",
     "like",
+    "replicate",
     "run_node",
     "started",
     "write_opening",
@@ -93,6 +98,7 @@ __all__ = [
 _T = TypeVar("_T")
 _P = ParamSpec("_P")
 _Inner = TypeVar("_Inner")
+_Machine = TypeVar("_Machine", bound="StateMachine")
 _Wrapper = TypeVar("_Wrapper", bound="Blocking[Any]")
 _reconnect_locks: dict[int, threading.RLock] = {}
 """A lock for each process id, since a child may inherit its parent's in the locked state."""
@@ -527,6 +533,81 @@ def run_node(directory: str | Path, *, member: str = "", outbox: str | Path = ""
 
     require_blocking_allowed()
     return embedded.BlockingNode(hosted_node.HostedNode(directory, member, outbox, ready_within_s), Ledger.opened)
+
+
+class Replica(Blocking["replica.Replica[_Machine]"], Generic[_Machine]):
+    """A blocking ``replication.Replica`` for any thread. Its machine runs in the ledger's thread, so reads copy."""
+
+    @property
+    def machine(self) -> _Machine:
+        """A copy of the whole local state. ``query`` copies only a part."""
+        return self.wait_for(0)
+
+    @property
+    def position(self) -> int:
+        """The number of the channel's entries that the state reflects."""
+        return self.status().position
+
+    @property
+    def disagreements(self) -> tuple[Disagreement, ...]:
+        """The last digests that differed from this replica's."""
+        return self.inner.disagreements
+
+    def status(self) -> replica.ReplicaStatus:
+        """Return the replica's state and lag, without waiting."""
+        if is_inherited(self._portal):
+            raise forked_error()
+        return self.inner.status()
+
+    def submit(self, data: bytes, *, once: str = "", pay: Payment | None = None, timeout_s: float = 60.0) -> bytes:
+        """Append an entry, and return the result of ``apply``."""
+        return self.run_trio(self.inner.submit, data, once=once, pay=pay, timeout_s=timeout_s)
+
+    def query(
+        self,
+        select: Callable[[_Machine], _T],
+        *,
+        linearizable: bool = False,
+        min_position: int = 0,
+        timeout_s: float = 60.0,
+    ) -> _T:
+        """Call ``select`` with the machine between two entries, and return a copy of its result."""
+        query = partial(self.inner.query, select, linearizable=linearizable, min_position=min_position)
+        return self.run_trio(query, timeout_s=timeout_s)
+
+    def read(self, *, timeout_s: float = 60.0) -> _Machine:
+        """Return a copy of the machine with every entry that was final before this call."""
+        return self.query(lambda machine: machine, linearizable=True, timeout_s=timeout_s)
+
+    def wait_for(self, position: int, *, timeout_s: float = 60.0) -> _Machine:
+        """Return a copy of the machine once it has reached a position."""
+        return self.query(lambda machine: machine, min_position=position, timeout_s=timeout_s)
+
+    def export(self) -> bytes:
+        """Return a snapshot of the replica, for ``start_from`` of another."""
+        return self.query(lambda _: self.inner.export())
+
+
+def replicate(ledger: Ledger, machine: _Machine, **options: Unpack[replica.Options]) -> Replica[_Machine]:
+    """The blocking ``replication.replicate``, with the same arguments. Use it in ``with``, or call ``close``.
+
+    If the replica fails, its calls raise the error, and so does closing it.
+    """
+    from p2pledger.client.replica import hosting, replica
+
+    if not isinstance(ledger, Ledger):
+        raise InvalidInput("sync.replicate needs a ledger of p2pledger.sync", code="usage")
+    portal, inner = ledger.portal, ledger.inner
+    opening = replica.open_replica(inner, hosting.closing_bridge(inner), machine, replica.Settings(**options))
+    host: hosting.ReplicaHost[_Machine] = ledger.run_trio(as_task(hosting.ReplicaHost, opening))
+    with ExitStack() as opened:
+        started(portal, host.run)
+        opened.push(lambda kind, *_: None if kind else host.raise_failure())
+        stop = opened.callback(partial(_close_in, portal, host.stop))
+        opened.callback(atexit.unregister, atexit.register(stop))  # At exit, a failure has already been logged.
+        running = Replica[_Machine]._part(portal, ledger.run_trio(host.wait_started))
+        running._opened = opened.pop_all()
+    return running
 
 
 add_released_names(__name__)

@@ -71,7 +71,7 @@ PUBLIC_METHODS = {
         "LightClient": "account header holding row sync",
     },
     "replication": {
-        "Replica": "disagreements export position read submit wait_for",
+        "Replica": "disagreements export machine position query read status submit wait_for",
         "StateMachine": "apply restore snapshot",
     },
     "signing": {

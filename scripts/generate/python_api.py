@@ -165,7 +165,8 @@ The ledger checks the rest when the call runs: names, choices, the parts of a re
 This reference describes the classes and functions for Trio. `p2pledger.sync` and `p2pledger.aio` have each of them
 under the same name and with the same arguments: `connect`, `Ledger`, `Client`, `Cluster`, `LightClient`,
 `connect_linked`, `LinkedLedgers`, `audit_pool` and `write_opening`.
-Their `LinkedClusters` stands for `linked_clusters`.
+Their `LinkedClusters` stands for `linked_clusters`. Both also have
+[`replicate` and `Replica`](../start/replication.md#threads-asyncio-and-workers).
 
 | | Trio | `aio` | `sync` |
 |---|---|---|---|
@@ -224,7 +225,7 @@ inherited object, or exiting, does not affect the parent.
 |---|---|
 | `sync.connect`, `sync.Client.connect`, `sync.connect_linked` | connects again at its first use |
 | the same with an outbox | raises `InvalidInput` `forked`: connect in each worker, with its own file |
-| streams, clusters, nodes, their ledgers, and all of `aio` | raises `InvalidInput` `forked`: open it in the child |
+| streams, replicas, clusters, nodes, their ledgers, all of `aio` | raises `InvalidInput` `forked`: open it there |
 
 The new connection has the original arguments, and starts its own external signers. It inherits no settings
 or unfinished transactions. Workers need no outbox for `once`, which the ledger enforces.

@@ -53,7 +53,8 @@ def released() -> dict[str, set[str]]:
 def accidental_exports(released: dict[str, set[str]]) -> list[str]:
     """The reference documents all names of ``PUBLIC_MODULES``, and those of the root also for ``sync`` and ``aio``."""
     root = {name for _, names in PYTHON_GROUPS.values() for name in names.split()}
-    documented = dict.fromkeys(("p2pledger", "p2pledger.aio", "p2pledger.sync"), root)
+    documented = {"p2pledger": root}
+    documented |= dict.fromkeys(("p2pledger.aio", "p2pledger.sync"), root | {"Replica", "replicate"})
     return [
         f"{path}.{name}"
         for path in present_modules()

@@ -11,6 +11,7 @@ feed, and about a third of them or more refuse.
 
 from __future__ import annotations
 
+import time
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -138,6 +139,10 @@ class Feed:
         """The Trio time at which the feed first found a current node lagging behind it; infinite if none has."""
         self.last_fault = ""
         """The reason why the feed left its last node."""
+        self.known_count = cursor.position
+        """The highest number of entries that any node has proved."""
+        self.current_at_s = time.monotonic()
+        """When an up-to-date node last proved the row that the feed reads up to."""
 
     async def read(self) -> Page:
         """Return the next entries, or none after about two seconds. It waits for a node without a time limit."""
@@ -180,7 +185,8 @@ class Feed:
                     other = await self._client.open_secondary(Client, others[turn % len(others)])
                     try:
                         answer, _ = await self._request_page(other, (_NO_HEIGHT, 0), REQUEST_TIMEOUT_S)
-                        heard, _ = await self._certified_row(other, answer)
+                        heard, row = await self._certified_row(other, answer)
+                        self.known_count = max(self.known_count, row.count)
                     finally:
                         other.end_node_session()
             await trio.sleep(patience_s)
@@ -335,9 +341,13 @@ class Feed:
                 if height < start_height:
                     raise P2PLedgerError(self.last_fault, code="stale")
                 place, min_height = (cursor.height, cursor.skip), start_height  # The hash shows undone entries.
+                self.known_count = row.count
             await trio.sleep(_PAUSE_S)
         if cursor.opened_height not in (0, row.opened_height):
             raise self._history_mismatch_error(0)
+        self.known_count = max(self.known_count, row.count)
+        if is_current:
+            self.current_at_s = time.monotonic()
         self._backlog.seek(0)
         self._backlog.truncate()
         download = _Download(height, row, place, cursor.position, cursor.running_hash)
@@ -364,7 +374,8 @@ class Feed:
                 f"entries after position {position:,} have been pruned",
                 where=where,
                 why=f"the node keeps the blocks from height {first_height:,} on",
-                hint="Pass the export of a running replica as start_from, or connect to a node that keeps all blocks",
+                hint="Pass the export of a running replica as start_from, or connect to a node that keeps all blocks. "
+                "A snapshot of another version needs migrations",
             )
         return ReplicaStopped(
             f"the ledger's entries do not continue the replica's state at position {position:,}",

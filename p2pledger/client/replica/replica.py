@@ -1,4 +1,4 @@
-"""A running replica. It lives on the user's event loop, Trio or asyncio, and so does the state machine.
+"""A running replica. It lives on one event loop, Trio or asyncio, and so does the state machine.
 
     follow    applies the feed's entries, and wakes the calls that wait for them
     publish   appends the digest of the newest checkpoint to the channel
@@ -12,14 +12,15 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from types import UnionType
-from typing import Final, Generic, Protocol, TypeVar
+from types import TracebackType, UnionType
+from typing import Final, Generic, Literal, Protocol, Required, TypedDict, TypeVar
 from weakref import WeakValueDictionary
 
 import anyio
@@ -28,6 +29,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.deliveries import idempotency_conflict_error
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.replica.directory import ReplicaDirectory
 from p2pledger.client.replica.entries import ReplicaStopped
 from p2pledger.client.replica.feed import Feed
 from p2pledger.client.replica.link import LedgerLink, Payment
@@ -35,14 +37,15 @@ from p2pledger.client.replica.state import (
     BARRIER_TAG,
     COMMAND_TAG,
     DIGEST_TAG,
+    MAX_VERSION,
     Disagreement,
+    Migrations,
     ReplicaState,
     Result,
     StateMachine,
     fingerprint_of,
 )
 from p2pledger.engine.storage.files import write_durably
-from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.market.channels import IDEMPOTENT_COMMAND_TAG, MAX_DATA_BYTES
@@ -51,11 +54,12 @@ from p2pledger.primitives.reasons import Reason
 _T = TypeVar("_T")
 MachineT = TypeVar("MachineT", bound=StateMachine)
 
-SNAPSHOT_FILE: Final = "replica.snapshot"
 _LIGHT_CLIENT_FILE: Final = "validators.light"
 _MAX_SAVE_TIME_FRACTION: Final = 0.05
 """The maximum fraction of the event loop's time that is spent on saving snapshots."""
 _TIMEOUT_S: Final = 60.0
+_LAGGING_AFTER_S: Final = 5.0
+"""More than twice the time for which a node holds the request of an idle replica."""
 _log: Final = logging.getLogger("p2pledger")
 _used_machines: Final = WeakValueDictionary[int, StateMachine]()
 """The state machines already in use, by ``id`` because a machine need not be hashable."""
@@ -65,12 +69,11 @@ class LoopBridge(Protocol):
     def __call__(self, call: Callable[[], Awaitable[_T]], /) -> Awaitable[_T]: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Settings:
-    """The arguments of ``replicate``."""
+class Options(TypedDict, total=False):
+    """The fields of ``Settings``, as keyword arguments."""
 
-    owner: str
-    channel: str
+    owner: Required[str]
+    channel: Required[str]
     by: str
     directory: str | Path | None
     start_from: bytes
@@ -79,13 +82,41 @@ class Settings:
     save_every_s: float
     timeout_s: float
     trust_node: bool
+    version: int
+    migrations: Migrations | None
+    share_directory: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The arguments of ``replicate``."""
+
+    owner: str
+    channel: str
+    by: str = ""
+    directory: str | Path | None = None
+    start_from: bytes = b""
+    witnesses: Sequence[str] | None = None
+    checkpoint_every: int = 1_000
+    save_every_s: float = 5.0
+    timeout_s: float = _TIMEOUT_S
+    trust_node: bool = False
+    version: int = 0
+    migrations: Migrations | None = None
+    share_directory: bool = False
 
     def __post_init__(self) -> None:
         for name in ("owner", "channel", "by"):
             _require_type(name, getattr(self, name), str, "a name")
         _require_type("directory", self.directory, str | os.PathLike | None, "a path")
         _require_type("start_from", self.start_from, bytes, "the bytes that export returns")
-        _require_type("trust_node", self.trust_node, bool, "True or False")
+        for name in ("trust_node", "share_directory"):
+            _require_type(name, getattr(self, name), bool, "True or False")
+        migrations: object = {} if self.migrations is None else self.migrations
+        if not isinstance(migrations, Mapping) or not all(map(callable, migrations.values())):
+            raise InvalidInput("migrations must map versions to functions", code="usage")
+        if not all(type(each) is int and 0 <= each <= MAX_VERSION for each in (self.version, *migrations)):
+            raise InvalidInput("a version must be an integer from 0 to 2**64 - 1", code="usage")
         _require_type("checkpoint_every", self.checkpoint_every, int, "an integer")
         for name in ("save_every_s", "timeout_s"):
             _require_type(name, getattr(self, name), int | float, "a number")
@@ -101,6 +132,26 @@ def _require_type(name: str, value: object, kind: type | UnionType, wanted: str)
         raise InvalidInput(f"{name} must be {wanted}, not {type(value).__name__}", code="usage")
 
 
+@dataclass(frozen=True, slots=True)
+class ReplicaStatus:
+    """A replica's health, from ``Replica.status``."""
+
+    state: Literal["current", "lagging", "failed", "closed"]
+    """A running replica is ``lagging`` while ``lag_s`` exceeds 5."""
+    version: int
+    """The version of its state machine."""
+    position: int
+    """The number of entries that it has processed."""
+    lag_entries: int
+    """The number of further entries that it knows of. Without a node it learns of none."""
+    lag_s: float
+    """The time since it was last known to have all entries of an up-to-date node. About 0 to 2 in an idle channel."""
+    reason: str
+    """Its error if it has stopped, or the last fault of a node if it is lagging."""
+    witness_versions: dict[str, int]
+    """The version in each witness's last digest since the start, by hexadecimal account id."""
+
+
 @dataclass(slots=True)
 class _Waiter:
     done: anyio.Event = field(default_factory=anyio.Event)
@@ -108,18 +159,18 @@ class _Waiter:
 
 
 class Replica(Generic[MachineT]):
-    """A running replica, from ``replicate``. Any number of tasks of one event loop may share it.
-
-    ``machine`` is the local state, which may lag behind the channel. It changes only while the caller awaits.
-    """
+    """A running replica, from ``replicate``. Any number of tasks of one event loop may share it."""
 
     def __init__(
         self, machine: MachineT, state: ReplicaState, link: LedgerLink, bridge: LoopBridge, saved_position: int
     ) -> None:
-        self.machine = machine
+        self._machine, self._loop = machine, anyio.lowlevel.current_token()
         self._state, self._link, self._bridge = state, link, bridge
         self._feed: Feed = link.feed(state.cursor)
         self._failure: Exception | None = None
+        self._failure_traceback: TracebackType | None = None
+        self._on_failure: Callable[[], None] = lambda: None
+        self._position, self._current_at_s = state.cursor.position, self._feed.current_at_s
         self._has_caught_up = False
         self._height = 0
         """The height up to which the state reflects all entries."""
@@ -136,14 +187,41 @@ class Replica(Generic[MachineT]):
         self._saved_position = saved_position
 
     @property
+    def machine(self) -> MachineT:
+        """The local state, which may lag behind the channel. It changes only while the caller awaits.
+
+        After MachineFailed or Diverged it raises that error, because the state is half-applied or wrong.
+        """
+        if not self._state.is_consistent:
+            self._require_running()
+        return self._machine
+
+    @machine.setter
+    def machine(self, machine: MachineT) -> None:
+        self._machine = machine
+
+    @property
     def position(self) -> int:
         """The number of the channel's entries that the state reflects."""
-        return self._state.cursor.position
+        return self._position
 
     @property
     def disagreements(self) -> tuple[Disagreement, ...]:
         """The last 256 digests since the start that differed from this replica's. Each was also logged."""
         return tuple(self._state.disagreements)
+
+    def status(self) -> ReplicaStatus:
+        """Return the replica's state and lag. It never waits, and works in any thread and after a stop."""
+        failure, position, lag_s = self._failure, self._position, time.monotonic() - self._current_at_s
+        state: Literal["current", "lagging", "failed", "closed"] = "current"
+        reason = ""
+        if failure is not None:
+            state, reason = "closed" if getattr(failure, "code", "") == "closed" else "failed", str(failure)
+        elif lag_s > _LAGGING_AFTER_S:
+            state, reason = "lagging", self._feed.last_fault
+        versions = {author.hex(): version for author, version in self._state.witness_versions.items()}
+        lag_entries = max(0, self._feed.known_count - position)
+        return ReplicaStatus(state, self._state.version, position, lag_entries, lag_s, reason, versions)
 
     async def submit(
         self, data: bytes, *, once: str = "", pay: Payment | None = None, timeout_s: float = _TIMEOUT_S
@@ -199,6 +277,32 @@ class Replica(Generic[MachineT]):
             await self._wait_until(lambda: self.position >= position)
         return self.machine
 
+    async def query(
+        self,
+        select: Callable[[MachineT], _T],
+        *,
+        linearizable: bool = False,
+        min_position: int = 0,
+        timeout_s: float = _TIMEOUT_S,
+    ) -> _T:
+        """Call ``select`` with the machine between two entries, and return a deep copy of its result.
+
+        ``select`` must not change the machine. ``linearizable`` first waits as ``read`` does, and ``min_position`` as
+        ``wait_for`` does. A stopped replica raises its error.
+        """
+        if not callable(select):
+            raise InvalidInput("select must be a function that takes the state machine", code="usage")
+        began_s = anyio.current_time()
+        await self.wait_for(min_position, timeout_s=timeout_s)
+        if linearizable:
+            await self.read(timeout_s=round(timeout_s - (anyio.current_time() - began_s), 2))
+        selected = select(self.machine)
+        try:
+            return deepcopy(selected)
+        except TypeError as error:
+            hint = "Use query with a function that returns plain values, such as a list"
+            raise InvalidInput("the state cannot be copied", why=str(error), hint=hint, code="usage") from None
+
     def export(self) -> bytes:
         """Return a snapshot of the replica, for ``start_from`` of another."""
         self._require_running()
@@ -206,7 +310,7 @@ class Replica(Generic[MachineT]):
 
     def _require_running(self) -> None:
         if self._failure is not None:
-            raise self._failure
+            raise self._failure.with_traceback(self._failure_traceback)  # Otherwise it grows with each call.
 
     def _require_author(self) -> None:
         self._require_running()
@@ -218,6 +322,9 @@ class Replica(Generic[MachineT]):
     @contextmanager
     def _enforce_timeout(self, timeout_s: float, what: str, hint: str = "") -> Iterator[None]:
         _require_type("timeout_s", timeout_s, int | float, "a number")
+        if self._failure is None and anyio.lowlevel.current_token() != self._loop:
+            remedy = "Use aio.replicate or sync.replicate, which serve any loop or thread"
+            raise InvalidInput("this replica belongs to another event loop", hint=remedy, code="wrong_loop")
         with anyio.move_on_after(timeout_s) as scope:
             yield
         if scope.cancelled_caught:
@@ -254,7 +361,8 @@ class Replica(Generic[MachineT]):
         return waiter.result
 
     def _stop(self, failure: Exception) -> None:
-        self._failure = self._failure or failure
+        if self._failure is None:
+            self._failure, self._failure_traceback = failure, failure.__traceback__
         self._progress_event.set()
         for waiters in self._waiters.values():
             for waiter in waiters:
@@ -267,12 +375,13 @@ class Replica(Generic[MachineT]):
             witnesses = {link.owner, *page.writers} if link.witnesses is None else link.witnesses
             for entry, cursor in page.entries:
                 result = self._state.advance(entry, cursor, witnesses)
+                self._position = entry.position
                 for waiter in self._waiters.get(entry.header, ()) if entry.author == link.author else ():
                     waiter.result = waiter.result or result
                     waiter.done.set()
             self._has_caught_up = page.is_last
             if page.is_last:
-                self._height = page.height
+                self._height, self._current_at_s = page.height, self._feed.current_at_s
             self._progress_event.set()
             self._progress_event = anyio.Event()
             if not page.is_last:
@@ -296,25 +405,31 @@ class Replica(Generic[MachineT]):
                 except P2PLedgerError as error:
                     _log.warning("the digest of position %d was not published: %s", position, error)
 
-    async def _save_regularly(self, path: Path, every_s: float) -> None:
+    async def _save_regularly(self, directory: ReplicaDirectory, every_s: float) -> None:
         took_s = 0.0
         while True:
             await anyio.sleep(max(every_s, took_s / _MAX_SAVE_TIME_FRACTION))
-            took_s = await self._save(path)
+            took_s = await self._save(directory)
 
-    async def _save(self, path: Path) -> float:
+    async def _save(self, directory: ReplicaDirectory) -> float:
         """Save a snapshot, and return the time for which it occupied the event loop."""
-        position, began_s = self.position, time.perf_counter()
-        if position == self._saved_position or not (self._state.is_consistent and self._is_confirmed):
+        state, position, began_s = self._state, self.position, time.perf_counter()
+        if not (state.is_consistent and self._is_confirmed):
             return 0.0
-        data, took_s = self._state.export(), time.perf_counter() - began_s
-        with _translate_disk_errors(path):
+        with _translate_disk_errors(path := directory.snapshot_path(state.version)):
+            if not directory.has_lock and directory.try_lock():
+                self._saved_position, _ = directory.load(state, state.version)
+            if not directory.has_lock or position <= self._saved_position:
+                return 0.0
+            data, took_s = state.export(), time.perf_counter() - began_s
             await anyio.to_thread.run_sync(partial(write_durably, path, data, mode=0o600))
         self._saved_position = position
         return took_s
 
     @asynccontextmanager
-    async def _run_tasks(self, path: Path | None, settings: Settings, deadline_s: float) -> AsyncIterator[None]:
+    async def _run_tasks(
+        self, directory: ReplicaDirectory | None, settings: Settings, deadline_s: float
+    ) -> AsyncIterator[None]:
         """Run the replica's tasks.
 
         A failure cancels the block, so that nobody reads a wrong state. No error is wrapped in a group.
@@ -322,10 +437,11 @@ class Replica(Generic[MachineT]):
 
         async def run_guarded(work: Callable[[], Awaitable[None]]) -> None:
             try:
-                with _translate_disk_errors(path):
+                with _translate_disk_errors(directory.path if directory else None):
                     await work()
             except Exception as error:
                 self._stop(error)
+                self._on_failure()
                 tasks.cancel_scope.cancel()
 
         async def close_feed() -> None:
@@ -340,8 +456,8 @@ class Replica(Generic[MachineT]):
                     partial(self._bridge, self._feed.monitor_lag),
                 ):
                     tasks.start_soon(run_guarded, work)
-                if path is not None:
-                    tasks.start_soon(run_guarded, partial(self._save_regularly, path, settings.save_every_s))
+                if directory is not None:
+                    tasks.start_soon(run_guarded, partial(self._save_regularly, directory, settings.save_every_s))
                 try:
                     with anyio.CancelScope(deadline=deadline_s) as starting:
                         await self._wait_until(lambda: self._has_caught_up)
@@ -355,12 +471,12 @@ class Replica(Generic[MachineT]):
                 tasks.cancel_scope.cancel()
         finally:
             failure = failure or self._failure
-            self._stop(ReplicaStopped("the replica is closed", hint="Use it inside of its with block", code="closed"))
+            self._stop(closed_error())
             with anyio.CancelScope(shield=True):
                 with suppress(P2PLedgerError):  # The ledger may be closed.
                     await self._bridge(close_feed)
-                if path is not None:
-                    await self._save(path)
+                if directory is not None:
+                    await self._save(directory)
         if failure is not None:
             raise failure
 
@@ -374,30 +490,26 @@ def _translate_disk_errors(path: Path | None) -> Iterator[None]:
         raise ReplicaStopped("the replica cannot use its files", where=where, why=why, code="disk") from None
 
 
+def closed_error() -> ReplicaStopped:
+    return ReplicaStopped("the replica is closed", hint="Use it inside of its with block", code="closed")
+
+
 def _catch_up_timeout_error(settings: Settings, why: str) -> TimedOut:
     hint = "A long backlog needs a larger timeout_s, or start_from"
     return TimedOut(f"the replica did not catch up within {settings.timeout_s:g} s", why=why, hint=hint)
 
 
-def _restore(state: ReplicaState, path: Path | None, start_from: bytes) -> int:
-    """Restore the newer of the saved and the given snapshot. Return the position of the saved one."""
+def _restore(state: ReplicaState, directory: ReplicaDirectory | None, start_from: bytes) -> int:
+    """Restore the newest snapshot that this version can use. Return the position of its own saved one."""
     try:
         given_position = state.snapshot_position(start_from) if start_from else 0
     except PeerFault as fault:
         raise BadConfiguration("start_from cannot be used", why=str(fault), code=fault.code) from None
-    saved, position = b"", 0
-    if path is not None and path.exists():
-        try:
-            position = state.snapshot_position(saved := path.read_bytes())
-        except PeerFault:
-            path.replace(path.with_suffix(".damaged"))
-            _log.warning("%s is damaged, so the replica applies the channel's entries again", path)
-        except BadConfiguration as error:
-            error.where, error.hint = str(path), "Give each replica a directory of its own"
-            raise
-    if position or given_position:
-        state.restore(start_from if given_position > position else saved)
-    return position
+    saved = [directory.load(state, each) for each in (state.version, *state.migrations)] if directory else [(0, b"")]
+    position, newest = max([*saved, (given_position, start_from)], key=lambda each: each[0])
+    if position:
+        state.restore(newest)
+    return saved[0][0]
 
 
 def _claim_machine(machine: StateMachine) -> None:
@@ -420,24 +532,25 @@ async def open_replica(
     ledger: Ledger, bridge: LoopBridge, machine: MachineT, settings: Settings
 ) -> AsyncIterator[Replica[MachineT]]:
     _claim_machine(machine)
-    directory = Path(settings.directory) if settings.directory else None
+    path = Path(settings.directory) if settings.directory else None
     deadline_s = anyio.current_time() + settings.timeout_s
-    path = directory and directory / SNAPSHOT_FILE
     with ExitStack() as opened:
-        if directory is not None:
-            with _translate_disk_errors(directory):
-                directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-                opened.callback(DirectoryLock(directory, "a running replica").release)
-        link = LedgerLink(ledger, settings.channel, directory and directory / _LIGHT_CLIENT_FILE, settings.trust_node)
+        directory = light_file = None
+        if path is not None:
+            with _translate_disk_errors(path):
+                directory = ReplicaDirectory(path, settings.share_directory)
+            opened.callback(directory.unlock)
+            light_file = path / _LIGHT_CLIENT_FILE if directory.has_lock else None
+        link = LedgerLink(ledger, settings.channel, light_file, settings.trust_node)
         with anyio.CancelScope(deadline=deadline_s) as resolving:
             await bridge(partial(link.resolve, settings.owner, settings.by, settings.witnesses))
         if resolving.cancelled_caught:
             raise _catch_up_timeout_error(settings, ledger.client.delay_reason)
-        state = ReplicaState(machine, link.identity, settings.checkpoint_every)
+        state = ReplicaState(machine, link.identity, settings.checkpoint_every, settings.version, settings.migrations)
         with _translate_disk_errors(path):
-            saved_position = _restore(state, path, settings.start_from)
+            saved_position = _restore(state, directory, settings.start_from)
         replica = Replica(machine, state, link, bridge, saved_position)
-        async with replica._run_tasks(path, settings, deadline_s):
+        async with replica._run_tasks(directory, settings, deadline_s):
             yield replica
 
 

@@ -4,16 +4,19 @@ One snapshot holds the machine's state together with its cursor, so a restored s
 
 Replicas mark their entries by the first byte of the header (docs/reference/protocol/channels.md). An entry with any
 other header, or with transfers, always reaches the machine.
+
+Digests and snapshots carry the machine's version, and only digests of one version are compared. Version 0 has the
+formats of release 0.4.0, whose replicas ignore the other versions' digests because of their length.
 """
 
 from __future__ import annotations
 
 import logging
 from collections import Counter, deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import astuple, dataclass, field
 from hashlib import sha256
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
@@ -29,7 +32,11 @@ MAX_KEYS_PER_AUTHOR: Final = 10_000
 """The number of idempotency keys remembered per author, so that no author can evict another's."""
 _MAX_CHECKPOINTS: Final = 64
 _MAX_DISAGREEMENTS: Final = 256
-_FORMAT_VERSION: Final = 1
+_UNVERSIONED_FORMAT: Final = 1
+_VERSIONED_FORMAT: Final = 2
+MAX_VERSION: Final = 2**64 - 1
+
+Migrations: TypeAlias = Mapping[int, Callable[[bytes], bytes]]
 
 
 class StateMachine(Protocol):
@@ -70,10 +77,11 @@ class Checkpoint:
     position: int
     digest: bytes
     published: dict[bytes, bytes] = field(default_factory=dict)
+    version: int = 0
 
     @property
     def announcement(self) -> bytes:
-        return self.position.to_bytes(8) + self.digest
+        return self.position.to_bytes(8) + self.digest + (self.version.to_bytes(8) if self.version else b"")
 
 
 def fingerprint_of(data: bytes, transfers: Sequence[Transfer]) -> bytes:
@@ -86,8 +94,17 @@ class ReplicaState:
     ``identity`` names the network and the channel. A digest is taken every ``checkpoint_every`` positions.
     """
 
-    def __init__(self, machine: StateMachine, identity: bytes, checkpoint_every: int) -> None:
+    def __init__(
+        self,
+        machine: StateMachine,
+        identity: bytes,
+        checkpoint_every: int,
+        version: int = 0,
+        migrations: Migrations | None = None,
+    ) -> None:
         self._machine, self._identity, self._checkpoint_every = machine, identity, checkpoint_every
+        self.version, self.migrations = version, dict(migrations or {})
+        self.witness_versions: dict[bytes, int] = {}
         self.cursor = Cursor()
         self.is_consistent = True
         """False after a fault or a divergence: such a state must never be saved."""
@@ -122,11 +139,16 @@ class ReplicaState:
         # The ledger confirms positions. A count of commands could be false in a snapshot, and shift all checkpoints.
         before, self._last_applied = self._last_applied, entry.position
         if before // self._checkpoint_every != entry.position // self._checkpoint_every:
-            self.checkpoints.append(Checkpoint(entry.position, sha256(encode(self._replicated_state())).digest()))
+            state = self._replicated_state(with_values=not self.version)
+            # A migrated replica remembers the results of another version. The last one is always of this version.
+            digest = sha256(encode((state, result.value) if self.version else state)).digest()
+            self.checkpoints.append(Checkpoint(entry.position, digest, {}, self.version))
         return result
 
     def _call_machine(self, name: str, *arguments: object) -> bytes:
-        method: Callable[..., Any] = getattr(self._machine, name)
+        return self._call(name, getattr(self._machine, name), *arguments)
+
+    def _call(self, name: str, method: Callable[..., Any], *arguments: object) -> bytes:
         try:
             value = method(*arguments)
             if name != "restore" and not isinstance(value, bytes):
@@ -141,9 +163,13 @@ class ReplicaState:
         return bytes(value) if name != "restore" else b""
 
     def _compare_digest(self, entry: Entry, witnesses: Collection[bytes]) -> None:
-        position, digest = int.from_bytes(entry.data[:8]), entry.data[8:]
+        if len(data := entry.data) not in (40, 48):
+            return
+        position, digest, version = int.from_bytes(data[:8]), data[8:40], int.from_bytes(data[40:])
+        versions = self.witness_versions | {entry.author: version}
+        self.witness_versions = {author: each for author, each in versions.items() if author in witnesses}
         own = next((each for each in reversed(self.checkpoints) if each.position == position), None)
-        if own is None or len(digest) != 32:
+        if own is None or version != self.version:
             return
         own.published.setdefault(entry.author, digest)
         if digest == own.digest:
@@ -157,47 +183,62 @@ class ReplicaState:
             raise Diverged(
                 f"this replica's state at position {position:,} differs from that of the others",
                 why=f"{votes} of {len(witnesses)} witnesses agree on a different state",
-                hint="Make the state machine deterministic, and start the replica with an empty directory",
+                hint="If the state machine has changed, pass a new version. Otherwise make it deterministic, and "
+                "start the replica with an empty directory",
             )
 
-    def _replicated_state(self) -> Value:
+    def _replicated_state(self, *, with_values: bool = True) -> Value:
         """Return the part of the state that is equal in all replicas."""
         results = [
-            (author, *((header, *each) for header, each in own.items())) for author, own in self._results.items()
+            (author, *((header, each.fingerprint, each.value if with_values else b"") for header, each in own.items()))
+            for author, own in self._results.items()
         ]
         return astuple(self.cursor), self._last_applied, results, self._call_machine("snapshot")
 
     def export(self) -> bytes:
         checkpoints = [(each.position, each.digest, [*each.published.items()]) for each in self.checkpoints]
-        body = encode((_FORMAT_VERSION, self._identity, checkpoints, self._replicated_state()))
+        head = (_VERSIONED_FORMAT, self.version) if self.version else (_UNVERSIONED_FORMAT,)
+        body = encode((*head, self._identity, checkpoints, self._replicated_state()))
         return body + sha256(body).digest()
 
     def snapshot_position(self, exported: bytes) -> int:
         """Return the position of an exported snapshot.
 
-        Raises PeerFault for damaged bytes, and BadConfiguration for those of another channel or release.
+        Raises PeerFault for damaged bytes, and BadConfiguration for those of another channel, release or version.
         """
         return int(self._decode_snapshot(exported)[1][0][1])
 
     def restore(self, exported: bytes) -> None:
-        checkpoints, (cursor, self._last_applied, results, snapshot) = self._decode_snapshot(exported)
+        checkpoints, (cursor, self._last_applied, results, snapshot), version = self._decode_snapshot(exported)
         self.cursor = Cursor(*cursor)
         self._results = {author: {header: Result(*each) for header, *each in own} for author, *own in results}
-        self.checkpoints.extend(Checkpoint(position, digest, dict(pairs)) for position, digest, pairs in checkpoints)
+        if version == self.version:
+            self.checkpoints.extend(Checkpoint(at, digest, dict(pairs), version) for at, digest, pairs in checkpoints)
+        else:
+            snapshot = self._call(f"migration from version {version}", self.migrations[version], snapshot)
         self._call_machine("restore", snapshot)
 
-    def _decode_snapshot(self, exported: bytes) -> tuple[Any, Any]:
+    def _decode_snapshot(self, exported: bytes) -> tuple[Any, Any, int]:
         body = exported[:-32]
         if sha256(body).digest() != exported[-32:]:
             raise PeerFault("it is damaged, or is not a replica's snapshot", code="bad_snapshot")
         try:
             values = decode(body, limit_bytes=len(body), what="snapshot")
-            fields = Fields(values, what="snapshot", count=4, version=_FORMAT_VERSION)
+            if isinstance(values, tuple) and values[:1] == (_UNVERSIONED_FORMAT,):
+                values = (_VERSIONED_FORMAT, 0, *values[1:])
+            fields = Fields(values, what="snapshot", count=5, version=_VERSIONED_FORMAT)
+            version = fields.integer("version")
             if fields.binary("identity") != self._identity:
                 raise PeerFault("it belongs to another channel or network")
-            return fields.value(), fields.value()
         except PeerFault as fault:
             raise BadConfiguration("the snapshot cannot be used", why=str(fault), code="bad_snapshot") from None
+        if version != self.version and version not in self.migrations:
+            raise BadConfiguration(
+                f"the snapshot is from version {version} of the state machine, and this is version {self.version}",
+                hint=f"Use a snapshot of this version, or pass migrations={{{version}: function}}",
+                code="other_version",
+            )
+        return fields.value(), fields.value(), version
 
 
 add_released_names(__name__)

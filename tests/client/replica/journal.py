@@ -17,3 +17,9 @@ class Journal:
 
     def restore(self, snapshot):
         self.lines = [bytes.fromhex(line) for line in snapshot.decode().split("\n")[:-1]]
+
+
+class Faulty(Journal):
+    def apply(self, entry):
+        result = super().apply(entry)
+        return result if entry.data != b"poison" else 1 / 0

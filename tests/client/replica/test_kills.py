@@ -1,6 +1,7 @@
-"""The example's store on four validator processes, while nodes and replica processes are killed."""
+"""The example's store in replica processes, while they and the nodes are killed, and while they are upgraded."""
 
 import json
+import os
 import random
 import subprocess
 import sys
@@ -13,7 +14,8 @@ from queue import Queue
 import pytest
 
 from p2pledger import sync
-from p2pledger.client.replica.replica import SNAPSHOT_FILE
+from p2pledger.client.replica.directory import SNAPSHOT_FILE
+from tests.released.history import environment_of, program_of
 from tests.sizes import sized
 
 LOOPS = {"broker-1": "trio", "broker-2": "asyncio", "broker-3": "trio"}
@@ -22,16 +24,19 @@ LOOPS = {"broker-1": "trio", "broker-2": "asyncio", "broker-3": "trio"}
 class Party:
     """A replica process, which a restart makes repeat its unacknowledged writes and some acknowledged ones."""
 
-    def __init__(self, name, cluster, directory):
+    def __init__(self, name, cluster, directory, program=None):
         self.name, self.cluster, self.directory = name, cluster, directory
         self.acknowledged = {}
-        self.start()
+        self.start(program=program)
 
-    def start(self):
+    def start(self, version=0, program=None):
         first = next(number for number in count() if number not in self.acknowledged)
         arguments = self.cluster, self.name, self.directory, LOOPS[self.name], str(max(0, first - 3))
-        command = [sys.executable, Path(__file__).with_name("store_process.py"), *arguments]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        command = [sys.executable, Path(__file__).with_name("store_process.py"), *arguments, str(version)]
+        environment = os.environ | (environment_of(program) if program else {})
+        self.process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment
+        )
         self.lines = Queue()
         self.reader = threading.Thread(target=lambda: [*map(self.lines.put, self.process.stdout), self.lines.put("")])
         self.reader.start()
@@ -103,6 +108,38 @@ def test_all_replicas_end_with_every_acknowledged_write_once(tmp_path, seed):
         finally:
             for party in parties:
                 party.kill()
+    check_stores(parties, first, others)
+
+
+@pytest.mark.slow
+def test_a_rolling_upgrade_from_the_last_release_loses_no_write(tmp_path):
+    released, parties = program_of("c7905d87"), []
+    create = "import p2pledger.sync as s; s.Cluster(1, directory='net', opening=False, processes=False).start().close()"
+    subprocess.run([sys.executable, "-c", create], cwd=tmp_path, env=os.environ | environment_of(released), check=True)
+    with sync.Cluster(directory=tmp_path / "net") as cluster:
+        cluster.ledger().market.open_channel(owner="broker-1", channel="store", writers=[*LOOPS][1:]).check()
+        try:
+            for name in LOOPS:
+                parties.append(Party(name, cluster.directory, tmp_path / name, released))
+            rollback = sized([], full=[(1, 2), (1, 0)])
+            for index, version in (0, 2), *rollback, (2, 2), (1, 2):
+                for party in parties:
+                    party.progress(15)  # Together they pass several checkpoints.
+                parties[index].kill()
+                parties[index].start(version, None if version else released)
+            for party in parties:
+                party.progress(30)
+            for party in parties:
+                party.ask("stopped")
+            assert [party.ask("versions") for party in parties] == [[[2, 2, 2]]] * 3
+            first, *others = [party.ask("store") for party in parties]
+        finally:
+            for party in parties:
+                party.kill()
+    check_stores(parties, first, others)
+
+
+def check_stores(parties, first, others):
     values, disagreements = first
     assert (others, disagreements) == ([first, first], 0)
     tokens = Counter(token for value in values.values() for token in value.split(";")[:-1])

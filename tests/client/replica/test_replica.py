@@ -7,10 +7,10 @@ import pytest
 import trio
 
 import p2pledger
-from p2pledger import Refused, Transfer, aio, asset_id, sync
+from p2pledger import Refused, Transfer, aio, asset_id
 from p2pledger.client.replica import feed
+from p2pledger.client.replica.directory import SNAPSHOT_FILE
 from p2pledger.client.replica.link import LedgerLink
-from p2pledger.client.replica.replica import SNAPSHOT_FILE
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import Reason
 from p2pledger.replication import (
@@ -23,32 +23,11 @@ from p2pledger.replication import (
     account_id,
     replicate,
 )
-from tests.client.replica.journal import Journal
+from tests.client.replica.journal import Faulty, Journal
 from tests.cluster.votes import SHORT_EPOCHS
 
 CASH = "CNY@ICBC"
 WRITERS = ["broker-2", "broker-3"]
-
-
-@pytest.fixture(scope="module")
-def cluster():
-    with sync.Cluster(1, seed=7, processes=False) as made:
-        yield made
-
-
-@pytest.fixture
-def channel(cluster, request):
-    """The arguments that name a new channel."""
-    names = {"owner": "broker-1", "channel": request.node.name[-48:]}
-    with sync.connect(cluster.directory) as ledger:
-        ledger.market.open_channel(**names, writers=WRITERS).check()
-    return names
-
-
-@pytest.fixture
-async def ledger(cluster):
-    async with p2pledger.connect(cluster.directory) as opened:
-        yield opened
 
 
 async def test_replicas_apply_concurrent_entries_in_one_order(ledger, channel):
@@ -254,12 +233,6 @@ async def test_a_restart_continues_from_the_snapshot_and_survives_damage(ledger,
     assert path.read_bytes() == whole
 
 
-class Faulty(Journal):
-    def apply(self, entry):
-        result = super().apply(entry)
-        return result if entry.data != b"poison" else 1 / 0
-
-
 async def test_a_fault_stops_the_replica_and_its_state_is_not_saved(ledger, channel, tmp_path):
     options = {**channel, "by": "broker-1", "directory": tmp_path, "save_every_s": 0.001}
 
@@ -395,6 +368,10 @@ async def test_replicas_continue_after_a_restore_has_undone_a_change_of_validato
         ({"directory": 5}, "usage"),
         ({"channel": b"store"}, "usage"),
         ({"timeout_s": None}, "usage"),
+        ({"version": "1.2"}, "usage"),
+        ({"version": -1}, "usage"),
+        ({"migrations": {"1": bytes}}, "usage"),
+        ({"migrations": bytes}, "usage"),
     ],
 )
 async def test_bad_arguments_are_reported(ledger, channel, changes, code):
