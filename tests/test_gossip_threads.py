@@ -71,22 +71,25 @@ def test_an_interrupt_stops_the_node_and_frees_its_port():
 
 
 FORKING = """
-import os, sys
+import multiprocessing, sys
 from p2pledger import InvalidInput, Keypair, gossip
 
 keypair = Keypair.generate()
 node = gossip.start(keypair=keypair)
 node.join(sys.argv[1])
-if os.fork():
-    os.wait()
-    node.publish("t", b"parent")
-else:
+
+def work(node):
     try:
         node.publish("t", b"inherited")
     except InvalidInput as error:
         node = gossip.start(keypair=keypair)
         node.join(sys.argv[1])
         node.publish("t", error.code.encode())
+
+worker = multiprocessing.get_context("fork").Process(target=work, args=[node])
+worker.start()
+worker.join()
+node.publish("t", b"parent")
 """
 
 

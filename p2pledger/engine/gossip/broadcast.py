@@ -9,20 +9,30 @@ even a stream's first message crosses few links more than once.
     its numbers are offered to  all other peers: to a few at each tick, or at once while the tree is growing
 
 A new link begins with the offers and extents of all streams, so a reconnection needs no mechanism of its own.
-``fetching.py`` acts on offers. Peers of release 0.4.0 take no part, and the relay floods them (``mesh.py``).
+A restarted relay may be the only path between older nodes, so it fetches their whole windows. ``fetching.py`` acts on
+offers. Peers of release 0.4.0 take no part, and the relay floods them (``mesh.py``).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Container
 from dataclasses import dataclass, field
+from itertools import chain, pairwise
 from typing import Final
 
 from p2pledger.engine.gossip.control import MAX_ITEMS, Extents, Fetch, Fetched, LinkStatus, Offers, Prune
 from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES
 from p2pledger.engine.gossip.fetching import Fetcher
 from p2pledger.engine.gossip.links import KEY_BYTES, Links, link_id
-from p2pledger.engine.gossip.streams import OVERHEAD_BYTES, WINDOW_BYTES, StoredEnvelope, Stream, Streams
+from p2pledger.engine.gossip.streams import (
+    LONG_AGO_MS,
+    OVERHEAD_BYTES,
+    WINDOW_BYTES,
+    WINDOW_MS,
+    StoredEnvelope,
+    Stream,
+    Streams,
+)
 from p2pledger.primitives.chain.messages import Message
 from p2pledger.primitives.errors import PeerFault
 
@@ -34,7 +44,6 @@ _KEEPALIVE_MS: Final = 2_000
 _AGE_ERROR_MS: Final = 500
 """The allowance for the time that an age spends in transit."""
 _LOSS_REPORT_DELAY_MS: Final = 5_000
-_MAX_AGE_MS: Final = 2**48
 
 
 @dataclass(slots=True)
@@ -43,6 +52,7 @@ class _Peer:
 
     started_ms: int
     wants_all: bool
+    wants_earlier: bool
     offers: dict[bytes, tuple[int, int]] = field(default_factory=dict)
     extents: dict[bytes, None] = field(default_factory=dict)
     offered_ms: int = 0
@@ -67,7 +77,8 @@ class Broadcast:
         self._opened_ms: dict[bytes, int] = {}
         self._suspected_losses: dict[bytes, int] = {}
         """For each stream with missing messages, the time at which to report them."""
-        self._wants_all = True
+        self._flags = True, False
+        """This node's ``wants_all`` and ``wants_earlier``."""
         self._has_urgent_offers = False
         self.is_stopping = False
         self.peers: dict[bytes, _Peer] = {}
@@ -76,7 +87,7 @@ class Broadcast:
 
     def on_opened(self, link: bytes, now_ms: int) -> None:
         self._opened_ms[link] = now_ms
-        self._links.send(link, LinkStatus(now_ms - self._started_ms, self._wants_all))
+        self._links.send(link, LinkStatus(now_ms - self._started_ms, *self._flags))
 
     def on_closed(self, link: bytes) -> None:
         self._opened_ms.pop(link, None)
@@ -99,8 +110,8 @@ class Broadcast:
         """Store, push and offer a new envelope. ``served`` are the key prefixes to which its origin has sent it."""
         origin = link_id(stream.id[:KEY_BYTES], stream.id[KEY_BYTES:].hex())
         is_growing = not stream.stored or self._fetcher.is_fetching(stream)
-        if source == origin and source in self.peers and envelope.end == stream.received.end:
-            self._fetcher.set_parent(stream, source)
+        if source in self.peers:
+            self._fetcher.on_envelope(source, stream, source == origin and envelope.end == stream.received.end)
         self._streams.store(stream, envelope)
         for link, peer in self.peers.items():
             if link in (source, origin):
@@ -121,15 +132,17 @@ class Broadcast:
         if peer is None:
             if not isinstance(message, LinkStatus) or link not in self._opened_ms:
                 raise PeerFault("a gossip link must begin with its status", code="malformed")
-            started_ms = self._opened_ms[link] - min(message.uptime_ms, _MAX_AGE_MS) - _AGE_ERROR_MS
-            self.peers[link] = _Peer(started_ms, message.wants_all)
+            started_ms = self._opened_ms[link] - min(message.uptime_ms, -LONG_AGO_MS // 2) - _AGE_ERROR_MS
+            self.peers[link] = _Peer(started_ms, message.wants_all, message.wants_earlier)
             self.synchronise(link, now_ms)
             return
         match message:
             case Offers(ranges, is_last):
                 for stream_id, start, end in ranges:
                     if stream_id != streams.own.id and start < end:
-                        self._fetcher.on_offer(link, streams.extend(stream_id, start, end, now_ms, now_ms), start, end)
+                        stream = streams.open(stream_id, start, now_ms)
+                        stream.grow(start, end, now_ms)
+                        self._fetcher.on_offer(link, stream, start, end)
                 if is_last:
                     self._fetcher.on_stopping(link)
             case Fetch():
@@ -141,17 +154,32 @@ class Broadcast:
             case Extents(extents):
                 for extent in extents:
                     self._on_extent(link, extent, now_ms)
-            case LinkStatus(_, wants_all):
+            case LinkStatus(_, wants_all, wants_earlier):
                 peer.wants_all = wants_all
+                if wants_earlier and not peer.wants_earlier:
+                    peer.wants_earlier = True
+                    self.synchronise(link, now_ms)
 
     def synchronise(self, link: bytes, now_ms: int) -> None:
         """Tell a peer of everything that it may have missed."""
         if (peer := self.peers.get(link)) is not None:
             for stream in self._streams.by_id.values():
-                peer.extents[stream.id] = None
-                if stream.stored and (start := stream.first_since(peer.started_ms)) < stream.stored[-1].end:
-                    peer.offer(stream, start, stream.stored[-1].end)
+                if peer.wants_earlier or stream.end_ms >= peer.started_ms - WINDOW_MS:
+                    peer.extents[stream.id] = None
+                since_ms = LONG_AGO_MS if peer.wants_earlier else peer.started_ms
+                if first := next((each for each in stream.stored if each.arrived_ms >= since_ms), None):
+                    peer.offer(
+                        stream, min(first.numbers[0], stream.first_since(peer.started_ms)), stream.stored[-1].end
+                    )
             self._send_offers(link, now_ms, is_last=self.is_stopping)
+
+    def push_recent(self, link: bytes, now_ms: int) -> None:
+        """Push the own envelopes that a peer may not have had time to fetch, before its link is closed."""
+        own, peer = self._streams.own, self.peers.get(link)
+        if peer is not None and not peer.wants_all and link not in own.children:
+            for envelope in own.stored:
+                if envelope.arrived_ms >= max(peer.started_ms, now_ms - 2 * _MAX_OFFER_DELAY_MS):
+                    self._links.push(link, envelope.frames)
 
     def stop(self, now_ms: int) -> None:
         """Let all peers fetch what they lack. They have done so when ``Links`` has no unanswered ping."""
@@ -159,11 +187,14 @@ class Broadcast:
         for link in self.peers:
             self._send_offers(link, now_ms, is_last=True)
 
-    def flush(self, now_ms: int) -> None:
-        if self._wants_all != (len(self.peers) <= _MAX_FLOODED_LINKS):
-            self._wants_all = not self._wants_all
+    def flush(self, now_ms: int, is_discovered: Callable[[bytes], bool]) -> None:
+        """Send changed flags and urgent offers. A discovered peer does not depend on this node as its relay."""
+        is_relay = len(self.peers) > 1 and not self.is_stopping
+        wants_earlier = self._flags[1] or (is_relay and not all(map(is_discovered, self.peers)))
+        if self._flags != (flags := (len(self.peers) <= _MAX_FLOODED_LINKS, wants_earlier)):
+            self._flags = flags
             for link in self._opened_ms:
-                self._links.send(link, LinkStatus(now_ms - self._started_ms, self._wants_all))
+                self._links.send(link, LinkStatus(now_ms - self._started_ms, *self._flags))
         if self._has_urgent_offers:
             self._has_urgent_offers = False
             for link in self._links.shuffle(link for link, peer in self.peers.items() if peer.is_urgent)[:FAN_OUT]:
@@ -190,8 +221,10 @@ class Broadcast:
         peer, extents = self.peers[link], []
         for stream in filter(None, map(self._streams.by_id.get, peer.extents)):
             if stream.end:
-                ages = now_ms - max(stream.start_ms, peer.started_ms), now_ms - stream.end_ms
-                extents.append((stream.id, stream.first_since(peer.started_ms), stream.end, *ages))
+                start = stream.first_since(peer.started_ms)
+                if peer.started_ms <= self._started_ms:
+                    start = min(start, stream.start)
+                extents.append((stream.id, start, stream.end, now_ms - stream.began_ms, now_ms - stream.end_ms))
         for at in range(0, len(extents), MAX_ITEMS):
             self._links.send(link, Extents(tuple(extents[at : at + MAX_ITEMS])))
         offers = [(stream_id, *numbers) for stream_id, numbers in peer.offers.items()]
@@ -202,6 +235,8 @@ class Broadcast:
             self._links.ping(link)
 
     def _serve(self, link: bytes, peer: _Peer, request: Fetch) -> None:
+        if any(earlier >= later for earlier, later in pairwise(chain(*request.ranges))):
+            raise PeerFault("the ranges of a request do not ascend", code="malformed")
         stream = self._streams.by_id.get(request.stream)
         if stream is not None:
             if request.grafts:
@@ -222,13 +257,22 @@ class Broadcast:
 
     def _on_extent(self, link: bytes, extent: tuple[bytes, int, int, int, int], now_ms: int) -> None:
         stream_id, start, end, *ages_ms = extent
-        start_ms, end_ms = (now_ms - min(age_ms, _MAX_AGE_MS) for age_ms in ages_ms)
+        began_ms, end_ms = (max(now_ms - age_ms, LONG_AGO_MS) for age_ms in ages_ms)
         known = self._streams.by_id.get(stream_id)
         is_forgotten = known is None and end_ms <= self._streams.forgotten_ms + _AGE_ERROR_MS
-        if known is self._streams.own or is_forgotten or start > end:
+        if known is self._streams.own or is_forgotten or start > end or not end:
             return
+        earlier_losses = 0 if known is None else known.missing_count
         is_news = known is None or start < known.start or end > known.end
-        stream = self._streams.extend(stream_id, start, end, start_ms, end_ms)
+        stream = self._streams.open(stream_id, min(start, end - 1), end_ms)
+        # An earlier extent may have come from a peer that was itself behind.
+        is_unset = known is None or (known.start == known.end < end and now_ms < self._started_ms + WINDOW_MS)
+        stream.grow(end - 1, end, end_ms)
+        stream.has_extent = True
+        stream.start = start if is_unset and not stream.received.count else min(start, stream.start)
+        if known is None:
+            stream.began_ms = began_ms
+        stream.reported_losses = min(stream.reported_losses, earlier_losses)
         if is_news:
             self._share_extent(stream, link)
         if stream.missing_count > stream.reported_losses:

@@ -19,11 +19,13 @@ StreamId: TypeAlias = Annotated[bytes, within(40, 40)]
 
 @dataclass(frozen=True, slots=True)
 class LinkStatus(Message):
-    """The first message on a link. It is repeated whenever ``wants_all`` changes."""
+    """The first message on a link. It is repeated whenever a flag changes."""
 
     type: ClassVar[int] = 100
     uptime_ms: int
     wants_all: bool
+    wants_earlier: bool
+    """Whether the sender also wants what was published before it started, to relay it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +41,7 @@ class Offers(Message):
 class Extents(Message):
     """The numbers that were published while the receiver ran, whether or not the sender still has their messages.
 
-    Each item is ``(stream, start, end, age of start, age of end)``, with the ages in milliseconds.
+    Each item is ``(stream, start, end, age of message 0, age of the last message)``, in milliseconds.
     """
 
     type: ClassVar[int] = 102

@@ -83,11 +83,11 @@ class Driver:
     def wake_transport(self) -> None:
         self.loop.notify(self.transport.wake)
 
-    def end_links(self, end: Callable[[], None]) -> None:
-        """Send the queued messages, and then call a function that disconnects peers."""
+    def end_links(self, end: Callable[[int], None]) -> None:
+        """Send the queued messages, and then call a function of the time that disconnects peers."""
         self.check_loop()
         self.mesh.sign_and_send(_now_ms(), _wall_ms())
-        end()
+        end(_now_ms())
         self._report_peers()
         self.wake_transport()
 

@@ -5,8 +5,10 @@ expects offered messages to be pushed. If one is late, it may only be queued on 
 add to the load. The node therefore sends the parent an empty request first. It turns to another peer once that request
 is answered, the link falls silent, or the answer takes seconds.
 
-Each offer is requested once, so a message that no peer has causes no lasting traffic. Timeouts count ticks rather than
-time: a node that was itself paused must not blame its peers.
+A peer becomes the parent only by delivering. After a fruitless request the other peers take turns, so false offers
+cannot cut a node off. Each offer is requested once, so a message that no peer has causes no lasting traffic.
+
+Timeouts count ticks rather than time: a node that was itself paused must not blame its peers.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ _LATE_TICKS: Final = 2
 _FIRST_SILENCE_TICKS: Final = 8
 """How long a link may be silent after a request, until its round trip is known."""
 _ANSWER_TICKS: Final = 30
-"""How long a busy link may take to answer. It doubles at each timeout, since this node may be the slow one."""
+"""How long a busy link may take to answer. It doubles up to three times, since this node may be the slow one."""
 
 
 @dataclass(slots=True)
@@ -41,6 +43,9 @@ class _Backlog:
     has_probed_parent: bool = False
     asked: bytes = b""
     asked_tick: int = 0
+    grafts: bool = False
+    asked_from: int | None = None
+    """The first number of the last request."""
     answer_ticks: int = _ANSWER_TICKS
 
 
@@ -77,7 +82,7 @@ class Fetcher:
             self._silence_ticks[link] = min(_LATE_TICKS + 2 * round_trip, _ANSWER_TICKS)
         backlog = self._backlogs.get(stream)
         if backlog is not None and (backlog.asked, backlog.asked_tick) == (link, answer.token):
-            backlog.asked = b""
+            self._end_request(stream, backlog)
             self._advance(stream)
 
     def on_stopping(self, link: bytes) -> None:
@@ -94,10 +99,13 @@ class Fetcher:
             if backlog.asked == link:
                 backlog.asked = b""
 
-    def set_parent(self, stream: Stream, link: bytes) -> None:
-        if stream.parent not in (b"", link):
+    def on_envelope(self, link: bytes, stream: Stream, is_pushed_by_origin: bool) -> None:
+        """Make the sender of a new envelope the parent, if it will push the next ones."""
+        backlog = self._backlogs.get(stream)
+        is_grafted = backlog is not None and backlog.grafts and backlog.asked == link
+        if link != stream.parent and (is_grafted or is_pushed_by_origin):
             self._links.send(stream.parent, Prune(stream.id))
-        stream.parent = link
+            stream.parent = link
 
     def tick(self) -> None:
         self._tick += 1
@@ -110,10 +118,10 @@ class Fetcher:
         if backlog.asked:
             waited = self._tick - backlog.asked_tick
             if waited >= backlog.answer_ticks:
-                backlog.answer_ticks *= 2
+                backlog.answer_ticks = min(2 * backlog.answer_ticks, 8 * _ANSWER_TICKS)
             elif not self._is_silent(backlog.asked, waited):
                 return
-            backlog.asked = b""
+            self._end_request(stream, backlog)
         offers = backlog.offers = {
             link: (first, end)
             for link, (start, end) in backlog.offers.items()
@@ -125,7 +133,9 @@ class Fetcher:
                 self.exhausted.append(stream)
             return
         link = stream.parent
-        if link not in offers:
+        if backlog.asked_from is not None and stream.received.first_missing(backlog.asked_from) == backlog.asked_from:
+            link = next(iter(offers))
+        elif link not in offers:
             link = min(offers, key=lambda each: (offers[each][0], -offers[each][1]))
             if stream.parent and self._awaits_parent(stream, backlog, *offers[link]):
                 return
@@ -134,8 +144,7 @@ class Fetcher:
         ranges = tuple(islice(stream.received.gaps(start, U64_MAX if grafts else end), MAX_ITEMS))
         if len(ranges) == MAX_ITEMS and ranges[-1][1] < end:
             offers[link], grafts = (ranges[-1][1], end), False
-        if grafts:
-            self.set_parent(stream, link)
+        backlog.asked_from = start
         self._request(link, backlog, Fetch(stream.id, self._tick, ranges, grafts))
 
     def _awaits_parent(self, stream: Stream, backlog: _Backlog, start: int, end: int) -> bool:
@@ -155,5 +164,10 @@ class Fetcher:
         return silent_ticks >= self._silence_ticks.get(link, _FIRST_SILENCE_TICKS)
 
     def _request(self, link: bytes, backlog: _Backlog, request: Fetch) -> None:
-        backlog.asked, backlog.asked_tick = link, request.token
+        backlog.asked, backlog.asked_tick, backlog.grafts = link, request.token, request.grafts
         self._links.send(link, request)
+
+    def _end_request(self, stream: Stream, backlog: _Backlog) -> None:
+        if backlog.grafts and backlog.asked != stream.parent:
+            self._links.send(backlog.asked, Prune(stream.id))
+        backlog.asked = b""

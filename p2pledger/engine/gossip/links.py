@@ -32,6 +32,8 @@ from p2pledger.primitives.errors import PeerFault
 _T = TypeVar("_T")
 KEY_BYTES: Final = 32
 TICK_MS: Final = 100
+LEFT: Final = "left"
+"""The code of a disconnection that waits until the queued payloads are written."""
 _TYPES: Final = CONTROL_TYPES | {
     kind.type: kind for kind in (Ping, Pong, Payload, PayloadHead, Piece, HavePayloads, WantPayload, MeshLink)
 }

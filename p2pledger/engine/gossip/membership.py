@@ -21,7 +21,7 @@ from typing import Final
 
 from p2pledger.engine.gossip.control import Evict, Introduce
 from p2pledger.engine.gossip.dialling import FAILURES_BEFORE_WARNING, Address, describe_failure
-from p2pledger.engine.gossip.links import Links, is_legacy
+from p2pledger.engine.gossip.links import LEFT, Links, is_legacy
 from p2pledger.engine.network.addressbook import Endpoint
 from p2pledger.engine.network.effects import DialFailed, SessionOpened
 from p2pledger.primitives.backoff import Backoff
@@ -99,12 +99,18 @@ class Membership:
         self._is_short = True
         self.seeds = {seed: _Seed() for seed in seeds}
 
+    def is_discovered(self, link: bytes) -> bool:
+        """Return whether the peer finds links of its own."""
+        return link in self._members and self._members[link].is_evictable
+
     def on_dialled(self, address: Address, link: bytes) -> bool:
         """Record a successful dial, and return whether the link is wanted."""
         if self._dialled_ms.pop(address, None) is None:
             return False
         candidate, seed = self._candidates.get(address), self.seeds.get(address)
-        is_wanted = seed is None or seed.link != link or self._is_short or (candidate is not None and candidate.is_lost)
+        # A seed that is known to discover, and has not been lost, has links of its own.
+        is_settled = any(each.link == link and not each.is_lost for each in self._candidates.values())
+        is_wanted = seed is None or seed.link != link or self._is_short or not is_settled
         if seed is not None:
             seed.link, seed.failures = link, 0
         if candidate is not None:
@@ -244,7 +250,7 @@ class Membership:
             if not self._is_silent(link):  # A silent one may be beyond a partition, and counts as lost.
                 self._pause(members[link], now_ms)
                 self._links.send(link, Evict())
-            self._links.disconnect(link, "stopped", "this node has enough other peers")
+            self._links.disconnect(link, LEFT, "this node has enough other peers")
 
     def _pause(self, member: _Member, now_ms: int) -> None:
         """Keep an evicted link from counting as lost, or being dialled again at once."""

@@ -26,7 +26,7 @@ from p2pledger.engine.gossip.broadcast import Broadcast
 from p2pledger.engine.gossip.dialling import Address, FixedLinks
 from p2pledger.engine.gossip.duplicates import MAX_RUNS, MIN_GAPS, DuplicateFilter
 from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_RECIPIENTS, Envelope
-from p2pledger.engine.gossip.links import KEY_BYTES, Links, is_legacy, link_id
+from p2pledger.engine.gossip.links import KEY_BYTES, LEFT, Links, is_legacy, link_id
 from p2pledger.engine.gossip.membership import Membership
 from p2pledger.engine.gossip.streams import OVERHEAD_BYTES, WINDOW_MS, StoredEnvelope, Streams
 from p2pledger.engine.network.effects import Dial, DialFailed, Effect, Event, SessionOpened
@@ -115,7 +115,7 @@ class Mesh:
             keypair.public_key, relays=False, patience_ms=_RELAY_TIMEOUT_MS, shuns=False, max_incomplete_bytes=inf
         )
         self._queue: list[tuple[str, bytes]] = []
-        self._heartbeat_ms = now_ms
+        self._started_ms = self._heartbeat_ms = now_ms
         self._backlogs: dict[bytes, tuple[int, int]] = {}
         """For each link, the newest time of its envelopes, and when the last one arrived."""
         self._legacy_links: list[bytes] = []
@@ -152,12 +152,10 @@ class Mesh:
             return
         own, receivers = self.streams.own, self._legacy_links + self.broadcast.choose_recipients()
         recipients = tuple(link[:KEY_PREFIX_BYTES] for link in receivers[:MAX_RECIPIENTS])
-        if not own.end:
-            own.start_ms = now_ms
         for entries in _split_into_envelopes(self._queue):
             envelope = Envelope(self._keypair.public_key, self._run_id, own.end, wall_ms, recipients, entries)
             data = replace(envelope, signature=self._keypair.sign(envelope.signed_bytes(self._network))).encode()
-            own.end, own.end_ms = own.end + len(entries), now_ms
+            own.grow(own.end, own.end + len(entries), now_ms)
             stored = self._to_stored(self._relay.publish(0, data, now_ms), data, range(envelope.first, own.end), now_ms)
             stored.is_unsent = not receivers
             self.broadcast.spread(own, stored, b"", ())
@@ -217,12 +215,12 @@ class Mesh:
             self._heartbeat_ms = now_ms
             self._relay.heartbeat(now_ms)
 
-    def leave(self, address: Address) -> None:
+    def leave(self, address: Address, now_ms: int) -> None:
         """Stop dialling an address, and end the session with its node."""
-        if (target := self.fixed.targets.pop(address, None)) is not None:
-            self._disconnect(target.link)
-        elif self.membership is not None and (seed := self.membership.seeds.pop(address, None)) is not None:
-            self._disconnect(seed.link)
+        seed = None if self.membership is None else self.membership.seeds.pop(address, None)
+        if (target := self.fixed.targets.pop(address, seed)) is not None:
+            self.broadcast.push_recent(target.link, now_ms)
+            self._disconnect(target.link, LEFT)
 
     def disconnect(self, key: bytes) -> None:
         """End all sessions with a key."""
@@ -239,7 +237,7 @@ class Mesh:
 
     def take_effects(self, now_ms: int) -> list[Effect]:
         """Return the frames to send, the sessions to end, and the addresses that are due to be dialled."""
-        self.broadcast.flush(now_ms)
+        self.broadcast.flush(now_ms, lambda link: self.membership is not None and self.membership.is_discovered(link))
         addresses = self.fixed.poll(now_ms) + ([] if self.membership is None else self.membership.poll(now_ms))
         return [*self.links.take_effects(), *(Dial(*address) for address in dict.fromkeys(addresses))]
 
@@ -279,8 +277,8 @@ class Mesh:
             self.peers.add(link)
             self.peer_events.append(PeerEvent(link[:KEY_BYTES], True))
 
-    def _disconnect(self, link: bytes) -> None:
-        self.links.disconnect(link, "stopped", "this node has dropped the connection to the peer")
+    def _disconnect(self, link: bytes, code: str = "stopped") -> None:
+        self.links.disconnect(link, code, "this node has dropped the connection to the peer")
         self._forget_closed()
 
     def _forget_closed(self) -> None:
@@ -323,7 +321,7 @@ class Mesh:
         stream = self.streams.by_id[envelope.origin + envelope.run_id]
         stored = self._to_stored(identifier, data, numbers, now_ms)
         self.broadcast.spread(stream, stored, delivery.source, envelope.recipients)
-        return messages
+        return messages if stored.end > stream.start else []
 
     def _to_stored(self, identifier: bytes, data: bytes, numbers: Sequence[int], now_ms: int) -> StoredEnvelope:
         frames = self._relay.frames_of(identifier)
@@ -360,7 +358,12 @@ class Mesh:
             self._warn("refused", f"messages of {origin.hex()} were dropped: {MAX_RUNS} other origins are active")
             return []
         start, end = present[0].sequence, present[-1].sequence + 1
-        run = self.streams.extend(origin + run_id, start, end, now_ms, now_ms).received
+        stream = self.streams.open(origin + run_id, start, now_ms)
+        stream.grow(start, end, now_ms)
+        # An envelope is only relayed if both its signed time and the peers' extents place it before this node's start.
+        if not stream.has_extent or end > stream.start or wall_ms - envelope.time_ms <= now_ms - self._started_ms:
+            stream.start = min(stream.start, start)
+        run = stream.received
         new = [message for message in present if run.add(message.sequence)]
         valid = new if self._validate is None else list(filter(self._validate, new))
         counters.duplicates += len(present) - len(new)

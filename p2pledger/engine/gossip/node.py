@@ -93,7 +93,7 @@ class Node:
 
     def leave(self, address: str) -> None:
         """Disconnect from an address that this node has joined, and stop reconnecting. Messages that were published
-        before get one more second to be sent.
+        before are still sent, as long as the peer keeps reading.
         """
         self._driver.end_links(partial(self._mesh.leave, _parse_address(address)))
 
@@ -101,7 +101,7 @@ class Node:
         """End the sessions with a peer, if there are any. It connects again unless ``admit`` refuses it from now on."""
         if type(key) is not bytes or len(key) != KEY_BYTES:
             raise InvalidInput(f"a peer's key must be {KEY_BYTES} bytes", hint="Pass an item of node.peers")
-        self._driver.end_links(partial(self._mesh.disconnect, key))
+        self._driver.end_links(lambda _: self._mesh.disconnect(key))
 
     def watch_peers(self) -> PeerEvents:
         """Queue an event for each present peer, and whenever one connects or disconnects. The newest 4,096 are kept."""

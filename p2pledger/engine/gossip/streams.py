@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from operator import attrgetter
@@ -26,6 +26,9 @@ WINDOW_MS: Final = 60_000
 WINDOW_BYTES: Final = 64 * 1_048_576
 OVERHEAD_BYTES: Final = 512
 """The approximate memory of a stored envelope, beyond its encoding."""
+_MAX_MARKS: Final = 32
+_MARK_INTERVAL_MS: Final = 1_000
+LONG_AGO_MS: Final = -(2**48)
 _END: Final = attrgetter("end")
 
 
@@ -44,45 +47,65 @@ class StoredEnvelope:
 
 @dataclass(slots=True, eq=False)
 class Stream:
-    """The numbers from ``start`` up to ``end`` were published between ``start_ms`` and ``end_ms``."""
+    """This node is owed the numbers from ``start`` up to ``end``. The last one was published at ``end_ms``."""
 
     id: bytes
     received: ReceivedSequences
     start: int
     end: int
-    start_ms: int
     end_ms: int
+    began_ms: int = LONG_AGO_MS
+    """When message 0 was published, if that is known."""
+    marks: list[tuple[int, int]] = field(default_factory=list)
+    """A sample of times and numbers, which thins out with age."""
     stored: list[StoredEnvelope] = field(default_factory=list)
     """The envelopes in the window, sorted by ``end``."""
     parent: bytes = b""
     """The link that pushes this stream to the node."""
     children: set[bytes] = field(default_factory=set)
+    has_extent: bool = False
+    """Whether a peer has said from which number this node is owed the stream."""
     reported_losses: int = 0
 
     @property
     def missing_count(self) -> int:
-        return self.end - self.start - self.received.count
+        received = self.received
+        unowed = max(self.start - received.start, 0) - sum(
+            end - start for start, end in received.gaps(received.start, self.start)
+        )
+        return self.end - self.start - received.count + unowed
 
     def first_since(self, since_ms: int) -> int:
-        """Return the lowest number that is known to have arrived since a time, or ``end``."""
-        if since_ms <= self.start_ms:
-            return self.start
-        return next((each.numbers[0] for each in self.stored if each.arrived_ms >= since_ms), self.end)
+        """Return the lowest number that is known to have been published since a time, or ``end``."""
+        marked = next((number for at_ms, number in self.marks if at_ms >= since_ms), self.end)
+        stored = next((each.numbers[0] for each in self.stored if each.arrived_ms >= since_ms), self.end)
+        return 0 if since_ms <= self.began_ms else min(marked, max(stored, self.start))
 
-    def select(self, ranges: Iterable[tuple[int, int]]) -> Iterator[StoredEnvelope]:
-        """Yield each stored envelope that has a message in one of these ranges, once."""
-        ascending, at, current = sorted(ranges), 0, 0
-        starts = [start for start, _ in ascending]
-        while current < len(ascending):
+    def grow(self, start: int, end: int, at_ms: int) -> None:
+        """Record that these numbers exist. Those that are new were published at this time."""
+        if end > self.end:
+            if start == self.end == 0:
+                self.began_ms = at_ms
+            if not self.marks or at_ms >= self.marks[-1][0] + _MARK_INTERVAL_MS:
+                if len(self.marks) == _MAX_MARKS:
+                    del self.marks[1::2]
+                self.marks.append((at_ms, max(start, self.end)))
+            self.end, self.end_ms = end, at_ms
+
+    def select(self, ranges: Sequence[tuple[int, int]]) -> Iterator[StoredEnvelope]:
+        """Yield each stored envelope that has a message in one of these ascending ranges, once."""
+        at = current = 0
+        starts = [start for start, _ in ranges]
+        while current < len(ranges):
             at = bisect_right(self.stored, starts[current], at, key=_END)
             if at == len(self.stored):
                 return
             envelope = self.stored[at]
             numbers = envelope.numbers
-            if envelope.end - ascending[current][1] > MAX_ENTRIES:  # This and all later ones begin after the range.
+            if envelope.end - ranges[current][1] > MAX_ENTRIES:  # This and all later ones begin after the range.
                 current += 1
                 continue
-            overlapping = ascending[max(0, bisect_right(starts, numbers[0]) - 1) : bisect_left(starts, envelope.end)]
+            overlapping = ranges[max(0, bisect_right(starts, numbers[0]) - 1) : bisect_left(starts, envelope.end)]
             if any(numbers[bisect_left(numbers, start)] < end for start, end in overlapping):
                 yield envelope
             at += 1
@@ -98,7 +121,7 @@ class Streams:
         self._forgotten_losses = 0
         self.forgotten_ms: float = -inf
         """The newest ``end_ms`` of a forgotten stream."""
-        self.own = Stream(own_id, ReceivedSequences(), 0, 0, now_ms, now_ms)
+        self.own = Stream(own_id, ReceivedSequences(), 0, 0, now_ms)
         self.by_id = {own_id: self.own}
 
     @property
@@ -106,20 +129,16 @@ class Streams:
         streams = list(self.by_id.values())  # Another thread may be reading the counters.
         return self._forgotten_losses + sum(each.missing_count for each in streams if each is not self.own)
 
-    def extend(self, stream_id: bytes, start: int, end: int, start_ms: int, end_ms: int) -> Stream:
-        """Record that these numbers exist, and return their stream."""
+    def open(self, stream_id: bytes, start: int, at_ms: int) -> Stream:
+        """Return a stream. A new one is owed from ``start`` on."""
         stream = self.by_id.get(stream_id)
         if stream is None:
             if len(self.by_id) > MAX_RUNS:
                 self._forget_oldest()
             received = self._filter.get(stream_id) or ReceivedSequences()
-            known = (received.start, received.end) if received.count else (start, end)
-            stream = self.by_id[stream_id] = Stream(stream_id, received, *known, start_ms, end_ms)
+            known = (received.start, received.end) if received.count else (start, start)
+            stream = self.by_id[stream_id] = Stream(stream_id, received, *known, at_ms)
             self._forgotten_losses -= received.missing_count
-        if start < stream.start:
-            stream.start, stream.start_ms = start, min(start_ms, stream.start_ms)
-        if end > stream.end:
-            stream.end, stream.end_ms = end, end_ms
         return stream
 
     def store(self, stream: Stream, envelope: StoredEnvelope) -> None:

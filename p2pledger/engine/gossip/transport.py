@@ -22,8 +22,9 @@ from typing import Final, NamedTuple, Protocol
 import trio
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.gossip.links import TICK_MS, link_id
+from p2pledger.engine.gossip.links import LEFT, TICK_MS, link_id
 from p2pledger.engine.gossip.loops import AsyncioLoop, TrioLoop
+from p2pledger.engine.gossip.streams import WINDOW_BYTES
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import (
     Dial,
@@ -92,7 +93,8 @@ class Transport:
             admit=self._admit,
             deliver=self._deliver,
             log=_log,
-            queue_limit_bytes=_PUSH_LIMIT_BYTES * 4 // 3,  # A session keeps a quarter for frames that are not bulk.
+            # A peer that is awaited may also fetch a whole window. A session keeps a quarter for other frames.
+            queue_limit_bytes=(_PUSH_LIMIT_BYTES + WINDOW_BYTES) * 4 // 3,
         )
         self._effects: deque[Effect] = deque()
         """The pending effects.
@@ -135,6 +137,7 @@ class Transport:
         try:
             port = await self._sessions.listen(*address)
             async with background_tasks() as nursery:
+                self._nursery = nursery
                 await nursery.start(self._sessions.run)
                 await self._loop.call(partial(self._callbacks.on_listening, (address[0], port)))
                 nursery.start_soon(self._run_heartbeat)
@@ -208,6 +211,10 @@ class Transport:
             await self._wait_until_written(number, session, last)
         await self._run_protocol_step(partial(self._callbacks.flush, True))
 
+    async def _end_when_written(self, number: int, session: Session, frames: int, sentence: str) -> None:
+        await self._wait_until_written(number, session, frames)
+        session.end("stopped", sentence)
+
     async def _wait_until_written(self, number: int, session: Session, frames: int) -> None:
         await self._wait_while(lambda: session.counters.frames_out < frames, number, session, _PUBLISHER_LIMIT)
 
@@ -231,6 +238,8 @@ class Transport:
                     self._sessions.send(number, payload)
                 case Dial(host, port):
                     self._sessions.dial(host, port)
+                case Disconnect(number, code, sentence) if code == LEFT and number in self._last_pushed:
+                    self._nursery.start_soon(self._end_when_written, number, *self._last_pushed[number], sentence)
                 case Disconnect(number, code, sentence):
                     self._sessions.end(number, code, sentence)
         return receivers
@@ -244,7 +253,9 @@ class Transport:
         session = self._sessions.get(number)
         if session is None or session.close_reason is not None or number in self._overflowed_sessions:
             return False
-        if session.send(payload, bulk=True, frame=frame):
+        is_awaited = self._waits and number not in self._stalled_sessions
+        has_room = is_awaited or session.queued_bytes + len(frame) <= _PUSH_LIMIT_BYTES
+        if has_room and session.send(payload, bulk=True, frame=frame):
             self._last_pushed[number] = session, session.counters.frames_out + session.queued_frames
             return True
         self._overflowed_sessions.add(number)

@@ -359,6 +359,8 @@ class Relay:
         neighbour.mark_known(identifier)
         if self._was_seen(identifier) or identifier in self._incomplete:
             self.counters.duplicates += 1
+            if not self._is_forwarding:  # Its pieces follow, and are of use even if the first sender disconnects.
+                self._on_announcement(identifier, key, neighbour)
             return
         wanted = self._wanted.get(identifier)
         of_one = [coming.head.size_bytes for coming in self._incomplete.values() if coming.source == key]

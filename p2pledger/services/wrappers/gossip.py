@@ -7,12 +7,12 @@ therefore loses none, and a backlog costs no thread switch.
 from __future__ import annotations
 
 import asyncio
-import atexit
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, ExitStack, contextmanager
 from functools import partial
 from inspect import signature
 from math import inf
+from multiprocessing.util import Finalize
 from time import monotonic
 from types import TracebackType
 from typing import Any, Generic, ParamSpec, Self, TypeVar
@@ -29,15 +29,26 @@ _T = TypeVar("_T")
 _P = ParamSpec("_P")
 
 
+def _refuse_under_trio() -> None:
+    try:
+        trio.lowlevel.current_task()
+    except RuntimeError:
+        return
+    what = "a blocking call cannot be made in admit, in validate or under Trio"
+    raise InvalidInput(what, hint="Use another thread, or gossip.listen", code="wrong_loop")
+
+
 class _NodeThread:
     """Runs a node, and calls in its thread."""
 
     def __init__(self, opening: AbstractAsyncContextManager[Node]) -> None:
+        _refuse_under_trio()
         with ExitStack() as opened:
             self._portal = start_portal(opened)
             self._node = opened.enter_context(self._portal.wrap_async_context_manager(opening))
             self._opened = [opened.pop_all()]
-        atexit.register(self.close)
+        # Unlike atexit, this also runs at the end of a worker of multiprocessing.
+        self._at_exit = Finalize(None, self.close, exitpriority=0)
 
     @property
     def node(self) -> Node:
@@ -50,7 +61,8 @@ class _NodeThread:
 
     def close(self, error: BaseException | None = None) -> None:
         """Stop the node; at once after an interrupt or a cancellation."""
-        atexit.unregister(self.close)
+        _refuse_under_trio()
+        self._at_exit.cancel()
         try:
             opened = self._opened.pop()  # This is atomic, so one thread closes.
         except IndexError:
@@ -61,6 +73,7 @@ class _NodeThread:
                     self.run(self._node._driver.transport.abort)
 
     def call(self, function: Callable[[], Awaitable[_T]]) -> _T:
+        _refuse_under_trio()
         with self._naming_the_node():
             return bridge_of(self._portal).call(function)
 

@@ -66,6 +66,6 @@ def test_a_run_is_forgotten_only_when_its_envelopes_have_expired_for_good():
 def test_the_losses_of_forgotten_streams_stay_counted():
     streams = Streams(bytes(40), DuplicateFilter(), 0)
     for number in range(1, 2 * MAX_RUNS + 1):
-        streams.extend(number.to_bytes(40), 5, 6, number, number)
+        streams.open(number.to_bytes(40), 5, number).grow(5, 6, number)
     assert streams.missing_count == 2 * MAX_RUNS
     assert len(streams.by_id) <= MAX_RUNS + 1

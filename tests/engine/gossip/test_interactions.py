@@ -1,0 +1,193 @@
+"""Fan-out, recovery and discovery together with restarts, validation, large messages and faulty peers."""
+
+import time
+
+import pytest
+
+from p2pledger import gossip
+from p2pledger.engine.gossip import broadcast, streams, transport
+from p2pledger.engine.gossip.broadcast import FAN_OUT
+from p2pledger.engine.gossip.control import Fetch, Offers
+from p2pledger.engine.gossip.dialling import DialTarget
+from p2pledger.engine.gossip.streams import WINDOW_MS
+from p2pledger.engine.network.effects import Received
+from tests.engine.gossip.network import Network
+from tests.engine.gossip.test_networks import assert_delivered_once, discovered, linked, publish
+from tests.test_gossip_processes import until
+
+
+def inject(network, sender, node, *messages):
+    session = node.mesh.links.sessions[sender.link]
+    network._deliver(node, node, [Received(session, message.encode()) for message in messages])
+
+
+@pytest.mark.parametrize("earlier", [0, 1])
+@pytest.mark.parametrize(("outage_s", "lost"), [(3, 0), (150, 10)])
+def test_a_restarted_relay_passes_on_what_its_peers_have_missed(earlier, outage_s, lost):
+    network = Network()
+    hub = network.add()
+    origin, receiver = network.add(peers=[hub]), network.add(peers=[hub])
+    network.run(1)
+    publish(network, [origin] * earlier, 1)
+    network.kill(hub)
+    publish(network, [origin] * 10)
+    network.run(outage_s)
+    hub = network.add(address=hub.address)
+    network.run(15)
+    assert (receiver.counters.received, receiver.counters.missing) == (earlier + 10 - lost, lost)
+    assert hub.counters == gossip.Counters()
+
+
+def test_leave_sends_earlier_messages_to_a_peer_that_is_not_a_child():
+    network = Network()
+    origin = network.add(peers=[network.add() for _ in range(FAN_OUT)])
+    network.run(1)
+    publish(network, [origin], 1)
+    remote = linked(network, 3, 3)[0]
+    origin.mesh.fixed.targets[remote.address] = DialTarget()
+    network.run(1)
+    network.publish(origin, b"last")
+    origin.mesh.leave(remote.address, network.now_ms)
+    network.run(10)
+    assert (remote.delivered[b"last"], remote.counters.missing) == (1, 0)
+
+
+def test_a_large_message_survives_the_end_of_its_first_sender():
+    network = Network()
+    origin, relay, receiver = linked(network, 3, 3)
+    network.add(peers=[receiver])
+    network.run(1)
+    network.split([origin, relay])
+    network.publish(origin, bytes(200_000))
+    network.run(0.5)
+    network._held.clear()  # The test delivers these frames, in the order of a slow link.
+    stream = origin.mesh.streams.own
+    head, *pieces = stream.stored[0].frames
+    inject(network, origin, receiver, head, pieces[0])
+    inject(network, relay, receiver, Offers(((stream.id, 0, 1),), False))
+    network.run(0.05)
+    relay.side = 0
+    network._deliver(*next(each for each in network._held if each[1] is relay))
+    receiver.side, network._held = 2, []
+    network.run(0.05)
+    answer = [event for sender, _, events in network._held if sender is relay for event in events]
+    assert len(answer) > len(pieces)
+    network._held.clear()
+    network.heal()
+    network._deliver(relay, receiver, answer[:2])
+    network.kill(origin)
+    network.run(0.05)
+    network._deliver(relay, receiver, answer[2:])
+    network.run(30)
+    assert (receiver.counters.received, receiver.counters.missing) == (1, 0)
+
+
+@pytest.mark.slow
+def test_a_distant_parent_that_rejects_messages_does_not_block_other_paths():
+    network = Network(delay_ms=(80, 80))
+    origin = network.add()
+    strict = network.add(peers=[origin], validate=lambda message: len(message.data) > 100)
+    lenient = network.add(peers=[network.add(peers=[network.add(peers=[origin])])])
+    receiver = network.add(peers=[strict, lenient, network.add()])
+    network.run(2)
+    for number in range(100):
+        network.publish(origin, bytes(9_000), b"%d" % number, bytes(9_000))
+        network.run(0.1)
+    assert [number for number in range(50) if not receiver.delivered[b"%d" % number]] == []
+
+
+def test_false_offers_do_not_keep_a_node_from_its_other_peers():
+    network = Network(delay_ms=(20, 20))
+    origin, relay, receiver = linked(network, 3, 1)
+    faulty, _ = network.add(peers=[receiver]), network.add(peers=[receiver])
+    network.run(1)
+    for step in range(500):
+        inject(network, faulty, receiver, Offers(((origin.mesh.streams.own.id, 0, 1),), False))
+        if step == 5:
+            network.publish(origin, b"x")
+        network.run(0.02)
+    assert relay.delivered[b"x"] == receiver.delivered[b"x"] == 1
+
+
+@pytest.mark.slow
+def test_a_seed_that_does_not_discover_is_linked_again_after_an_outage():
+    network = Network()
+    nodes, plain = discovered(network, 10), network.add()
+    network.add(seeds=[plain.address, nodes[0].address])
+    network.run(65)
+    assert plain.mesh.peers
+    network.split([plain], resets=True)
+    network.heal()
+    network.run(65)
+    assert_delivered_once([plain], publish(network, nodes[:1], 1))
+
+
+def test_losses_before_the_first_connection_are_reported():
+    network = Network()
+    origin, _ = linked(network, 2, 1)
+    publish(network, [origin], 5)
+    network.split([late := network.add(peers=[origin])])
+    network.run(5)
+    publish(network, [origin] * 10)
+    network.run(WINDOW_MS / 1_000)
+    network.heal()
+    network.run(15)
+    assert late.counters.missing == 10
+
+
+def test_a_new_node_is_not_sent_every_run_that_has_ended():
+    network = Network()
+    hub = network.add()
+    for _ in range(30):
+        job = network.add(peers=[hub])
+        network.run(0.3)
+        publish(network, [job])
+        network.kill(job)
+    network.run(70)
+    late = network.add(peers=[hub])
+    network.run(1)
+    assert late.received_bytes < 1_000
+
+
+def test_a_fetch_with_overlapping_or_empty_ranges_is_a_fault():
+    """Such ranges would scan the whole window without counting against the peer's allowance."""
+    network = Network()
+    origin, faulty = linked(network, 2, 1)
+    inject(network, faulty, origin, Fetch(origin.mesh.streams.own.id, 1, ((0, 2**63), (1, 0)), False))
+    assert origin.counters.peer_faults == 1
+
+
+def slow_validator(pause_s):
+    return lambda _: time.sleep(pause_s) is None
+
+
+@pytest.mark.slow
+def test_a_slow_node_that_catches_up_still_sets_the_pace(monkeypatch):
+    """All queues and the window have an eighth of their size."""
+    for module in broadcast, streams:
+        monkeypatch.setattr(module, "WINDOW_BYTES", module.WINDOW_BYTES // 8)
+    for name in "_PUSH_LIMIT_BYTES", "_RECOVERY_BYTES":
+        monkeypatch.setattr(transport, name, getattr(transport, name) // 8)
+    for name in "_READER_LIMIT", "_PUBLISHER_LIMIT":
+        limit = getattr(transport, name)
+        monkeypatch.setattr(transport, name, limit._replace(queue_bytes=limit.queue_bytes // 8))
+    with gossip.start(validate=slow_validator(0.01)) as slow, gossip.start() as relay, gossip.start() as origin:
+        origin.join(relay.address)
+        for number in range(500):
+            if number == 150:  # The backlog fits the window, but not the queue.
+                until(lambda: relay.counters.received == 150)
+                slow.join(relay.address)
+                slow.subscribe("t").receive()
+            origin.publish("t", bytes(50_000))
+        until(lambda: slow.counters.received == 500)
+        assert relay.counters.dropped_frames == 0
+
+
+@pytest.mark.slow
+def test_leave_after_a_burst_loses_nothing_at_a_slow_peer():
+    with gossip.start() as origin, gossip.start(validate=slow_validator(0.01)) as slow:
+        origin.join(slow.address)
+        for _ in range(400):
+            origin.publish("t", bytes(50_000))
+        origin.leave(slow.address)
+        until(lambda: slow.counters.received == 400)
