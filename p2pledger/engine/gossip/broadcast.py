@@ -263,13 +263,14 @@ class Broadcast:
         if known is self._streams.own or is_forgotten or start > end or not end:
             return
         earlier_losses = 0 if known is None else known.missing_count
-        is_news = known is None or start < known.start or end > known.end
+        is_news = known is None or start < min(end, known.start) or end > known.end
         stream = self._streams.open(stream_id, min(start, end - 1), end_ms)
         # An earlier extent may have come from a peer that was itself behind.
         is_unset = known is None or (known.start == known.end < end and now_ms < self._started_ms + WINDOW_MS)
         stream.grow(end - 1, end, end_ms)
         stream.has_extent = True
-        stream.start = start if is_unset and not stream.received.count else min(start, stream.start)
+        if (is_unset and not stream.received.count) or start < min(end, stream.start):
+            stream.start = start
         if known is None:
             stream.began_ms = began_ms
         stream.reported_losses = min(stream.reported_losses, earlier_losses)
