@@ -53,6 +53,7 @@ class NodeServer:
         self._peer = peer = as_standard_peer(node.peer)
         self._readiness = Readiness(node.genesis, node.keypair.public_key, _is_alone(node), config.degree)
         self._ready = trio.Event()
+        self._writes_polled_at = (-1, 0)
         self._operator_services = None
         if peer is not None:
             self._operator_services = OperatorServices(
@@ -199,7 +200,10 @@ class NodeServer:
     def _after_steps(self) -> None:
         """Act on the peer's new state, once for each wake-up of the driver."""
         node, peer = self._node, self._peer
-        node.after_steps(self._nursery)
+        # The schedules read the CPU clock, a slow system call. Once for each block and tenth of a second is enough.
+        moment = node.peer.final_height, int(10 * trio.current_time())
+        node.after_steps(self._nursery, polls_writes=moment != self._writes_polled_at)
+        self._writes_polled_at = moment
         if not node.store.may_vote:
             self._running.votes = self._running.may_vote = False
         if peer is not None:

@@ -75,13 +75,15 @@ class OpenNode:
             self.snapshots.is_writing = True
             nursery.start_soon(self._prune_after_start)
 
-    def after_steps(self, nursery: trio.Nursery) -> None:
+    def after_steps(self, nursery: trio.Nursery, *, polls_writes: bool = True) -> None:
         """Let the storage follow the peer: give up an incomplete vote log, and start the writes that are due."""
         peer = as_standard_peer(self.peer)
         if peer is not None and peer.is_vote_log_incomplete and self.store.has_complete_vote_log:
             self.store.may_vote = self.store.has_complete_vote_log = False
             with suppress(OSError):  # The node asks its peers again at its next start.
                 record_later_vote(self.store.directory, self.keypair.public_key)
+        if not polls_writes:
+            return
         if self.snapshots.is_due(self.peer):
             nursery.start_soon(self.snapshots.write, self.peer, self._prune, self._wait_until_stored)
         self.checkpoints.start_if_due(nursery, self.peer, self._wait_until_stored)

@@ -37,6 +37,8 @@ _MAX_LOAD_ATTEMPTS: Final = 3
 """The most snapshots that a starting node tries to load, before it replays all blocks instead."""
 _MAX_WORK_S: Final = 30.0
 _WORK_PER_COST: Final = 20
+_CACHE_PER_STATE: Final = 4
+"""A cache this many times the size of the rows holds the whole state and an old version of it."""
 _MAX_STRETCH: Final = 1.5
 _COST_PER_BYTE_S: Final = 2e-8
 _WORK_PER_BLOCK_S: Final = 0.002
@@ -143,7 +145,9 @@ class SnapshotWriter:
         began_s, root, size_bytes = time.thread_time(), held[0].root(), _size_bytes(held[0])
         try:
             if self.states is not None and self.states.holds(held[0]):
-                held[0] = self.states.save(height, block_id, held[0], trio.from_thread.check_cancelled)
+                held.append(self.states.save(height, block_id, held[0], trio.from_thread.check_cancelled))
+                # The copy on disk spares the cache, but costs a read and a hash for each page.
+                del held[1 if _CACHE_PER_STATE * size_bytes < self.states.cache_bytes else 0]
             chunks = iterate_with_pauses(export_chunks(held.pop()), Pacer(trio.from_thread.check_cancelled))
             self.snapshots.write(height, block_id, root, chunks)
         finally:
