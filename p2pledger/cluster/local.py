@@ -44,6 +44,7 @@ from p2pledger.cluster.node import Node
 from p2pledger.cluster.nodes import HOST, Nodes
 from p2pledger.cluster.opening import (
     AssetPlan,
+    admit_transactions,
     carry_out,
     define_transactions,
     issue_transactions,
@@ -706,6 +707,8 @@ class Cluster:
             fee = await client.least_fee()
             for transactions in (
                 define_transactions(self.consortium, plans, valid_until=valid_until, fee=fee),
+                admit_transactions(self.consortium, plans, valid_until=valid_until, fee=fee),
                 issue_transactions(self.consortium, holdings, valid_until=valid_until, fee=fee),
             ):
-                await carry_out(client, transactions, "the ledger could not be opened", timeout_s=timeout_s)
+                if transactions:
+                    await carry_out(client, transactions, "the ledger could not be opened", timeout_s=timeout_s)

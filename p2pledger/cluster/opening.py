@@ -17,9 +17,11 @@ from p2pledger.client.access.consortium import Consortium, suggest_name
 from p2pledger.client.api.client import Client
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import AssetKind, asset_id, register_code
-from p2pledger.primitives.reasons import reason_message
+from p2pledger.primitives.reasons import Reason, reason_message
+from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = [
     "AssetPlan",
@@ -57,6 +59,8 @@ async def carry_out(client: Client, transactions: Sequence[bytes], failure: str,
     for outcome in await client.submit_and_wait(transactions, timeout_s=timeout_s):
         if outcome.code:
             why = f"{reason_message(outcome.code)} (operation {outcome.operation})"
+            if outcome.code == Reason.NOT_ACCREDITED:
+                why += "; these assets need a network with accredited_issuers=0"
             raise P2PLedgerError(failure, why=why, code="not_opened")
 
 
@@ -107,6 +111,33 @@ def define_transactions(
         valid_until,
         fee,
     )
+
+
+def admit_transactions(
+    consortium: Consortium, plans: Sequence[AssetPlan], *, valid_until: int, fee: int
+) -> list[bytes]:
+    """Return the transactions that the sample securities need before their issue under ``accredited_issuers``.
+
+    Each issuer is a depository, and accredits itself for a year.
+    """
+    genesis, issuers = consortium.genesis, issuers_of(consortium, [plan.asset for plan in plans])
+    transactions: list[bytes] = []
+    for plan in plans:
+        if genesis.parameters.accredited_issuers and plan.kind is AssetKind.SECURITY and plan in sample_assets():
+            signers = keeper_of(consortium, plan.asset), issuers[plan.asset]
+            (keeper, issuer), asset, day = (
+                map(consortium.account, signers),
+                asset_id(plan.asset),
+                genesis.time_ms // DAY_MS,
+            )
+            cfi, ticker = ("DBFTFR", "BOND") if plan.asset.startswith("CND") else ("ESVUFR", "SHARE")
+            operations = (
+                Accredit(issuer, issuer, genesis.time_ms + 365 * DAY_MS),
+                Describe(keeper, asset, Nature.NATIVE, cfi, "", ticker, "CNY", 0, day, 0, "China"),
+                SetStatus(keeper, asset, InstrumentStatus.ACTIVE),
+            )
+            transactions += _signed(consortium, ((signers, each) for each in operations), valid_until, fee)
+    return transactions
 
 
 def issue_transactions(

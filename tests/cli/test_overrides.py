@@ -13,6 +13,7 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.demo.run import Settings
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.sync import Cluster
 from tests.cli.commands import Command
 from tests.cluster.nodes import sized_nodes
 
@@ -150,3 +151,11 @@ def test_the_demonstration_runs_with_more_validators_than_brokers(p2pledger: Com
     monkeypatch.setattr("p2pledger.lab.demo.run._BROKERS", 2)
     with sized_nodes():
         assert p2pledger("demo", "-n", 3, "--seconds", 0.2, "--rate", 50, "--json").values["committed"] == 10
+
+
+def test_the_sample_securities_trade_under_accredited_issuers():
+    with Cluster(1, processes=False, overrides={"accredited_issuers": 1}) as cluster:
+        ledger, sale = cluster.ledger(), {"seller": "broker-1", "buyer": "broker-2", "price": "1 CNY@ICBC"}
+        for security in "CND100000017@CCDC", "CND100000017@CSDC", "CNE100000007@CSDC":
+            ledger.do("trade", **sale, security=security, quantity=5).check()
+            assert ledger.holdings("broker-2")[security] == 1_000_005
