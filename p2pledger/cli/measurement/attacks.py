@@ -36,7 +36,8 @@ def attacks(
     A run holds, stalls (transactions do not become final), halts (an honest node sees a conflicting final chain, and
     stops) or forks (honest nodes finalise different blocks). It is broken if another check fails, such as that of the
     books, and untested if the attackers had no occasion. Exit code 1 if anything fails below a threshold, if a fork
-    goes unreported, or if a run is broken.
+    goes unreported, or if a run is broken. Selfish mining and grinding aim at more blocks and not at a failure, so
+    their lines also give the attackers' share of the final blocks.
 
     \b
     Examples: p2pledger bench sim attacks
@@ -76,4 +77,6 @@ def _require_among(kind: str, given: list[str], known: list[str]) -> None:
 
 def _results(found: Attack) -> str:
     counts = ", ".join(f"{result} {count}" for result, count in sorted(found.results.items()))
+    if found.behaviour in ("selfish", "grinding") and found.blocks:
+        counts += f", made {found.byzantine_blocks / found.blocks:.0%} of {found.blocks:,} blocks"
     return f"{found.byzantine} of {found.validators} nodes: {counts}"

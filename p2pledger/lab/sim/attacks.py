@@ -22,6 +22,7 @@ from p2pledger.lab.sim.evidence import Evidence, Violation
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.run import Run
 from p2pledger.lab.sim.scenario import Fault, Scenario, twin_of
+from p2pledger.primitives.chain.blocks import Block
 
 HELD: Final = "held"
 
@@ -43,6 +44,9 @@ class Attack:
     validators: int
     results: dict[str, int]
     violations: tuple[Violation, ...]
+    blocks: int = 0
+    """The final blocks of all runs. Byzantine nodes made ``byzantine_blocks`` of them."""
+    byzantine_blocks: int = 0
 
 
 def behaviours_of(engine: str) -> tuple[str, ...]:
@@ -57,15 +61,22 @@ def attack(engine: str, behaviour: str, seeds: range, *, is_above: bool) -> Atta
     validators, above = (4, 2) if ASSUMPTIONS[engine].adversaries(4) else (5, 3)
     byzantine = above if is_above else 1
     results, violations = Counter[str](), list[Violation]()
+    blocks = byzantine_blocks = 0
     for seed in seeds:
-        result, found = _judge(Run(scenario_of(engine, behaviour, seed, validators, byzantine)), is_above=is_above)
+        run = Run(scenario_of(engine, behaviour, seed, validators, byzantine))
+        result, found = _judge(run, evidence := run.live(), is_above=is_above)
+        final = {claim.block for claim in evidence.finals if claim.height} & evidence.blocks.keys()
+        keys = {run.world.machines[name].keypair.public_key for name, _ in run.scenario.villains}
+        blocks += len(final)
+        byzantine_blocks += sum(Block.decode(evidence.blocks[each]).header.proposer in keys for each in final)
         results[result] += 1
         violations += found
-    return Attack(engine, behaviour, is_above, byzantine, validators, dict(results), tuple(violations))
+    return Attack(
+        engine, behaviour, is_above, byzantine, validators, dict(results), tuple(violations), blocks, byzantine_blocks
+    )
 
 
-def _judge(run: Run, *, is_above: bool) -> tuple[str, list[Violation]]:
-    evidence = run.live()
+def _judge(run: Run, evidence: Evidence, *, is_above: bool) -> tuple[str, list[Violation]]:
     if check_agreement(evidence):
         return "forked", judge_beyond(evidence) if is_above else judge(evidence)
     found = judge(evidence) + _lost(evidence)

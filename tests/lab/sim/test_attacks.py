@@ -1,6 +1,7 @@
 """The attack suite tells what holds from what breaks."""
 
 import json
+import re
 
 import pytest
 from typer.testing import CliRunner
@@ -76,3 +77,11 @@ def test_an_attacker_that_does_nothing_proves_nothing(monkeypatch):
 def test_an_unknown_name_is_refused(arguments):
     done = CliRunner().invoke(app, ["sim", "attacks", *arguments])
     assert (done.exit_code, arguments[-1] in done.output) == (2, True)
+
+
+def test_the_attackers_share_of_the_blocks_is_measured():
+    silent = attacks.attack("poa", "silent", range(1, 2), is_above=False)
+    assert silent.byzantine_blocks == 0 < silent.blocks
+    done = CliRunner().invoke(app, ["sim", "attacks", "--engine", "poa", "--behaviour", "selfish", "--runs", "1"])
+    below, above = map(int, re.findall(r"made (\d+)% of", done.stdout))
+    assert 0 < below < above < 100
