@@ -494,6 +494,20 @@ ROOT: Final = _group("p2pledger", "", *(entry for section in SECTIONS.values() f
 MAIN_COMMANDS: Final = {"bench": ("size", "load", "finality", "tune", "compare")}
 """The commands with which the help of a large group begins."""
 
+GUESSES: Final = {
+    "balance": ("holdings",),
+    "balances": ("holdings",),
+    "account balance": ("holdings", "account positions"),
+    "money balance": ("holdings", "money rscoin balance"),
+    "status": ("cluster ps", "node status"),
+    "cluster status": ("cluster ps",),
+    "cluster start": ("cluster up",),
+    "cluster stop": ("cluster down",),
+    "network status": ("node status", "cluster ps"),
+    "tx status": ("tx show",),
+}
+"""The commands that are suggested for a likely guess, where the nearest spelling would mislead."""
+
 AFTER_REFUSAL: Final = {
     "expired": "Send it again: a signed transaction is valid only for a window of heights",
     "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",

@@ -14,7 +14,7 @@ from typer.core import TyperGroup
 
 from p2pledger import __version__
 from p2pledger.cli import marks
-from p2pledger.cli.layout import MAIN_COMMANDS, ROOT, SECTIONS, Entry, entries_below, members_of
+from p2pledger.cli.layout import GUESSES, MAIN_COMMANDS, ROOT, SECTIONS, Entry, entries_below, members_of
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit
 from p2pledger.cli.usage import Commands, narrowed
@@ -82,6 +82,8 @@ class Group(TyperGroup):
         """Return the visible spellings whose name, or former name, is closest to a mistyped one."""
         from difflib import get_close_matches
 
+        if meant := GUESSES.get(f"{self.path} {typo}".lstrip()):
+            return [f"p2pledger {path}" for path in meant]
         spellings: dict[str, list[str]] = {}
         for path, entry in entries_below(self.entry, self.path):
             if self.path or not path.startswith("tx raw "):  # Each has a simpler command.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cli.operating.manual import find_page, find_section
+from p2pledger.cli.operating.manual import docs, find_page, find_section
 from p2pledger.cli.output import say_refusal
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from p2pledger.primitives.reasons import Reason
@@ -129,3 +129,23 @@ def test_a_printed_link_leads_to_its_own_page(p2pledger: Command, page: str) -> 
 @pytest.mark.parametrize("name", ["examples/chat.py", "deploy/p2pledger.service", "deploy/dashboard.json"])
 def test_a_file_that_the_pages_use_is_printed_unchanged(p2pledger: Command, name: str) -> None:
     assert p2pledger("docs", name).data == (REPOSITORY / name).read_text(encoding="utf-8")
+
+
+def test_a_search_prints_commands_that_show_the_words(p2pledger: Command) -> None:
+    commands = p2pledger("docs", "--search", "Generator", "lag").data.splitlines()[::2]
+    assert "p2pledger docs docs/operating/benchmarks#how-to-read-the-results" in commands
+    assert all("lag" in p2pledger(*line.split()[1:]).data.lower() for line in commands)
+    assert [p2pledger("docs", "-s", *words).code for words in ((), ("xyzzy(",))] == [2, 2]
+
+
+@pytest.mark.parametrize("is_installed", [True, False])
+def test_a_terminal_gets_formatted_text_in_a_pager(monkeypatch, capsys, tmp_path, is_installed) -> None:
+    pager = f"cat > {tmp_path}/paged" if is_installed else "no-such-pager"
+    for name, value in {"PAGER": pager, "TERM": "xterm", "COLUMNS": "60", "LINES": "10"}.items():
+        monkeypatch.setenv(name, value)
+    for stream in "stdin", "stdout":
+        monkeypatch.setattr(f"sys.{stream}.isatty", lambda: True)
+    docs("benchmarks")
+    text = (tmp_path / "paged").read_text() if is_installed else capsys.readouterr().out
+    assert not any(each in text for each in ("```", "|---", "**", "…"))
+    assert "\n$ p2pledger bench gossip --load 1000@100 --nodes 3 --seconds 2 --runs 1 --out gossip\n" in text

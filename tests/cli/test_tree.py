@@ -10,7 +10,7 @@ from typer.main import get_command
 from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
-from p2pledger.cli.layout import ROOT, entries_below, former_spellings
+from p2pledger.cli.layout import GUESSES, ROOT, entries_below, former_spellings
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from tests.cli.commands import Command
 
@@ -105,3 +105,9 @@ def test_a_command_imports_no_other(typed: str, modules: list[str]) -> None:
     loaded = subprocess.run(words, capture_output=True, text=True, check=True).stdout.split()
     found = [name.removeprefix("p2pledger.cli.") for name in loaded if name.startswith("p2pledger.cli.")]
     assert [name for name in found if "." in name and not name.startswith("shared.")] == modules
+
+
+def test_a_likely_guess_leads_to_a_command_that_exists(p2pledger) -> None:
+    for guess, meant in GUESSES.items():
+        assert f"Did you mean 'p2pledger {meant[0]}'" in p2pledger(*guess.split()).talk
+        assert all(map(command_at, meant))

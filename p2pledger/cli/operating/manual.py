@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from os.path import normpath
 from pathlib import Path
+from textwrap import shorten
 from typing import Annotated
 
 import typer
 
-from p2pledger.cli.output import command
+from p2pledger.cli.output import command, say
 from p2pledger.primitives.errors import InvalidInput
+
+_MAX_FOUND = 10
 
 
 @command
@@ -26,21 +30,31 @@ def docs(
     path: Annotated[
         bool, typer.Option("--path", help="Print the page's file name instead; without PAGE, the manual's folder.")
     ] = False,
+    search: Annotated[
+        bool, typer.Option("--search", "-s", help="List the sections that contain all the given words, best first.")
+    ] = False,
 ) -> None:
-    """Print a page of the manual, or one of its sections, as Markdown.
+    """Show a page of the manual or one of its sections, or search it.
+
+    A terminal gets formatted text, through $PAGER or less. A pipe or a file gets Markdown.
 
     The manual is installed with the package, and includes the examples, systemd units, alerts and dashboard. A link
     in a page, such as docs/reference/python.md#errors, or a path in a docstring also serves as PAGE. The exit codes
     of all commands are under 'p2pledger docs commands exit codes'.
 
     \b
-    Examples: p2pledger docs local-cluster | less
+    Examples: p2pledger docs local-cluster
               p2pledger docs operations transfer
               p2pledger docs reason-codes insufficient_free
               p2pledger docs python Ledger.trade
               p2pledger docs examples/chat.py > chat.py
-              grep -ri "record date" "$(p2pledger docs --path)"
+              p2pledger docs --search record date
     """
+    if search:
+        if path or not (words := " ".join([page, *(section or ())]).lower().split()):
+            raise InvalidInput("--search needs words, and excludes --path", code="usage")
+        _search(words)
+        return
     name, _, anchor = page.partition("#")
     file = find_page(name) if name else _root() / "docs/README.md"
     if heading := " ".join([anchor, *(section or ())]).strip():
@@ -49,8 +63,33 @@ def docs(
         text = file.read_text(encoding="utf-8")
     if path:
         print(file if page else file.parent)
+    elif sys.stdout.isatty():
+        from p2pledger.cli.shared.paging import render, show_paged
+
+        show_paged(render(_for_terminal(text, file)) if file.suffix == ".md" else text)
     else:
         print((_for_terminal(text, file) if file.suffix == ".md" else text).rstrip())
+
+
+def _search(words: list[str]) -> None:
+    """Print the best sections, each as a command and an excerpt. Headings count most, and guides come first."""
+    root, phrase, found = _root(), " ".join(words), []
+    for file in sorted([*root.glob("*.md"), *root.glob("docs/**/*.md")]):
+        name = file.relative_to(root).as_posix().removesuffix(".md")
+        is_guide = name.startswith("docs/") and not name.startswith(("docs/reference", "docs/internals", "docs/README"))
+        for title, text in _sections(file.read_text(encoding="utf-8"), with_subsections=False):
+            body = re.sub(r"<!--.*-->|\]\(.*?\)|```\w*|[`*\[\]|]", "", text.partition("\n")[2])
+            lowered = f"{title} {body}".lower()
+            if all(word in lowered for word in words):
+                rank = 4 * (phrase in title.lower()) + 3 * is_guide + min(3, lowered.count(phrase))
+                sentences = re.split(r"\n|(?<=\.) ", body.strip())
+                excerpt = max(sentences, key=lambda each: sum(word in each.lower() for word in (phrase, *words)))
+                found.append((-rank, f"p2pledger docs {name}#{_anchor(title)}\n  {shorten(excerpt, 76)}"))
+    if not found:
+        raise InvalidInput(f"no section of the manual contains {phrase!r}", hint="Use fewer words", code="usage")
+    print(*(lines for _, lines in sorted(found)[:_MAX_FOUND]), sep="\n")
+    if len(found) > _MAX_FOUND:
+        say(f"{len(found) - _MAX_FOUND:,} more sections match; add a word to narrow the search")
 
 
 def _for_terminal(text: str, page: Path) -> str:
@@ -87,7 +126,7 @@ def find_page(name: str) -> Path:
     meant = " or ".join(key.removeprefix("/docs/") for key in found) or "".join(near)
     raise InvalidInput(
         f"several pages are named {name!r}" if found else f"the manual has no page {name!r}",
-        hint=f"Did you mean {meant}?" if meant else "'p2pledger docs' lists the pages",
+        hint=(f"Did you mean {meant}? " if meant else "") + "'p2pledger docs --search WORDS' searches all pages",
         code="usage",
     )
 
@@ -114,10 +153,11 @@ def _anchor(heading: str) -> str:
     return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-").replace("_", "-")
 
 
-def _sections(text: str) -> Iterator[tuple[str, str]]:
-    """Yield each heading with its text, subsections included. Comments in code blocks are not headings."""
+def _sections(text: str, *, with_subsections: bool = True) -> Iterator[tuple[str, str]]:
+    """Yield each heading with its text. Comments in code blocks are not headings."""
     found = re.finditer(r"^```(?s:.*?)^```$|^(#+) (.*)$", text, re.MULTILINE)
     headings = [each for each in found if each[1]]
     for at, heading in enumerate(headings):
-        end = next((later.start() for later in headings[at + 1 :] if len(later[1]) <= len(heading[1])), None)
+        ends = (later for later in headings[at + 1 :] if not with_subsections or len(later[1]) <= len(heading[1]))
+        end = next((later.start() for later in ends), None)
         yield heading[2], text[heading.start() : end]

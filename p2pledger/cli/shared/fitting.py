@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from p2pledger.cli import output
 
-_MIN_TEXT_WIDTH: Final = 16
+_MIN_TEXT_WIDTH: Final = 12
 _GAP: Final = 2
 
 
