@@ -167,6 +167,8 @@ def test_two_generators_share_a_directory_and_nothing_else(p2pledger: Command, c
 
     done = p2pledger("bench", "merge", 2, 1, "--out", "both", "--json")
     assert (done.code, outcomes(done), done.values["rows"][0]["runs"]) == (0, {"committed": (200, 0)}, 2)
+    assert [(line["kind"], line["transactions"]) for line in done.values["kinds"]] == [("trade", 200)]
+    assert 'aria-label="Latency over time at 2 x fixed:100' in Path("both/report.html").read_text()
     joined = first_run("both")
     assert (len(set(joined["accounts"])), joined["assets"]) == (32, ["ZZ0000000008@CCDC", "XTS@CCDC"])
     assert first_run("1")["plan"]["seed"] != first_run("2")["plan"]["seed"]
@@ -181,6 +183,7 @@ def test_a_workload_has_its_own_accounts_and_invalid_requests(p2pledger: Command
     words = ("--workload", "mine.py:mixed", "--rates", 40, *SHORT, "--out", "out", "--json")
     done = p2pledger("bench", "load", "-d", cluster.directory, *words)
     assert (done.code, outcomes(done)) == (0, MIXED)
+    assert {line["kind"]: line["transactions"] for line in done.values["kinds"]} == {"issue": 4, "trade": 4}
     ann, bob = map(cluster.ledger().holdings, first_run("out")["accounts"])
     assert (ann["ZZ0000000008@CCDC"], bob["ZZ0000000008@CCDC"], ann["XTS@CCDC"]) == (46, 94, Decimal("10.40"))
     assert not ann.get("CNY@ICBC")  # The member's key has returned it, after the run.

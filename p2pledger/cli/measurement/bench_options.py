@@ -32,7 +32,7 @@ _TITLES = {
     "stages": "Where the time of a trade goes",
     "outcomes": "Transactions by outcome",
     "generators": "Each generator",
-    "kinds": "Transactions that ended as expected, by kind",
+    "kinds": "Latency by kind",
     "broadcast": "Broadcast latency, from the maker until each node has validated",
 }
 _Item = TypeVar("_Item")

@@ -28,7 +28,8 @@ from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import NATIVE, Plan, lag_allowed_ms
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.statistics import least_squares
-from p2pledger.lab.bench.tables import PERCENTILES, histogram_of, percentile_columns
+from p2pledger.lab.bench.tables import PERCENTILES, histogram_of, merge_histograms, percentile_columns
+from p2pledger.lab.bench.workloads import MARKET
 from p2pledger.lab.load.market_flow import MIX, TWO_SIDED
 
 __all__ = ["COLUMNS", "Settings", "measure_finality", "rows_of"]
@@ -145,18 +146,18 @@ def total_by_reason(runs: Sequence[Mapping[str, Any]], name: str) -> dict[str, i
 
 
 def kind_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """Return the count and latency of the transactions that ended as expected, by load and kind of business."""
+    """Return the count and latency of transactions, by load and kind of business or operation."""
     rows = []
     for group in _by_arrivals(runs):
-        latencies: dict[str, Histogram] = {}
-        for kind in MIX:
-            for found in (histogram_of(run["kinds"][kind]) for run in group if kind in run.get("kinds", ())):
-                latencies.setdefault(kind, Histogram(found.limit_us)).merge(found)
+        latencies = merge_histograms(group, "kinds")
+        if is_market := group[0]["plan"]["workload"] == MARKET:
+            latencies = {kind: latencies[kind] for kind in MIX if kind in latencies}
         items = {kind: len(each) // (2 if kind in TWO_SIDED else 1) for kind, each in latencies.items()}
+        total = max(1, sum(items.values()))
         has_figures = _row(group)["p50_ms"] is not None if latencies else False
         rows += [
-            {"arrivals": group[0]["plan"]["arrivals"], "kind": kind, "transactions": len(each), "items": items[kind]}
-            | {"items_share": round(items[kind] / max(1, sum(items.values())), 4)}
+            {"arrivals": group[0]["plan"]["arrivals"], "kind": kind, "transactions": len(each)}
+            | ({"items": items[kind], "items_share": round(items[kind] / total, 4)} if is_market else {})
             | {name: each.milliseconds(share) if has_figures else None for name, share in _KIND_PERCENTILES}
             for kind, each in latencies.items()
         ]

@@ -197,7 +197,9 @@ def _between_test_accounts(source: TradeSource) -> Script:
                 raise InvalidInput(what, why="the test security exists in only one register", code="bad_workload")
             seller, buyer = accounts[trade.seller], accounts[trade.buyer]
             payment = [Transfer(buyer, seller, money, trade.price)] if trade.price else []
-            yield Request([Transfer(seller, buyer, security, trade.quantity), *payment])
+            yield Request(
+                [Transfer(seller, buyer, security, trade.quantity), *payment], kind="trade" if payment else ""
+            )
 
     return script
 
@@ -290,7 +292,8 @@ class _Network:
         progress: Progress,
     ) -> tuple[Run, int]:
         """Return the run, and the Unix time at which its window opened."""
-        tally, series, cores = Tally(plan.warmup_s, plan.seconds, plan.limit_s), list[Any](), dict[str, float]()
+        tally = Tally(plan.warmup_s, plan.seconds, plan.limit_s, is_scripted=True)
+        series, cores = list[Any](), dict[str, float]()
         async with alarm() as sleep_until:
             load = Generator(
                 orders,

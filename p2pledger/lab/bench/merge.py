@@ -18,7 +18,7 @@ from p2pledger.lab.bench.finality import finish, rows_of, total_by_reason
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.live import time_text
 from p2pledger.lab.bench.results import Results
-from p2pledger.lab.bench.tables import histogram_of
+from p2pledger.lab.bench.tables import encode_histograms, histogram_of, merge_histograms
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
 _COUNTS: Final = ("submitted", "committed", "timed_out", "unfinished")
@@ -140,8 +140,10 @@ def _joined(parts: Sequence[_Part], at: int) -> dict[str, Any]:
         "arrivals": " + ".join(f"{n} x {how}" if n > 1 else how for how, n in sorted(arrivals.items())),
         "workload": " + ".join(sorted({run["plan"]["workload"] for run in runs})),
     }
+    detailed = runs if all("timeline" in run for run in runs) else []  # An older generator records neither.
     return {
         **runs[0],
+        **{name: encode_histograms(merge_histograms(detailed, name)) for name in ("kinds", "timeline")},
         **counts,
         **{name: round(sum(run[name] for run in runs), 2) for name in ("offered_per_s", "committed_per_s")},
         **{name: total_by_reason(runs, name) for name in ("rejected", "expected")},

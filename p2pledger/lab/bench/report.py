@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from html import escape
+from itertools import pairwise
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -19,7 +20,8 @@ from p2pledger.lab.bench.plots import Line, bars, plot
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import lag_allowed_ms
 from p2pledger.lab.bench.stages import STAGES, stage_rows
-from p2pledger.lab.bench.tables import histogram_of
+from p2pledger.lab.bench.tables import histogram_of, merge_histograms
+from p2pledger.lab.bench.tally import interval_s
 from p2pledger.lab.bench.year.summary import year_plots
 from p2pledger.primitives.errors import InvalidInput
 
@@ -172,6 +174,8 @@ def _fact(values: Mapping[str, Any], name: str) -> str:
 
 
 def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    for row in results.rows if "load" in results.arguments else ():
+        yield from _time_plots(row, [run for run in runs if _load_name(run) == row["arrivals"]])
     rows = [row for row in results.rows if type(row["p50_ms"]) is float and type(row["p99_ms"]) is float]
     yield plot(
         "Time until a trade is final, over the offered load",
@@ -205,6 +209,26 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
             "cores",
             [Line("cores", tuple((row["offered_per_s"], row["cores_used"]) for row in rows))],
         )
+
+
+def _time_plots(row: Mapping[str, Any], runs: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Plot the rates and the latency of one load over time, with its runs end to end."""
+    rates: dict[str, list[tuple[float, float]]] = {"offered": [], "committed": []}
+    latencies: dict[str, list[tuple[float, float]]] = {"median": [], "99th percentile": []}
+    for number, run in enumerate(runs):
+        seconds = run["plan"]["seconds"]
+        begin_s, step_s = number * seconds, interval_s(seconds)
+        samples = {point[0] // step_s: point for point in run["series"] if point[0] <= seconds}
+        for before, after in pairwise([(0, 0, 0), *samples.values()]):
+            for at, points in enumerate(rates.values(), start=1):
+                points.append((begin_s + after[0], (after[at] - before[at]) / (after[0] - before[0])))
+        for at_s, each in merge_histograms([run], "timeline").items():
+            for share, points in zip((0.5, 0.99), latencies.values(), strict=True):
+                points.append((begin_s + int(at_s), (each.percentile_us(share) or each.limit_us) / 1000))
+    caveat = " (a run was not correct)" if row["faults"] else " (the generator was late)" if row["saturated"] else ""
+    for title, unit, curves in ("Rate", "transactions per second", rates), ("Latency", "milliseconds", latencies):
+        lines = [Line(name, tuple(sorted(points))) for name, points in curves.items()]
+        yield plot(f"{title} over time at {row['arrivals']}{caveat}", "seconds, including the warm-up", unit, lines)
 
 
 def stages_plot(title: str, rows: Sequence[Mapping[str, Any]]) -> str:

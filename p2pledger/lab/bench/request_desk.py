@@ -36,9 +36,11 @@ from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import parse_scalar
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.schema.forms import operation_name
 
 _GROUP: Final = 1_024
 _TASKS: Final = 128
+_MAX_KINDS: Final = 32
 _ENDED: Final = object()
 _BLANK: Final = bytes(64)
 _VALID_UNTIL, _SALT = 2, 3
@@ -84,6 +86,7 @@ class RequestDesk:
         self._name, self._script, self._setup, self._ledger = name, script, setup, setup.ledger
         self._keys: dict[bytes, list[Keypair]] = {}
         self._by_public_key: dict[bytes, Keypair] = {}
+        self._kinds: set[str] = set()
         self._member = b""
         self._fee = self.height = 0
         self._valid_heights = valid_heights(setup.ledger.client.genesis.parameters.replay_window)
@@ -118,7 +121,7 @@ class RequestDesk:
         data = encode_trusted([fields, [(key, keys[key].sign_transaction(message, body)) for key, _ in values[1]]])
         if fields[_SALT][0]:  # The transaction ends with the scalar of a signature, lowest byte first.
             data = data[:-32] + bytes([data[-32] ^ 1]) + data[-31:]
-        return Order(NO_TRADE, identifier, valid_until, data, expected=order.expected)
+        return Order(NO_TRADE, identifier, valid_until, data, kind=order.kind, expected=order.expected)
 
     async def _fill(self, spool: Spool, requests: AsyncGenerator[Request, None], signed: int) -> None:
         setup, client = self._setup, self._ledger.client
@@ -176,13 +179,16 @@ class RequestDesk:
     async def _draft(self, request: Request) -> Order:
         """Return an order that has blank signatures and no validity."""
         operations: list[Operation] = []
+        names = []
         given: Any = request.operations
         for each in given if isinstance(given, Iterable) else [None]:
             match each:
                 case Operation():
                     operations.append(each)
+                    names.append(operation_name(type(each)))
                 case (str(), Mapping()):
                     operations += await self._ledger.operations([each])
+                    names.append(each[0].replace("-", "_"))
                 case _:
                     why, hint = (
                         "it needs a list of operations",
@@ -201,7 +207,10 @@ class RequestDesk:
         data = transaction.signed({key.public_key: _BLANK for key in keypairs})
         split_into_messages([data])  # It refuses a transaction that fits no message.
         expected = _reason(request.expect) or (Reason.BAD_SIGNATURE if request.bad_signature else Reason.OK)
-        return Order(NO_TRADE, b"", 0, data, expected=int(expected))
+        kind = str(request.kind) or " + ".join(dict.fromkeys(names))
+        if len(self._kinds) < _MAX_KINDS:
+            self._kinds.add(kind)
+        return Order(NO_TRADE, b"", 0, data, kind=kind if kind in self._kinds else "other", expected=int(expected))
 
     async def _signers(self, request: Request, operations: Sequence[Operation]) -> Sequence[bytes]:
         if request.signed_by:

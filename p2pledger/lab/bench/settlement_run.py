@@ -51,6 +51,7 @@ from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.propagation import BlockTimes, block_times
 from p2pledger.lab.bench.request_desk import RequestDesk, WorkloadLedger
 from p2pledger.lab.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
+from p2pledger.lab.bench.tables import encode_histograms
 from p2pledger.lab.bench.tally import Tally
 from p2pledger.lab.bench.through.calls import Calls
 from p2pledger.lab.bench.through.fix import fix
@@ -306,6 +307,8 @@ class Run:
     """The processors that ``generator``, ``index`` and an interface's ``service`` used after the warm-up."""
     expected: dict[str, int] = field(default_factory=dict)
     """The counts, by reason, of the refusals in ``rejected`` that a user's workload provoked on purpose."""
+    timeline: dict[str, Histogram] = field(default_factory=dict)
+    """A script's latencies over time, as in ``Tally.timeline``."""
 
     @property
     def is_correct(self) -> bool:
@@ -325,7 +328,7 @@ class Run:
         plain = {name: getattr(self, name) for name in self.__dataclass_fields__}
         nodes = [asdict(node) for node in self.nodes]
         times = [block.values() for block in self.block_times]
-        plain["kinds"] = {kind: {"latencies": b64encode(each.encode()).decode()} for kind, each in self.kinds.items()}
+        plain |= {"kinds": encode_histograms(self.kinds), "timeline": encode_histograms(self.timeline)}
         return {**plain, "plan": asdict(self.plan), "latencies": latencies, "nodes": nodes, "block_times": times}
 
 
@@ -450,7 +453,7 @@ async def _run_on(
             tries_again=plan.tries_again,
             sleep_until=sleep_until,
         )
-        tally = Tally(plan.warmup_s, plan.seconds, plan.limit_s)
+        tally = Tally(plan.warmup_s, plan.seconds, plan.limit_s, is_scripted=script is not None)
         waits = _Waits(cluster.genesis, load, plan.warmup_s)
 
         def on_ended(ended: Ended) -> None:
@@ -776,6 +779,8 @@ def run_of(
     latencies, committed = tally.latencies, len(tally.latencies)
     missing = [flight for flight in load.flights.values() if flight.due_s >= plan.warmup_s]
     latencies.add_missing(len(missing) + tally.forgotten)
+    for flight in load.flights.values():
+        tally.add_unfinished(flight)
     timed_out = sum(flight.is_given_up for flight in missing)
     submitted, window_s = len(latencies) + tally.rejected.total(), plan.seconds - plan.warmup_s
     order_bytes = tally.order_bytes + sum(len(flight.order.data) for flight in load.flights.values())
@@ -799,6 +804,7 @@ def run_of(
         nodes=tuple(usage),
         faults=faults,
         kinds=dict(tally.kinds),
+        timeline=dict(tally.timeline),
         medians_ms=tuple(tally.medians_ms),
         expected=dict(tally.expected),
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -19,6 +19,16 @@ _DRAWS: Final = 500
 def histogram_of(run: Mapping[str, Any]) -> Histogram:
     """Return the latency histogram of a stored run."""
     return Histogram.decode(b64decode(run["latencies"]))
+
+
+def encode_histograms(histograms: Mapping[str, Histogram]) -> dict[str, dict[str, str]]:
+    return {key: {"latencies": b64encode(each.encode()).decode()} for key, each in histograms.items()}
+
+
+def merge_histograms(runs: Sequence[Mapping[str, Any]], name: str) -> dict[str, Histogram]:
+    """Merge the ``kinds`` or the ``timeline`` of stored runs, key by key."""
+    keys = sorted({key for run in runs for key in run.get(name, ())})
+    return {key: _merged([histogram_of(run[name][key]) for run in runs if key in run.get(name, ())]) for key in keys}
 
 
 def percentile_columns(histograms: Sequence[Histogram]) -> dict[str, Any]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
+from itertools import groupby
+from math import ceil
 from operator import attrgetter
 from typing import Final
 
@@ -11,6 +13,7 @@ from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.load.generator import Ended, Flight
 from p2pledger.primitives.reasons import Reason
 
+_MAX_INTERVALS: Final = 120
 _RECENT: Final = 500
 _MAX_LAG_US: Final = 3_600_000_000
 _expected_of: Final = attrgetter("order.expected")
@@ -24,13 +27,19 @@ def _title(code: int) -> str:
     return _TITLES.get(code) or f"reason_{code}"
 
 
+def interval_s(seconds: float) -> int:
+    """Return the length of the intervals in which a run is plotted over time."""
+    return ceil(seconds / _MAX_INTERVALS)
+
+
 class Tally:
     """A run's running totals.
 
     ``latencies`` and ``rejected`` cover the orders due after the warm-up; the rest covers all orders.
     """
 
-    def __init__(self, warmup_s: float, seconds: float, limit_s: float) -> None:
+    def __init__(self, warmup_s: float, seconds: float, limit_s: float, *, is_scripted: bool = False) -> None:
+        self._is_scripted, self._interval_s = is_scripted, interval_s(seconds)
         self._warmup_s, self._seconds = warmup_s, seconds
         self.latencies = Histogram(round(1_000_000 * limit_s))
         self.rejected: Counter[str] = Counter()
@@ -49,6 +58,8 @@ class Tally:
         """A callback with each committed order's due time and end time."""
         self.kinds: defaultdict[str, Histogram] = defaultdict(lambda: Histogram(self.latencies.limit_us))
         """``latencies`` by kind of business."""
+        self.timeline: defaultdict[str, Histogram] = defaultdict(lambda: Histogram(self.latencies.limit_us))
+        """A script's latencies, by the first second of the interval in which its requests fell due."""
         self.refused_as_expected = 0
         """The number of expected refusals. They count as committed."""
         self.surprises: Counter[str] = Counter()
@@ -79,8 +90,26 @@ class Tally:
             elif code not in _OF_OVERLOAD:
                 self.surprises[f"the workload ended with {_title(code)} instead of {_title(expected)}"] += 1
 
+    def _group_of(self, flight: Flight) -> tuple[str, int, bool]:
+        return flight.order.kind, int(flight.due_s // self._interval_s), flight.due_s >= self._warmup_s
+
+    def _add_requests(self, flights: list[Flight], ended_s: float) -> None:
+        for (kind, interval, is_measured), group in groupby(flights, self._group_of):
+            latencies_us = [round(1_000_000 * (ended_s - flight.due_s)) for flight in group]
+            self.timeline[str(interval * self._interval_s)].add_all(latencies_us)
+            if is_measured:
+                self.kinds[kind].add_all(latencies_us)
+
+    def add_unfinished(self, flight: Flight) -> None:
+        """Count a script's request as over the limit, in its kind and its interval."""
+        if self._is_scripted:
+            self._add_requests([flight], flight.due_s + 2 * self.latencies.limit_us / 1e6)
+
     def add(self, ended: Ended) -> None:
-        if ended.flights and ended.flights[0].order.kind:
+        if self._is_scripted:
+            committed = [flight for flight, code in zip(ended.flights, ended.codes, strict=True) if not code]
+            self._add_requests(committed, ended.ended_s)
+        if not self._is_scripted and ended.flights and ended.flights[0].order.kind:
             ended = self._by_kind(ended)
         elif any(map(_expected_of, ended.flights)):
             self._check_expected(ended)
@@ -104,6 +133,7 @@ class Tally:
 
     def add_forgotten(self, flight: Flight) -> None:
         self.order_bytes += len(flight.order.data)
+        self.add_unfinished(flight)
         self.forgotten += flight.due_s >= self._warmup_s
 
     def faults(self) -> list[str]:

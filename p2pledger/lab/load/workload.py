@@ -51,13 +51,15 @@ class Request:
 
     ``expect`` is the reason for which it must be refused, or its name; any other outcome then fails the run.
     ``signed_by`` names the accounts that sign, of which the first is the fee payer; by default the ledger says who
-    must. ``bad_signature`` corrupts one signature, and expects that refusal.
+    must. ``bad_signature`` corrupts one signature, and expects that refusal. ``kind`` groups the latencies in the
+    results; by default it is the names of the operations.
     """
 
     operations: Sequence[Operation | tuple[str, Mapping[str, FieldInput]]]
     expect: Reason | str = Reason.OK
     signed_by: Sequence[str] = ()
     bad_signature: bool = False
+    kind: str = ""
 
     @classmethod
     def of(

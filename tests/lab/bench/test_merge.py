@@ -3,6 +3,7 @@
 import json
 from dataclasses import asdict
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +12,9 @@ from p2pledger.lab.bench.merge import merge
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.lab.bench.tables import encode_histograms
+from p2pledger.lab.bench.tally import Tally
+from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.errors import InvalidInput
 from tests.lab.bench.sample_results import MACHINE, results, run
 
@@ -107,3 +111,24 @@ def test_only_complete_results_of_single_generators_are_merged(tmp_path: Path) -
     manifest.write_text(json.dumps(json.loads(manifest.read_text()) | {"status": "partial"}))
     with pytest.raises(InvalidInput, match="partial"):
         merge([tmp_path / "a"], tmp_path / "all")
+
+
+def test_a_stall_shows_in_its_kind_and_at_its_time(tmp_path: Path, monkeypatch) -> None:
+    def flight(kind, due_s):
+        return SimpleNamespace(order=Order(None, b"", 0, b"", kind=kind), due_s=due_s)
+
+    tally, plots = Tally(1, 10, 10, is_scripted=True), {}
+    for due_s, ended_s, code in (0.5, 0.502, 0), (1.5, 1.501, 0), (1.6, 9, 8):
+        tally.add(SimpleNamespace(flights=[flight("trade", due_s)], codes=[code], ended_s=ended_s))
+    tally.add_forgotten(flight("issue", 2.5))
+    stored = {name: encode_histograms(getattr(tally, name)) for name in ("kinds", "timeline")}
+    series = [[1, 10, 10], [2, 20, 20], [3, 30, 20]]
+    merged = merge([part(tmp_path / str(n), n, series=series, **stored) for n in (1, 2)], tmp_path / "all")
+    kinds = [(line["kind"], line["transactions"], line["p50_ms"]) for line in merged.summary["kinds"]]
+    assert kinds == [("issue", 2, "> 10000"), ("trade", 2, 1.0)]
+    monkeypatch.setattr(
+        "p2pledger.lab.bench.report.plot", lambda title, x, y, lines, **_: plots.update({title: lines}) or ""
+    )
+    page(merged)
+    assert plots["Rate over time at 2 x fixed:10"][1].points == ((1, 20), (2, 20), (3, 0))
+    assert plots["Latency over time at 2 x fixed:10"][0].points == ((0, 2), (1, 1), (2, 10_000))

@@ -14,8 +14,10 @@ from p2pledger.lab.bench.tune.settings import Settings
 def from_network(path: Path | str, rate: float, objective_ms: float, **options: Any) -> Settings:
     """Return settings that start from a network's own parameters and its number of validators.
 
-    ``path`` and the errors are those of ``plan_network``. ``options`` are other fields of ``Settings``; a ``network``
-    manifest names the network's own validators.
+    ``path`` is the directory of a cluster or an institution, a founding file, a network file or a genesis. A running
+    network is asked for the values in force, and a cluster's links are kept. ``options`` are other fields of
+    ``Settings``; a ``network`` manifest names the network's own validators. Raises BadConfiguration if there is no
+    network, and InvalidInput unless its engine is simplex.
     """
     path = Path(path)
     plan = plan_network(path, options.pop("network", ""), options.pop("validators", None))
