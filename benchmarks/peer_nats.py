@@ -55,6 +55,7 @@ async def _connect(system: str, address: str) -> AsyncIterator[tuple[Any, AsyncI
         yield client, subscription.messages
     else:
         async with gossip.listen(peers=[address] if address else [], discover=True) as node:
+            await node.wait_for_peers(1 if address else 0)
             yield node, node.subscribe("t")
 
 
@@ -122,7 +123,7 @@ def _measure(system: str, options: argparse.Namespace) -> dict[str, float]:
     pipes: dict[Connection, int] = {}
     written_bytes: dict[Connection, int] = {}
     with ExitStack() as stack:
-        address, context = _start_server(stack) if system == "nats" else "", multiprocessing.get_context("fork")
+        address, context = _start_server(stack) if system == "nats" else "", multiprocessing.get_context("spawn")
         for _ in range(options.nodes):
             publisher, far_end = context.Pipe()
             process = context.Process(target=_run_node, args=(system, address, far_end, options.size))
@@ -132,6 +133,7 @@ def _measure(system: str, options: argparse.Namespace) -> dict[str, float]:
             assert process.pid is not None
             pipes[publisher], own_address = process.pid, _receive(publisher)
             address = address or own_address
+        time.sleep(1)  # The last nodes find their peers.
         run(round(2 * options.rate), options.rate)
         figures = latency("")
         if not options.suspend:

@@ -11,6 +11,7 @@ from contextlib import ExitStack
 import pytest
 
 from p2pledger import Keypair, gossip
+from tests.engine.gossip.waiting import until
 from tests.released.history import environment_of, program_of
 from tests.sizes import sized
 
@@ -64,13 +65,6 @@ def spawn():
 def request(process, **command):
     print(json.dumps(command), file=process.stdin, flush=True)
     return json.loads(process.stdout.readline())
-
-
-def until(condition):
-    deadline = time.monotonic() + 50
-    while not condition() and time.monotonic() < deadline:
-        time.sleep(0.1)
-    assert condition()
 
 
 def test_survivors_of_kills_a_suspension_and_a_split_get_each_message_once(spawn):

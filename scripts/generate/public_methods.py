@@ -1,5 +1,7 @@
 """The methods and properties that the Python reference lists. Listing one makes it public for good."""
 
+_GOSSIP_NODE = "address counters disconnect join key leave peers publish subscribe wait_for_peers watch_peers"
+
 PUBLIC_METHODS = {
     "client": {
         "Client": """aclose actions assets at ballots batch beneficiaries block board book book_bars book_orders
@@ -35,7 +37,11 @@ PUBLIC_METHODS = {
         "Execution": "time",
     },
     "gossip": {
-        "Node": "address counters join key leave peers publish subscribe wait_for_peers",
+        "AsyncioNode": f"aclose {_GOSSIP_NODE}",
+        "BlockingNode": f"aio close {_GOSSIP_NODE}",
+        "BlockingSubscription": "close missed receive",
+        "Node": _GOSSIP_NODE,
+        "PeerEvents": "close missed receive",
         "Subscription": "close missed receive",
     },
     "importing": {

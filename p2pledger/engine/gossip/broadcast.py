@@ -75,8 +75,8 @@ class Broadcast:
         self._started_ms = now_ms
         self._fetcher = Fetcher(links)
         self._opened_ms: dict[bytes, int] = {}
-        self._suspected_losses: dict[bytes, int] = {}
-        """For each stream with missing messages, the time at which to report them."""
+        self._suspected_losses: dict[bytes, tuple[int, bool]] = {}
+        """For each stream with missing messages: when to report them, and whether peers were asked a last time."""
         self._flags = True, False
         """This node's ``wants_all`` and ``wants_earlier``."""
         self._has_urgent_offers = False
@@ -168,9 +168,8 @@ class Broadcast:
                     peer.extents[stream.id] = None
                 since_ms = LONG_AGO_MS if peer.wants_earlier else peer.started_ms
                 if first := next((each for each in stream.stored if each.arrived_ms >= since_ms), None):
-                    peer.offer(
-                        stream, min(first.numbers[0], stream.first_since(peer.started_ms)), stream.stored[-1].end
-                    )
+                    start = min(first.numbers[0], stream.first_since(peer.started_ms))
+                    peer.offer(stream, start, stream.stored[-1].end)
             self._send_offers(link, now_ms, is_last=self.is_stopping)
 
     def push_recent(self, link: bytes, now_ms: int) -> None:
@@ -206,7 +205,7 @@ class Broadcast:
         while self._fetcher.exhausted:
             stream = self._fetcher.exhausted.pop()
             self._share_extent(stream, b"")
-            self._suspected_losses.setdefault(stream.id, now_ms + _LOSS_REPORT_DELAY_MS)
+            self._suspected_losses.setdefault(stream.id, (now_ms + _LOSS_REPORT_DELAY_MS, False))
         quota = _OFFERS_PER_TICK
         for link, peer in sorted(self.peers.items(), key=lambda item: item[1].offered_ms):
             peer.served_bytes, idle_ms = 0, now_ms - peer.offered_ms
@@ -221,10 +220,13 @@ class Broadcast:
         peer, extents = self.peers[link], []
         for stream in filter(None, map(self._streams.by_id.get, peer.extents)):
             if stream.end:
-                start = stream.first_since(peer.started_ms)
+                earlier, start = stream.end_before(peer.started_ms), stream.first_since(peer.started_ms)
                 if peer.started_ms <= self._started_ms:
                     start = min(start, stream.start)
-                extents.append((stream.id, start, stream.end, now_ms - stream.began_ms, now_ms - stream.end_ms))
+                else:
+                    earlier = max(earlier, stream.earlier)
+                ages_ms = now_ms - stream.began_ms, now_ms - stream.end_ms
+                extents.append((stream.id, earlier, max(start, earlier), stream.end, *ages_ms))
         for at in range(0, len(extents), MAX_ITEMS):
             self._links.send(link, Extents(tuple(extents[at : at + MAX_ITEMS])))
         offers = [(stream_id, *numbers) for stream_id, numbers in peer.offers.items()]
@@ -255,29 +257,27 @@ class Broadcast:
         if self.is_stopping:
             self._links.ping(link)
 
-    def _on_extent(self, link: bytes, extent: tuple[bytes, int, int, int, int], now_ms: int) -> None:
-        stream_id, start, end, *ages_ms = extent
+    def _on_extent(self, link: bytes, extent: tuple[bytes, int, int, int, int, int], now_ms: int) -> None:
+        stream_id, earlier, start, end, *ages_ms = extent
         began_ms, end_ms = (max(now_ms - age_ms, LONG_AGO_MS) for age_ms in ages_ms)
         known = self._streams.by_id.get(stream_id)
         is_forgotten = known is None and end_ms <= self._streams.forgotten_ms + _AGE_ERROR_MS
-        if known is self._streams.own or is_forgotten or start > end or not end:
+        if known is self._streams.own or is_forgotten or not earlier <= start <= end or not end:
             return
-        earlier_losses = 0 if known is None else known.missing_count
-        is_news = known is None or start < min(end, known.start) or end > known.end
         stream = self._streams.open(stream_id, min(start, end - 1), end_ms)
-        # An earlier extent may have come from a peer that was itself behind.
-        is_unset = known is None or (known.start == known.end < end and now_ms < self._started_ms + WINDOW_MS)
+        before = stream.earlier, stream.start, stream.end
+        stream.reported_losses = min(stream.reported_losses, stream.missing_count)
         stream.grow(end - 1, end, end_ms)
-        stream.has_extent = True
-        if (is_unset and not stream.received.count) or start < min(end, stream.start):
-            stream.start = start
-        if known is None:
-            stream.began_ms = began_ms
-        stream.reported_losses = min(stream.reported_losses, earlier_losses)
-        if is_news:
+        if known is None and not stream.received.count:
+            stream.start, stream.began_ms = start, began_ms
+        elif start < end:  # An empty extent may come from a peer that is itself behind.
+            stream.start = min(stream.start, start)
+        stream.earlier = max(stream.earlier, earlier)
+        stream.start = max(stream.start, stream.earlier)
+        if before != (stream.earlier, stream.start, stream.end):
             self._share_extent(stream, link)
         if stream.missing_count > stream.reported_losses:
-            self._suspected_losses.setdefault(stream_id, now_ms + _LOSS_REPORT_DELAY_MS)
+            self._suspected_losses.setdefault(stream_id, (now_ms + _LOSS_REPORT_DELAY_MS, False))
 
     def _share_extent(self, stream: Stream, source: bytes) -> None:
         for link, peer in self.peers.items():
@@ -285,11 +285,17 @@ class Broadcast:
                 peer.extents[stream.id] = None
 
     def _report_losses(self, now_ms: int) -> None:
-        for stream_id, due_ms in list(self._suspected_losses.items()):
+        for stream_id, (due_ms, has_asked) in list(self._suspected_losses.items()):
             stream = self._streams.by_id.get(stream_id)
             if stream is None or stream.missing_count <= stream.reported_losses:
                 del self._suspected_losses[stream_id]
-            elif now_ms >= due_ms and not self._fetcher.has_backlog(stream):
+            elif now_ms < due_ms or self._fetcher.has_backlog(stream):
+                continue
+            elif not has_asked:
+                self._suspected_losses[stream_id] = due_ms, True
+                for link in self._links.shuffle(self.peers)[:FAN_OUT]:
+                    self._fetcher.on_offer(link, stream, stream.start, stream.end)
+            else:
                 count = stream.reported_losses = stream.missing_count
                 why = "they are too old, or other nodes have rejected them"
                 self._warn("missing", f"{count} messages of {stream_id[:KEY_BYTES].hex()} cannot be fetched: {why}")

@@ -41,11 +41,12 @@ class Offers(Message):
 class Extents(Message):
     """The numbers that were published while the receiver ran, whether or not the sender still has their messages.
 
-    Each item is ``(stream, start, end, age of message 0, age of the last message)``, in milliseconds.
+    Each item is ``(stream, earlier, start, end, age of message 0, age of the last message)``, with ages in
+    milliseconds. The numbers below ``earlier`` are certainly from before the receiver's start.
     """
 
     type: ClassVar[int] = 102
-    extents: Annotated[tuple[tuple[StreamId, int, int, int, int], ...], within(0, MAX_ITEMS)]
+    extents: Annotated[tuple[tuple[StreamId, int, int, int, int, int], ...], within(0, MAX_ITEMS)]
 
 
 @dataclass(frozen=True, slots=True)

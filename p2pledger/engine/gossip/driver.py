@@ -65,7 +65,7 @@ class Driver:
 
     def check_open(self) -> None:
         if not self.is_open:
-            hint = "Use it inside of its async with block"
+            hint = "Use it inside of its with block, or before close"
             raise self.failure or InvalidInput("this node is closed", hint=hint, code="closed")
 
     def check_loop(self) -> None:

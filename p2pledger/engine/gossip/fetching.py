@@ -78,8 +78,8 @@ class Fetcher:
 
     def on_fetched(self, link: bytes, stream: Stream, answer: Fetched) -> None:
         if _LAST_TOKEN < answer.token <= self._tick:
-            round_trip = self._tick - answer.token
-            self._silence_ticks[link] = min(_LATE_TICKS + 2 * round_trip, _ANSWER_TICKS)
+            round_trip = self._tick - answer.token  # The shortest one may include a tick.
+            self._silence_ticks[link] = min(_LATE_TICKS + 2 * max(round_trip - 1, 0), _ANSWER_TICKS)
         backlog = self._backlogs.get(stream)
         if backlog is not None and (backlog.asked, backlog.asked_tick) == (link, answer.token):
             self._end_request(stream, backlog)

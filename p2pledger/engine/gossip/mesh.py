@@ -361,7 +361,7 @@ class Mesh:
         stream = self.streams.open(origin + run_id, start, now_ms)
         stream.grow(start, end, now_ms)
         # An envelope is only relayed if both its signed time and the peers' extents place it before this node's start.
-        if not stream.has_extent or end > stream.start or wall_ms - envelope.time_ms <= now_ms - self._started_ms:
+        if end > stream.earlier or wall_ms - envelope.time_ms <= now_ms - self._started_ms:
             stream.start = min(stream.start, start)
         run = stream.received
         new = [message for message in present if run.add(message.sequence)]

@@ -4,7 +4,7 @@ Recent envelopes stay in a window, from which peers fetch what they missed. A st
 a peer that returns too late still learns how much it has lost.
 
 A node is owed the messages that were published while it ran. That is judged by ages on monotonic clocks, because Unix
-clocks may differ by minutes. Extents are unsigned: a peer can inflate the count of missing messages, but cannot make a
+clocks may differ by minutes. Extents are unsigned: a peer can falsify the count of missing messages, but cannot make a
 node skip one.
 """
 
@@ -63,8 +63,8 @@ class Stream:
     parent: bytes = b""
     """The link that pushes this stream to the node."""
     children: set[bytes] = field(default_factory=set)
-    has_extent: bool = False
-    """Whether a peer has said from which number this node is owed the stream."""
+    earlier: int = 0
+    """Peers had seen the numbers below this one before this node started."""
     reported_losses: int = 0
 
     @property
@@ -80,6 +80,13 @@ class Stream:
         marked = next((number for at_ms, number in self.marks if at_ms >= since_ms), self.end)
         stored = next((each.numbers[0] for each in self.stored if each.arrived_ms >= since_ms), self.end)
         return 0 if since_ms <= self.began_ms else min(marked, max(stored, self.start))
+
+    def end_before(self, before_ms: int) -> int:
+        """Return a number below which all were published before a time. Late arrivals only make it lower."""
+        if self.end_ms < before_ms:
+            return self.end
+        marked = max((number + 1 for at_ms, number in self.marks if at_ms < before_ms), default=0)
+        return max(marked, next((each.end for each in reversed(self.stored) if each.arrived_ms < before_ms), 0))
 
     def grow(self, start: int, end: int, at_ms: int) -> None:
         """Record that these numbers exist. Those that are new were published at this time."""

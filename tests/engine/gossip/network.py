@@ -150,3 +150,35 @@ class Network:
             node.sessions[session], other.sessions[session] = (other, delay_ms), (node, delay_ms)
             self._deliver(node, node, [SessionOpened(session, other.identity, True, *address, address)])
             self._deliver(other, other, [SessionOpened(session, node.identity, False, node.address[0], 50_000)])
+
+
+def discovered(network, count):
+    seed = network.add(seeds=[])
+    nodes = [seed, *(network.add(seeds=[seed.address]) for _ in range(count - 1))]
+    network.run(2)
+    return nodes
+
+
+def linked(network, count, reach):
+    """Nodes of which each has joined the ``reach`` ones before it."""
+    nodes = []
+    for _ in range(count):
+        nodes.append(network.add(peers=nodes[-reach:]))
+    network.run(1)
+    return nodes
+
+
+def publish(network, origins, pause_s=0.02):
+    """Publish 1 KB at each origin, and return the origin and time of each payload."""
+    published = {}
+    for origin in origins:
+        published[data := network.random.randbytes(1_000)] = origin, network.now_ms
+        network.publish(origin, data)
+        network.run(pause_s)
+    return published
+
+
+def assert_delivered_once(nodes, published):
+    for node in nodes:
+        assert [node.delivered[data] for data in published] == [origin is not node for origin, _ in published.values()]
+        assert (node.counters.missing, node.counters.unsent, node.counters.peer_faults) == (0, 0, 0)

@@ -11,9 +11,8 @@ from p2pledger.engine.gossip.control import Fetch, Offers
 from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.streams import WINDOW_MS
 from p2pledger.engine.network.effects import Received
-from tests.engine.gossip.network import Network
-from tests.engine.gossip.test_networks import assert_delivered_once, discovered, linked, publish
-from tests.test_gossip_processes import until
+from tests.engine.gossip.network import Network, assert_delivered_once, discovered, linked, publish
+from tests.engine.gossip.waiting import until
 
 
 def inject(network, sender, node, *messages):

@@ -7,40 +7,8 @@ import pytest
 from p2pledger.engine.gossip.broadcast import FAN_OUT
 from p2pledger.engine.gossip.membership import MAX_LINKS
 from p2pledger.engine.gossip.streams import WINDOW_MS
-from tests.engine.gossip.network import Network
+from tests.engine.gossip.network import Network, assert_delivered_once, discovered, linked, publish
 from tests.sizes import sized
-
-
-def discovered(network, count):
-    seed = network.add(seeds=[])
-    nodes = [seed, *(network.add(seeds=[seed.address]) for _ in range(count - 1))]
-    network.run(2)
-    return nodes
-
-
-def linked(network, count, reach):
-    """Nodes of which each has joined the ``reach`` ones before it."""
-    nodes = []
-    for _ in range(count):
-        nodes.append(network.add(peers=nodes[-reach:]))
-    network.run(1)
-    return nodes
-
-
-def publish(network, origins, pause_s=0.02):
-    """Publish 1 KB at each origin, and return the origin and time of each payload."""
-    published = {}
-    for origin in origins:
-        published[data := network.random.randbytes(1_000)] = origin, network.now_ms
-        network.publish(origin, data)
-        network.run(pause_s)
-    return published
-
-
-def assert_delivered_once(nodes, published):
-    for node in nodes:
-        assert [node.delivered[data] for data in published] == [origin is not node for origin, _ in published.values()]
-        assert (node.counters.missing, node.counters.unsent, node.counters.peer_faults) == (0, 0, 0)
 
 
 @pytest.mark.slow
