@@ -148,7 +148,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         try:
             send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units)
         except InvalidInput as error:
-            if operation == _APPEND and error.code == "bad_field" and "data" in error.what and given[_FIELD + "data"]:
+            if operation == _APPEND and error.what.endswith("not valid for field data") and given[_FIELD + "data"]:
                 error.hint = "--data takes hexadecimal digits. Give text with --text"
             raise
 

@@ -1,6 +1,6 @@
 """A replica's directory: one snapshot for each version of the state machine, so that a rollback finds its own.
 
-Only the holder of the lock writes. It replaces files atomically, so replicas that share the directory may read them.
+Only the holder of the lock saves. It replaces files atomically, so replicas that share the directory may read them.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import Final
 
 from p2pledger.client.replica.state import ReplicaState
 from p2pledger.engine.storage.errors import DirectoryInUse
+from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 
@@ -47,9 +48,21 @@ class ReplicaDirectory:
     def snapshot_path(self, version: int) -> Path:
         return self.path / (f"replica.v{version}.snapshot" if version else SNAPSHOT_FILE)
 
+    def marker_path(self, version: int) -> Path:
+        return self.snapshot_path(version).with_suffix(".diverged")
+
+    def mark_diverged(self, version: int) -> None:
+        """Bar a version's snapshot from migrations, which would drop the digests that expose it."""
+        self.marker_path(version).touch()
+        sync_directory(self.path)
+
     def load(self, state: ReplicaState, version: int) -> tuple[int, bytes]:
-        """Return the position and the bytes of a version's snapshot. The position is 0 if it is missing or damaged."""
-        path = self.snapshot_path(version)
+        """Return the position and the bytes of a version's snapshot. The position is 0 if there is no usable one."""
+        path, marker = self.snapshot_path(version), self.marker_path(version)
+        if version != state.version and marker.exists() and path.exists():
+            sentence = "%s is not migrated, because its replica diverged. If that was a false alarm, remove %s"
+            logging.getLogger("p2pledger").warning(sentence, path, marker)
+            return 0, b""
         try:
             return state.snapshot_position(saved := path.read_bytes()), saved
         except FileNotFoundError:
@@ -69,7 +82,7 @@ class ReplicaDirectory:
 def _disown_locks() -> None:
     """Close a forked child's copies, which would keep the directories locked after the parent's replicas have ended."""
     while _locks:
-        os.close(_locks.popitem()[1]._file)
+        _locks.popitem()[1].close_inherited()
 
 
 os.register_at_fork(after_in_child=_disown_locks)

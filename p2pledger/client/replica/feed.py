@@ -141,8 +141,8 @@ class Feed:
         """The reason why the feed left its last node."""
         self.known_count = cursor.position
         """The highest number of entries that any node has proved."""
-        self.current_at_s = time.monotonic()
-        """When an up-to-date node last proved the row that the feed reads up to."""
+        self.current_at_s = time.monotonic() - MAX_AGE_MS / 1_000
+        """When an up-to-date node last proved the row that the feed reads up to. The feed starts out as stale."""
 
     async def read(self) -> Page:
         """Return the next entries, or none after about two seconds. It waits for a node without a time limit."""
@@ -223,7 +223,8 @@ class Feed:
                     if self._client.is_closed:
                         raise self._client.connection_lost_error() from None
                     self._disconnect()
-                    failures[place], self.last_fault = error, str(error)
+                    # The feed retries by itself, so the error's hint does not apply.
+                    failures[place], self.last_fault = error, str(error).removesuffix(f". {error.hint}")
             refusals = Counter(error.code for error in failures.values() if error.code in _REFUSAL_CODES)
             if refusals.total() > max(0, len(failures) - 1) // 3:
                 raise max(failures.values(), key=lambda error: refusals[error.code])
@@ -329,10 +330,12 @@ class Feed:
         while True:
             answer, is_current = await self._request_page(node, place, timeout_s)
             height, row = await self._certified_row(node, answer)
+            if not is_current:
+                self.last_fault = f"node {node.node.name} is not up to date"
             if not is_current and is_stale_allowed():  # Without a quorum, the newest block stays uncertified.
                 min_height = self._height
             if not is_current and (row.count <= cursor.position or height < min_height):
-                raise P2PLedgerError(f"node {node.node.name} is not up to date", code="stale")
+                raise P2PLedgerError(self.last_fault, code="stale")
             if height >= min_height:
                 break
             self.last_fault = f"node {node.node.name} has not reached height {min_height:,}"

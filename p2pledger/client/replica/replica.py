@@ -29,8 +29,9 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.deliveries import idempotency_conflict_error
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.replica.directory import SNAPSHOT_FILE as SNAPSHOT_FILE
 from p2pledger.client.replica.directory import ReplicaDirectory
-from p2pledger.client.replica.entries import ReplicaStopped
+from p2pledger.client.replica.entries import Diverged, MachineFailed, ReplicaStopped
 from p2pledger.client.replica.feed import Feed
 from p2pledger.client.replica.link import LedgerLink, Payment
 from p2pledger.client.replica.state import (
@@ -147,9 +148,11 @@ class ReplicaStatus:
     lag_s: float
     """The time since it was last known to have all entries of an up-to-date node. About 0 to 2 in an idle channel."""
     reason: str
-    """Its error if it has stopped, or the last fault of a node if it is lagging."""
+    """Its error if it has stopped, the last fault of a node if it is lagging, or a note that witnesses disagree."""
     witness_versions: dict[str, int]
     """The version in each witness's last digest since the start, by hexadecimal account id."""
+    disagreeing_witnesses: tuple[str, ...]
+    """The hexadecimal account ids of the witnesses whose newest comparable digest differs from this replica's."""
 
 
 @dataclass(slots=True)
@@ -182,6 +185,8 @@ class Replica(Generic[MachineT]):
         self._progress_event = anyio.Event()
         self._waiters: dict[bytes, list[_Waiter]] = {}
         """The waiting calls, by the header of their entry."""
+        self._calls: set[anyio.CancelScope] = set()
+        self._witnesses: Collection[bytes] = ()
         self._barrier_lock = anyio.Lock()
         self._barriers_begun = self._barrier_passed = 0
         self._saved_position = saved_position
@@ -214,14 +219,15 @@ class Replica(Generic[MachineT]):
         """Return the replica's state and lag. It never waits, and works in any thread and after a stop."""
         failure, position, lag_s = self._failure, self._position, time.monotonic() - self._current_at_s
         state: Literal["current", "lagging", "failed", "closed"] = "current"
-        reason = ""
+        disagreeing = tuple(each.hex() for each in self._state.disagreeing_authors() if each in self._witnesses)
+        reason = f"its state differs from that of {len(disagreeing)} of its witnesses" if disagreeing else ""
         if failure is not None:
             state, reason = "closed" if getattr(failure, "code", "") == "closed" else "failed", str(failure)
         elif lag_s > _LAGGING_AFTER_S:
             state, reason = "lagging", self._feed.last_fault
         versions = {author.hex(): version for author, version in self._state.witness_versions.items()}
         lag_entries = max(0, self._feed.known_count - position)
-        return ReplicaStatus(state, self._state.version, position, lag_entries, lag_s, reason, versions)
+        return ReplicaStatus(state, self._state.version, position, lag_entries, lag_s, reason, versions, disagreeing)
 
     async def submit(
         self, data: bytes, *, once: str = "", pay: Payment | None = None, timeout_s: float = _TIMEOUT_S
@@ -238,11 +244,14 @@ class Replica(Generic[MachineT]):
         _require_type("pay", pay, Payment | None, "a Payment(target, asset, amount)")
         key = sha256(once.encode(errors="surrogatepass")).digest()[:16]
         header = IDEMPOTENT_COMMAND_TAG + key if once else COMMAND_TAG + os.urandom(16)
-        with self._enforce_timeout(
-            timeout_s, "the entry was not applied", "It may still be: repeat the call with once"
-        ):
+        hint = "Repeat the call with the same once" if once else "Without once, a repeat could apply it twice"
+        with self._enforce_timeout(timeout_s, "the entry was not applied", f"It may still be applied. {hint}"):
             self._require_author()
-            transfers = [await self._bridge(partial(self._link.transfer_of, pay))] if pay else []
+            transfers = []
+            if pay:
+                with self._cancel_on_stop():
+                    transfers.append(await self._bridge(partial(self._link.transfer_of, pay)))
+                self._require_running()
             result = self._state.result_of(self._link.author, header) or await self._append(header, data, transfers)
         if result is None:
             raise InvalidInput(
@@ -306,7 +315,11 @@ class Replica(Generic[MachineT]):
     def export(self) -> bytes:
         """Return a snapshot of the replica, for ``start_from`` of another."""
         self._require_running()
-        return self._state.export()
+        try:
+            return self._state.export()
+        except MachineFailed as error:
+            self._stop(error)
+            raise
 
     def _require_running(self) -> None:
         if self._failure is not None:
@@ -330,6 +343,15 @@ class Replica(Generic[MachineT]):
         if scope.cancelled_caught:
             raise TimedOut(f"{what} within {timeout_s:g} s", why=self._feed.last_fault, hint=hint)
 
+    @contextmanager
+    def _cancel_on_stop(self) -> Iterator[None]:
+        with anyio.CancelScope() as scope:
+            self._calls.add(scope)
+            try:
+                yield
+            finally:
+                self._calls.remove(scope)
+
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
         await anyio.lowlevel.checkpoint_if_cancelled()
         while self._failure is None and not condition():
@@ -346,12 +368,13 @@ class Replica(Generic[MachineT]):
         waiters = self._waiters.setdefault(header, [])
         waiters.append(waiter := _Waiter())
         try:
-            outcome = await self._bridge(partial(self._link.append, header, data, transfers, float("inf")))
-            if outcome.reason is Reason.IDENTIFIER_USED:  # The entry that paid is in that block or an earlier one.
-                await self._wait_until(lambda: waiter.result is not None or self._height >= outcome.height)
-            elif waiter.result is None:
-                outcome.check()
-                await waiter.done.wait()
+            with self._cancel_on_stop():
+                outcome = await self._bridge(partial(self._link.append, header, data, transfers, float("inf")))
+                if outcome.reason is Reason.IDENTIFIER_USED:  # The entry that paid is in that block or an earlier one.
+                    await self._wait_until(lambda: waiter.result is not None or self._height >= outcome.height)
+                elif waiter.result is None:
+                    outcome.check()
+                    await waiter.done.wait()
         finally:
             waiters.remove(waiter)
             if not waiters:
@@ -364,17 +387,23 @@ class Replica(Generic[MachineT]):
         if self._failure is None:
             self._failure, self._failure_traceback = failure, failure.__traceback__
         self._progress_event.set()
-        for waiters in self._waiters.values():
-            for waiter in waiters:
-                waiter.done.set()
+        for call in self._calls:
+            call.cancel()
 
-    async def _follow_feed(self) -> None:
+    async def _follow_feed(self, directory: ReplicaDirectory | None) -> None:
         link = self._link
         while True:
             page, self._is_confirmed = await self._bridge(self._feed.read), True
-            witnesses = {link.owner, *page.writers} if link.witnesses is None else link.witnesses
+            self._require_running()
+            self._witnesses = {link.owner, *page.writers} if link.witnesses is None else link.witnesses
             for entry, cursor in page.entries:
-                result = self._state.advance(entry, cursor, witnesses)
+                try:
+                    result = self._state.advance(entry, cursor, self._witnesses)
+                except Diverged as error:
+                    if directory is not None:
+                        directory.mark_diverged(self._state.version)
+                        error.hint += f", and remove {directory.snapshot_path(self._state.version)} if it exists"
+                    raise
                 self._position = entry.position
                 for waiter in self._waiters.get(entry.header, ()) if entry.author == link.author else ():
                     waiter.result = waiter.result or result
@@ -422,6 +451,8 @@ class Replica(Generic[MachineT]):
             if not directory.has_lock or position <= self._saved_position:
                 return 0.0
             data, took_s = state.export(), time.perf_counter() - began_s
+            if not path.exists():
+                directory.marker_path(state.version).unlink(missing_ok=True)
             await anyio.to_thread.run_sync(partial(write_durably, path, data, mode=0o600))
         self._saved_position = position
         return took_s
@@ -451,7 +482,8 @@ class Replica(Generic[MachineT]):
         try:
             async with anyio.create_task_group() as tasks:
                 for work in (
-                    self._follow_feed,
+                    partial(self._follow_feed, directory),
+                    partial(self._wait_until, lambda: False),  # It raises the failure of an export.
                     self._publish_checkpoints,
                     partial(self._bridge, self._feed.monitor_lag),
                 ):
@@ -471,7 +503,7 @@ class Replica(Generic[MachineT]):
                 tasks.cancel_scope.cancel()
         finally:
             failure = failure or self._failure
-            self._stop(closed_error())
+            self._stop(closed_error() if self._state.is_consistent else MachineFailed("the machine was interrupted"))
             with anyio.CancelScope(shield=True):
                 with suppress(P2PLedgerError):  # The ledger may be closed.
                     await self._bridge(close_feed)

@@ -12,6 +12,7 @@ formats of release 0.4.0, whose replicas ignore the other versions' digests beca
 from __future__ import annotations
 
 import logging
+import threading
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import astuple, dataclass, field
@@ -118,6 +119,15 @@ class ReplicaState:
     def result_of(self, author: bytes, header: bytes) -> Result | None:
         return self._results.get(author, {}).get(header)
 
+    def disagreeing_authors(self) -> list[bytes]:
+        """Return the authors whose newest digest differs. It iterates over copies, so any thread may call it."""
+        differs = {
+            author: digest != own.digest
+            for own in self.checkpoints.copy()
+            for author, digest in own.published.copy().items()
+        }
+        return sorted(author for author in differs if differs[author])
+
     def advance(self, entry: Entry, cursor: Cursor, witnesses: Collection[bytes]) -> Result:
         """Apply the next entry, unless it is a repeat or the replicas' own. Raises MachineFailed or Diverged."""
         self.is_consistent, self.cursor = False, cursor
@@ -153,7 +163,9 @@ class ReplicaState:
             value = method(*arguments)
             if name != "restore" and not isinstance(value, bytes):
                 raise TypeError(f"it returned {type(value).__name__}, not bytes")
-        except Exception as error:
+        except (Exception, SystemExit) as error:
+            if isinstance(error, SystemExit) and threading.current_thread() is threading.main_thread():
+                raise  # It may come from a signal handler.
             self.is_consistent = False
             raise MachineFailed(
                 f"the state machine's {name} failed at position {self.cursor.position:,}",
@@ -183,8 +195,7 @@ class ReplicaState:
             raise Diverged(
                 f"this replica's state at position {position:,} differs from that of the others",
                 why=f"{votes} of {len(witnesses)} witnesses agree on a different state",
-                hint="If the state machine has changed, pass a new version. Otherwise make it deterministic, and "
-                "start the replica with an empty directory",
+                hint="If the state machine has changed, pass a new version. Otherwise make it deterministic",
             )
 
     def _replicated_state(self, *, with_values: bool = True) -> Value:

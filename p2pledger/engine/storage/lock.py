@@ -59,6 +59,11 @@ class DirectoryLock:
                 os.ftruncate(self._file, 0)
                 os.pwrite(self._file, f"{name} (process {os.getpid()})\n".encode(), 0)
 
+    def close_inherited(self) -> None:
+        """Close a forked child's copy. The parent keeps the lock, and its name stays in the file."""
+        self._is_named = False
+        self.release()
+
     def release(self) -> None:
         """Release the lock. Calling it again does nothing."""
         if self._file >= 0:

@@ -315,7 +315,8 @@ def parse_scalar(field: Field, plain: PlainValue, names: Names, asset: bytes = b
         case Blob():
             data = _parse_bytes(field, plain, None, lambda text: None)
             if not field.least <= len(data) <= field.most:
-                raise invalid_value_error(field, plain)
+                allowed = f"{field.least} to {field.most:,}" if field.least < field.most else field.most
+                raise InvalidInput(f"field {field.name} has {len(data):,} bytes, not {allowed} bytes", code="bad_field")
             return data
         case OperationCode() if isinstance(plain, str) and not plain.isdecimal():
             return operation_kind(plain).code

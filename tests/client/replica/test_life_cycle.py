@@ -1,5 +1,7 @@
 """Versions, migrations, status, and the state of a stopped replica."""
 
+import sys
+
 import pytest
 import trio
 
@@ -94,3 +96,65 @@ async def test_the_status_shows_a_backlog_until_it_is_applied(ledger, channel, m
         await replica.wait_for(1)
         assert (replica.status().state, replica.status().lag_entries) == ("current", 0)
     assert replica.status().state == "closed"
+
+
+async def test_a_failed_export_stops_the_replica(ledger, channel, tmp_path):
+    with pytest.raises(MachineFailed, match="snapshot failed"):  # noqa: PT012
+        async with replicate(ledger, journal := Journal(), **channel, directory=tmp_path) as replica:
+            journal.snapshot = lambda: 1 / 0
+            with pytest.raises(MachineFailed):
+                replica.export()
+            assert replica.status().state == "failed"
+            await trio.sleep_forever()
+
+
+async def test_an_exit_in_the_main_thread_still_ends_the_program(ledger, channel):
+    with pytest.raises(BaseExceptionGroup) as raised:  # noqa: PT012
+        async with replicate(ledger, journal := Journal(), **channel, by="broker-1") as replica:
+            journal.apply = sys.exit
+            await replica.submit(b"a")
+    assert raised.group_contains(SystemExit)
+    assert replica.status().state == "failed"
+
+
+async def test_a_diverged_snapshot_is_kept_but_not_migrated(ledger, channel, tmp_path, caplog):
+    options = {**channel, "witnesses": ["broker-1"], "checkpoint_every": 1}
+    snapshot, marker = tmp_path / "replica.v1.snapshot", tmp_path / "replica.v1.diverged"
+
+    async def run(version, **more):
+        async with replicate(ledger, Journal(), **options, version=version, directory=tmp_path, **more) as replica:
+            return replica.machine.lines
+
+    async with replicate(ledger, Journal(), **options, version=1, by="broker-1") as witness:
+        await witness.submit(b"a")
+        async with replicate(ledger, Journal(), **options, version=1, directory=tmp_path) as wrong:
+            (await wrong.wait_for(2)).lines[0] = b"wrong"
+        await witness.submit(b"b")
+        await witness.wait_for(4)
+    with pytest.raises(Diverged, match=f"remove {snapshot}"):
+        await run(1)
+    assert await run(2, migrations={1: bytes}) == [b"a", b"b"]
+    assert f"remove {marker}" in caplog.text
+    marker.unlink()
+    assert await run(3, migrations={1: bytes}) == [b"wrong", b"b"]
+    with pytest.raises(Diverged):
+        await run(1)
+    snapshot.unlink()
+    assert (await run(1), marker.exists()) == ([b"a", b"b"], False)
+
+
+async def test_the_status_names_a_disagreeing_witness_until_it_agrees(ledger, channel):
+    options = {**channel, "witnesses": ["broker-1", "broker-2"], "checkpoint_every": 1}
+    async with replicate(ledger, Journal(), **options, by="broker-1") as other:
+        other.machine.lines.append(b"wrong")
+        await other.submit(b"a")
+        async with replicate(ledger, Journal(), **options) as first:
+            await first.wait_for(2)
+            exported = first.export()
+        async with replicate(ledger, Journal(), **options, start_from=exported) as replica:
+            assert replica.status().disagreeing_witnesses == ((await account_id(ledger, "broker-1")).hex(),)
+            assert "1 of its witnesses" in replica.status().reason
+            other.machine.lines.remove(b"wrong")
+            await other.submit(b"b")
+            await replica.wait_for(4)
+            assert (replica.status().disagreeing_witnesses, replica.status().reason) == ((), "")
