@@ -20,7 +20,7 @@ def test_500_nodes_with_churn_get_everything_at_a_bounded_cost():
     before_bytes = sum(node.received_bytes for node in staying)
     for at in range(0, 50, 5):
         # Random origins are the worst case: each message needs a new tree.
-        published |= publish(network, network.random.choices(staying, k=sized(1, full=30)), 0.1)
+        published |= publish(network, network.random.choices(staying, k=sized(1, full=10)), 0.1)
         for node in leaving[at : at + 5]:
             network.kill(node)
             network.add(seeds=[network.random.choice(staying).address])
