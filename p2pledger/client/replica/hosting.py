@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
 from typing import Generic, TypeVar
 
 import anyio
@@ -83,20 +83,19 @@ async def host_in_asyncio(
 ) -> AsyncIterator[Replica[MachineT]]:
     """Run a replica on this loop. A failure cancels the block, unless the task that entered it has ended."""
     await bridge(anyio.lowlevel.checkpoint)  # Outside asyncio, it raises ``wrong_loop``.
-    host = ReplicaHost(opening)
-    block = asyncio.timeout(None)  # Unlike a cancel scope, it may be left by another task.
+    host, opener = ReplicaHost(opening), asyncio.current_task()
     _running = asyncio.create_task(host.run())  # noqa: RUF006 (``stop`` waits for it)
     try:
         replica = await host.wait_started()
-        async with block:
-            replica._on_failure = lambda: None if block.expired() else block.reschedule(0)
+        with ExitStack() as entered:
+            block = entered.enter_context(anyio.CancelScope())
+            replica._on_failure = lambda: block.cancel() if opener and not opener.done() else None
             try:
                 yield replica
             finally:
                 replica._on_failure = lambda: None
-    except TimeoutError:
-        if not block.expired():
-            raise
+                if asyncio.current_task() is not opener:  # Only its own task can leave a cancel scope.
+                    entered.pop_all()
     finally:
         await host.stop()
     host.raise_failure()

@@ -9,7 +9,7 @@ import anyio
 import pytest
 
 from p2pledger import InvalidInput, aio, allow_stale, sync
-from p2pledger.replication import MachineFailed, Payment, ReplicaStopped, TimedOut, replicate
+from p2pledger.replication import MachineFailed, Payment, ReplicaStopped, TimedOut
 from tests.client.replica.journal import Journal
 from tests.test_gossip_processes import until
 
@@ -71,8 +71,10 @@ def test_closing_ends_the_calls_of_other_threads(outage, pay):
 def test_a_task_goes_on_after_another_has_closed_its_replica(ledger, channel):
     async def serve():
         async with anyio.create_task_group():
-            await (stack := AsyncExitStack()).enter_async_context(replicate(aio.Ledger(ledger), Journal(), **channel))
+            opening = aio.replicate(aio.Ledger(ledger), Journal(), **channel)
+            replica = await (stack := AsyncExitStack()).enter_async_context(opening)
             await asyncio.shield(stack.aclose())
+        assert replica.status().state == "closed"
 
     asyncio.run(serve())
 
