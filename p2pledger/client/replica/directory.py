@@ -53,8 +53,12 @@ class ReplicaDirectory:
 
     def mark_diverged(self, version: int) -> None:
         """Bar a version's snapshot from migrations, which would drop the digests that expose it."""
-        self.marker_path(version).touch()
-        sync_directory(self.path)
+        try:
+            self.marker_path(version).touch()
+            sync_directory(self.path)
+        except OSError as error:  # It must not hide the divergence.
+            sentence = "%s could not be marked as diverged, and must not be migrated: %s"
+            logging.getLogger("p2pledger").error(sentence, self.snapshot_path(version), error)
 
     def load(self, state: ReplicaState, version: int) -> tuple[int, bytes]:
         """Return the position and the bytes of a version's snapshot. The position is 0 if there is no usable one."""

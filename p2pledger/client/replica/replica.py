@@ -403,6 +403,8 @@ class Replica(Generic[MachineT]):
                     if directory is not None:
                         directory.mark_diverged(self._state.version)
                         error.hint += f", and remove {directory.snapshot_path(self._state.version)} if it exists"
+                    if self._state.migrations:
+                        error.hint += ". If it diverges again, start without migrations"
                     raise
                 self._position = entry.position
                 for waiter in self._waiters.get(entry.header, ()) if entry.author == link.author else ():

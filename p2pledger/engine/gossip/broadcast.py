@@ -293,8 +293,10 @@ class Broadcast:
                 continue
             elif not has_asked:
                 self._suspected_losses[stream_id] = due_ms, True
+                start = stream.searched.stop if stream.start in stream.searched else stream.start
+                stream.searched = range(stream.start, stream.end)
                 for link in self._links.shuffle(self.peers)[:FAN_OUT]:
-                    self._fetcher.on_offer(link, stream, stream.start, stream.end)
+                    self._fetcher.on_offer(link, stream, start, stream.end)
             else:
                 count = stream.reported_losses = stream.missing_count
                 why = "they are too old, or other nodes have rejected them"

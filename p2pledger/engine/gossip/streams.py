@@ -65,6 +65,8 @@ class Stream:
     children: set[bytes] = field(default_factory=set)
     earlier: int = 0
     """Peers had seen the numbers below this one before this node started."""
+    searched: range = range(0)
+    """The numbers for which peers have been asked a last time."""
     reported_losses: int = 0
 
     @property

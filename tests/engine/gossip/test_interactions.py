@@ -156,6 +156,17 @@ def test_a_fetch_with_overlapping_or_empty_ranges_is_a_fault():
     assert origin.counters.peer_faults == 1
 
 
+def test_expired_messages_are_not_fetched_again_and_again():
+    network = Network()
+    origin, receiver = linked(network, 2, 1)
+    for _ in range(40):
+        origin.mesh.publish("t", bytes(20_000))
+        origin.mesh.sign_and_send(network.now_ms, 0)
+        network.run(1)
+    assert receiver.counters.expired == 40
+    assert receiver.received_bytes < 3.1 * 40 * 20_000
+
+
 def slow_validator(pause_s):
     return lambda _: time.sleep(pause_s) is None
 
