@@ -358,6 +358,7 @@ _NETWORK: Final = _group(
 _BENCH: Final = _group(
     "bench",
     "Benchmark, tune and simulate.",
+    Entry("size", "How fast, how big, which settings? Start here.", "measurement.bench_size:size"),
     Entry("compare", "Compare two results.", "measurement.compare:bench_compare"),
     Entry("load", "Load a running network, and measure the time to finality.", "measurement.bench_load:load"),
     Entry("merge", "Join the results of several load generators.", "measurement.bench_load:merge"),

@@ -723,12 +723,13 @@ def bench_rerun(
     \b
     Example: p2pledger bench rerun p2pledger-bench/finality-1 --out again
     """
+    from p2pledger.cli.measurement.bench_size import show_answer
     from p2pledger.lab.bench.rerun import run_again
     from p2pledger.lab.bench.results import Results
 
     before = Results.open(folder)
     results = measure_into(folder_of(before.kind, out), partial(run_again, before))
-    show(results, as_json)
+    (show_answer if results.kind == "size" else show)(results, as_json)
 
 
 @app.command("surge")

@@ -234,14 +234,14 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def why_not_sustained(run: Mapping[str, Any]) -> list[str]:
-    """Return the reasons for which a run with an index could not go on at its rate; none if it could."""
+    """Return the reasons for which a run could not go on at its rate; none if it could."""
     plan, why = run["plan"], []
     if run["rejected"] != run.get("expected", {}) or run["timed_out"] or run["unfinished"] or histogram_of(run).over:
         why.append("transactions were rejected or late")
     backlog = [(at_s, due - final) for at_s, due, final in run["series"] if plan["warmup_s"] <= at_s < plan["seconds"]]
     if len(backlog) > 1 and least_squares(backlog).slope > _MAX_BACKLOG_GROWTH * run["offered_per_s"]:
         why.append("the backlog grows")
-    if final_lag_s(run["index_lags"], plan["seconds"]) > _MAX_INDEX_LAG_S:
+    if run["index_lags"] and final_lag_s(run["index_lags"], plan["seconds"]) > _MAX_INDEX_LAG_S:
         why.append("the index falls behind")
     return why
 

@@ -74,11 +74,12 @@ def plot(
     log_x: bool = False,
     log_y: bool = False,
     limit: tuple[str, float] | None = None,
+    marker: tuple[str, float] | None = None,
 ) -> str:
     """Return one figure, or a sentence if there is nothing to draw. A logarithmic axis omits values that are not
     positive.
 
-    ``limit`` is the name and the height of a dashed horizontal line.
+    ``limit`` is the name and the height of a dashed horizontal line, and ``marker`` is a vertical one.
     """
     kept = [_visible(line, log_x, log_y) for line in lines]
     kept = [line for line in kept if line.points]
@@ -89,7 +90,7 @@ def plot(
     ys = [y for line in kept for _, y in line.points] + [y for line in kept for y in (*line.low, *line.high)]
     letters = min(max(_LETTERS[0], *(len(line.name) for line in kept)), _LETTERS[1])
     height = max(_HEIGHT, _TOP + _BOTTOM + _TEXT_LINE * len(kept))
-    horizontal = _axis(xs, log_x, _LEFT, _WIDTH - _NAME_GAP - letters * _LETTER)
+    horizontal = _axis([*xs, marker[1]] if marker else xs, log_x, _LEFT, _WIDTH - _NAME_GAP - letters * _LETTER)
     vertical = _axis([*ys, limit[1]] if limit else ys, log_y, height - _BOTTOM, _TOP)
     parts = [
         f'<svg viewBox="0 0 {_WIDTH} {height}" role="img" aria-label="{escape(title)}">',
@@ -97,6 +98,7 @@ def plot(
         *(part for number, line in enumerate(kept) for part in _draw(number, line, horizontal, vertical)),
         *_names(kept, horizontal, vertical),
         *(_limit(*limit, horizontal, vertical) if limit else ()),
+        *(_marker(*marker, horizontal, vertical) if marker else ()),
         "</svg>",
     ]
     return f"<figure>{caption}{''.join(parts)}</figure>"
@@ -170,6 +172,12 @@ def _limit(name: str, value: float, horizontal: _Axis, vertical: _Axis) -> Itera
     y = vertical.at(value)
     yield f'<line class="limit" x1="{_LEFT}" y1="{y:.1f}" x2="{horizontal.end}" y2="{y:.1f}"/>'
     yield f'<text x="{_LEFT + 6}" y="{y - 5:.1f}">{escape(name)}</text>'
+
+
+def _marker(name: str, value: float, horizontal: _Axis, vertical: _Axis) -> Iterable[str]:
+    x = horizontal.at(value)
+    yield f'<line class="limit" x1="{x:.1f}" y1="{_TOP}" x2="{x:.1f}" y2="{vertical.start}"/>'
+    yield f'<text x="{x:.1f}" y="{_TOP - 4}" text-anchor="middle">{escape(name)}</text>'
 
 
 def _draw(number: int, line: Line, horizontal: _Axis, vertical: _Axis) -> Iterable[str]:

@@ -19,6 +19,7 @@ from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.plots import Line, bars, plot
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import lag_allowed_ms
+from p2pledger.lab.bench.size.page import size_sections
 from p2pledger.lab.bench.stages import STAGES, stage_rows
 from p2pledger.lab.bench.tables import histogram_of, merge_histograms
 from p2pledger.lab.bench.tally import interval_s
@@ -49,6 +50,7 @@ small { white-space: nowrap; opacity: .75; }
 td table td, td table th { border: none; padding: 0 .8rem 0 0; }
 .facts td table td { overflow-wrap: break-word; }
 pre { margin: 0; white-space: pre-wrap; }
+dt { font-weight: 600; margin-top: .6rem; } dd { margin: 0; } dd pre { padding: .5rem; background: var(--faint); }
 .wide { overflow-x: auto; }
 @media print { body { margin: 0; max-width: none; font-size: 11px; } table { font-size: 9px; }
   th, td { padding: .15rem .25rem; } figure, tr { break-inside: avoid; } }
@@ -97,12 +99,13 @@ def page(results: Results) -> str:
         title, clock = "p2pledger bench load", "Times are wall-clock times at the generators."
     if results.kind == "year":
         clock = "Blocks, views, reports and the comparison are measured in processor time."
+    opening = size_sections(results) if results.kind == "size" else f"<p>{escape(results.note)}. {clock}</p>{summary}"
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width">'
         f"<title>{title}</title><style>{_STYLE}</style></head><body>"
-        f"<h1>{title}</h1>{partial}<p>{escape(results.note)}. {clock}</p>"
-        f"{summary}<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}{comparison}"
+        f"<h1>{title}</h1>{partial}{opening}"
+        f"<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}{comparison}"
         f"<h2>Machine</h2>{_facts(asdict(results.machine))}"
         f"<h2>Arguments</h2>{_facts(results.arguments)}</body></html>\n"
     )

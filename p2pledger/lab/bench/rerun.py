@@ -9,6 +9,8 @@ from pathlib import Path
 from p2pledger.lab.bench import capacity, finality, gossip, storage, tune
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.size.question import Question
+from p2pledger.lab.bench.size.run import size_network
 from p2pledger.lab.bench.year.plan import Plan
 from p2pledger.lab.bench.year.run import measure_year
 from p2pledger.primitives.errors import InvalidInput
@@ -35,6 +37,8 @@ def run_again(before: Results, folder: Path, progress: Progress) -> Results:
                 measure = partial(capacity.measure_capacity, capacity.Settings.of(before.arguments))
             case "storage":
                 measure = partial(storage.measure_storage, storage.Settings.of(before.arguments))
+            case "size":
+                measure = partial(size_network, Question(**before.arguments))
             case "tune":
                 measure = partial(tune.tune, tune.Settings(**before.arguments))
             case "year":

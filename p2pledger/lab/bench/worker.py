@@ -66,6 +66,7 @@ def _run(task: dict[str, Any]) -> None:
     import trio
 
     from p2pledger.lab.bench.gossip_run import SpreadPlan, run_spread
+    from p2pledger.lab.bench.outage import run_with_outage
     from p2pledger.lab.bench.settlement_run import Plan, run_plan
     from p2pledger.lab.bench.storage import StoragePlan, run_storage
 
@@ -76,6 +77,8 @@ def _run(task: dict[str, Any]) -> None:
     run = partial(trio.run, restrict_keyboard_interrupt_to_checkpoints=True)
     if task["kind"] == "settling":
         _tell("run", run(run_plan, Plan(**task["plan"]), _Told()).values())
+    elif task["kind"] == "outage":
+        _tell("run", run(run_with_outage, Plan(**task["plan"]), _Told()).values())
     elif task["kind"] == "spreading":
         _tell("run", run(run_spread, SpreadPlan(**task["plan"]), _Told()).values())
     elif task["kind"] == "storage":

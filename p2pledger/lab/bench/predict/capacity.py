@@ -18,6 +18,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 from statistics import fmean
 from typing import Final
@@ -138,6 +139,23 @@ def probe_setup(setup: Setup) -> Setup:
     return replace(setup, validators=PROBE_VALIDATORS, topology=setup.topology.without_bandwidth(), parameters=pacing)
 
 
+def _batches_at(setup: Setup, base: Sample, units: UnitCosts, rate: float) -> float:
+    full_per_s = rate * base.trade_bytes / setup.network_parameters().max_batch_bytes
+    return max(min(rate, setup.validators * units.batches_per_s), full_per_s)
+
+
+def _load_at(setup: Setup, base: Sample, units: UnitCosts, rate: float) -> float:
+    return (rate * units.trade_us + _batches_at(setup, base, units, rate) * units.batch_us) / 1e6
+
+
+def stretch_at(setup: Setup, base: Sample, units: UnitCosts, rate: float) -> float:
+    """Return the factor by which views and latencies at a rate are longer than in ``base``."""
+    blocks_us = base.blocks * _time_per_block_us(base, units.batch_us, units.trade_us) + base.usage.commits_us
+    # Beyond its own bound the processor would distort the bounds of the others.
+    spare = 1 - min(_load_at(setup, base, units, rate), MAX_UTILISATION)
+    return max(1.0, blocks_us / 1e6 / base.elapsed_s / spare) + units.growth_s * max(0.0, rate - base.rate)
+
+
 def capacity_of(setup: Setup, base: Sample, units: UnitCosts, objective_ms: float) -> Capacity:
     """Return the highest rate with a p99 within the objective. ``base`` is the simulation at full size."""
     count, parameters, topology = setup.validators, setup.network_parameters(), setup.links()
@@ -145,21 +163,9 @@ def capacity_of(setup: Setup, base: Sample, units: UnitCosts, objective_ms: floa
     if p99_ms > objective_ms:
         return Capacity(0, _OBJECTIVE, {})
     blocks_per_s = max(1, base.blocks) / base.elapsed_s
-    blocks_us = base.blocks * _time_per_block_us(base, units.batch_us, units.trade_us) + base.usage.commits_us
-    block_share = blocks_us / 1e6 / base.elapsed_s
     uplink = min(topology.uplink_rate(name) or inf for name in names)
     link = min((topology.link_shape(a, b).bytes_per_s or inf for a in names for b in names if a != b), default=inf)
-
-    def batches_per_s(rate: float) -> float:
-        return max(min(rate, count * units.batches_per_s), rate * base.trade_bytes / parameters.max_batch_bytes)
-
-    def load(rate: float) -> float:
-        return (rate * units.trade_us + batches_per_s(rate) * units.batch_us) / 1e6
-
-    def stretch(rate: float) -> float:
-        # Beyond its own bound the processor would distort the bounds of the others.
-        spare = 1 - min(load(rate), MAX_UTILISATION)
-        return max(1.0, block_share / spare) + units.growth_s * max(0.0, rate - base.rate)
+    batches_per_s, load, stretch = (partial(each, setup, base, units) for each in (_batches_at, _load_at, stretch_at))
 
     def sent_per_s(rate: float) -> float:
         added = (rate - base.rate) / count * units.link_bytes * (count - 1)

@@ -1,0 +1,155 @@
+"""p2pledger bench size: how fast, how big, which settings (docs/operating/sizing.md)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from p2pledger.cli.measurement.bench_options import (
+    FromOption,
+    NetworkOption,
+    OutOption,
+    SeedOption,
+    WorkloadOption,
+    folder_of,
+    measure_into,
+    read_network,
+    read_plan,
+    tell,
+)
+from p2pledger.cli.options import JsonOption
+from p2pledger.cli.output import ExitCode, command
+from p2pledger.cli.shared.fitting import terminal_width, wrap
+from p2pledger.cli.shared.overrides import SetOption, read_overrides
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger.lab.bench.results import Results
+    from p2pledger.lab.bench.size.question import Question
+
+_VALIDATORS_PER_CORE: Final = 4
+"""With more, a measurement shows mostly how the validators wait for each other's cores."""
+
+
+@command
+def size(
+    validators: Annotated[
+        int | None,
+        typer.Option("--validators", "-n", min=1, max=200, help="Validators; by default 4, or those of --from."),
+    ] = None,
+    regions: Annotated[
+        str | None, typer.Option("--regions", metavar="A,B,...", help="Spread the validators over built-in regions.")
+    ] = None,
+    network: NetworkOption = None,
+    start: FromOption = None,
+    workload: WorkloadOption = "dvp",
+    rate: Annotated[int, typer.Option("--rate", min=1, max=1_000_000, help="The expected trades per second.")] = 200,
+    objective: Annotated[
+        int, typer.Option("--objective", metavar="MS", min=1, max=60_000, help="The latency goal for 99 % of them.")
+    ] = 1_000,
+    hold: Annotated[
+        int, typer.Option("--hold", metavar="SECONDS", min=10, max=3_600, help="How long the sustained rate must hold.")
+    ] = 60,
+    predict: Annotated[
+        bool | None,
+        typer.Option(
+            "--predict/--measure",
+            help="Predict a machine per validator, or run all here. Default: run up to four per core.",
+        ),
+    ] = None,
+    set_options: SetOption = None,
+    seed: SeedOption = 1,
+    out: OutOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Find a network's latency, sustained rate, block size, bottleneck and settings, in about five minutes.
+
+    It runs temporary local clusters, and writes a page with the conclusion and plots. With --from it also reads a
+    running network's round trips, but sends it no load. --set fixes a parameter. Exit code 1 unless the goal is met.
+    See 'p2pledger docs sizing'.
+
+    \b
+    Examples: p2pledger bench size
+              p2pledger bench size -n 30 --regions frankfurt,virginia,tokyo
+              p2pledger bench size --from p2pledger-cluster --rate 1000
+    """
+    from p2pledger.client.access.consortium import MAX_VALIDATORS
+    from p2pledger.engine.server.resources import processor_count
+    from p2pledger.lab.bench.size.run import size_network
+
+    question = _read_network(start, network, regions, validators)
+    if predict is None:
+        predict = question.validators > min(MAX_VALIDATORS, _VALIDATORS_PER_CORE * processor_count())
+    question = replace(question, rate=rate, objective_ms=objective, workload=workload, hold_s=hold)
+    question = replace(question, is_predicted=predict, fixed=read_overrides(set_options), seed=seed)
+    show_answer(measure_into(folder_of("size", out), partial(size_network, question)), as_json)
+
+
+def show_answer(results: Results, as_json: bool) -> None:
+    """Print a finished sizing, and exit with code 1 unless its goal is met."""
+    from p2pledger.lab.bench.report import write_report
+    from p2pledger.lab.bench.size.page import COMMANDS
+
+    summary = results.summary
+    if as_json:
+        tell(results, as_json)
+    else:
+        findings = (f"{topic}. {text}" for topic, text in summary["findings"].items())
+        print(wrap("\n\n".join((summary["verdict"], f"{results.note}.", *findings))))
+        for name in filter(summary.get, COMMANDS):
+            line = f"  {summary[name]}"
+            print(f"\n{wrap(COMMANDS[name])}")
+            print(line if len(line) <= terminal_width() else "  " + summary[name].replace(" --", " \\\n    --"))
+        print(wrap(f"\nThe page with the plots is {write_report(results)}"))
+    if summary["objective"] != "met":
+        raise SystemExit(ExitCode.FAILED)
+
+
+def _read_network(start: Path | None, network: Path | None, regions: str | None, validators: int | None) -> Question:
+    """Return a question about the network that the options describe."""
+    from p2pledger.client.access.consortium import MAX_VALIDATORS, validator_names
+    from p2pledger.client.access.directory import is_institution
+    from p2pledger.client.access.institution import Institution
+    from p2pledger.engine.network.topology import Topology
+    from p2pledger.lab.bench.predict.placement import in_regions
+    from p2pledger.lab.bench.size import links
+    from p2pledger.lab.bench.size.question import Question
+
+    if network is not None and regions is not None:
+        raise InvalidInput("--regions and --network exclude each other", code="usage")
+    question = Question(validators=validators or 4)
+    topology, words = Topology(), question.links
+    if regions is not None:
+        topology = in_regions([name.strip() for name in regions.split(",")])
+    elif network is not None:
+        topology, words = Topology.parse(read_network(network)), f"on the links of {network}"
+    if start is None:
+        topology.check_names(validator_names(min(question.validators, MAX_VALIDATORS)))
+        topology = links.with_all_nodes(topology, min(question.validators, 4))
+    else:
+        plan = read_plan(start, network, None, can_vote=True)
+        names, count = links.in_local_order(plan.names), validators or plan.validators
+        trips_us = links.read_round_trips(start, names) if start.is_dir() and not links.has_latency(topology) else {}
+        if plan.links and (topology.nodes or not topology.regions):
+            topology = links.with_all_nodes(Topology.parse(plan.links), len(names))
+            words = f"on the links of {network or start}"
+        if trips_us:
+            topology = links.with_round_trips(topology, names, trips_us)
+            words = f"at the network's own round trips (up to {max(trips_us.values()) / 1000:,.0f} ms"
+            estimated = len(topology.overrides) - len(trips_us)
+            words += f"; {estimated} of {len(topology.overrides)} are estimated)" if estimated else ")"
+        proposer = Institution.load(start).card.name if is_institution(start) else names[0]
+        question = Question(
+            validators=count,
+            start=plan.parameters,
+            origin=plan.origin,
+            names=names if count == len(names) else (),
+            proposal_options=("--by", proposer, *(("--directory", str(start)) if start.is_dir() else ())),
+        )
+    if regions is not None:
+        words = f"in {', '.join(region.name for region in topology.regions[: question.validators])}"
+    return replace(question, network="" if topology == Topology() else topology.to_manifest(), links=words)

@@ -1,0 +1,116 @@
+"""Puts an answer into sentences and commands. A step that was not taken has no sentence."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict
+from typing import Any, Final
+
+from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate
+from p2pledger.lab.bench.size.question import MIN_FAULT_TOLERANT, Question
+from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
+
+_REMEDIES: Final = {
+    "processors": " They share this machine; --predict gives each its own.",
+    "generator": " It shares this machine; --predict needs none.",
+    "bandwidth": " Only wider links raise the rate.",
+}
+
+
+def summary_of(question: Question, answer: Answer, *, is_complete: bool) -> dict[str, Any]:
+    """Return the summary that docs/operating/sizing.md describes. Only a complete answer recommends settings."""
+    basis = "predicted" if question.is_predicted else "measured"
+    objective, verdict = _judge_goal(question, answer) if is_complete else ("unknown", "The sizing did not finish.")
+    findings = dict(_findings(question, answer, basis))
+    figures = {name: value for name, value in asdict(answer).items() if name not in ("point", "rows")}
+    summary = {"verdict": verdict, "findings": findings, "objective": objective, "basis": basis, **figures}
+    if not is_complete:
+        return summary
+    findings["Settings"] = _settings_text(question, answer)
+    values = question.parameters(answer.point)
+    changed = [name for name, value in values.items() if value != question.start.get(name)]
+    votable = [name for name in changed if name in VOTE_ONLY_PARAMETERS or question.is_votable(answer.point, name)]
+    if question.origin and (others := [name for name in changed if name not in votable]):
+        findings["Settings"] += f" Only a genesis can set {', '.join(others)}."
+    if others := [name for name in values if name in VOTE_ONLY_PARAMETERS]:
+        ignored = ", which the prediction ignores" * question.is_predicted
+        findings["Settings"] += f" Only a vote can set {', '.join(others)}{ignored}."
+
+    def options(names: Iterable[str]) -> str:
+        return " ".join(f"--set {name}={values[name]}" for name in names)
+
+    proposal = f"p2pledger network proposal make {options(votable)} {shlex.join(question.proposal_options)}"
+    return summary | {
+        "recommended": answer.point._asdict() | question.fixed,
+        "genesis_options": options(name for name in values if name not in VOTE_ONLY_PARAMETERS),
+        "proposal": proposal if votable and question.origin else None,
+    }
+
+
+def _judge_goal(question: Question, answer: Answer) -> tuple[str, str]:
+    goal = f"The goal, 99% of {question.rate:,} trades a second final within {question.objective_ms:,} ms, is"
+    goal += " predicted to be" * question.is_predicted
+    if answer.latency is None or answer.latency.offered_per_s != question.rate or answer.latency.why:
+        return "missed", f"{goal} missed: the network does not carry this rate."
+    if not _is_in_time(question, answer.latency):
+        return "missed", f"{goal} missed: trades take longer."
+    if answer.sustained is None or answer.sustained.offered_per_s < question.rate:
+        return "borderline", f"{goal} met for seconds, but this rate is above the sustained one."
+    if answer.outage is None or not _is_in_time(question, answer.outage):
+        return "met", f"{goal} met, but only while all validators run."
+    return "met", f"{goal} met, even with one validator lost."
+
+
+def _is_in_time(question: Question, row: Row) -> bool:
+    return not row.why and row.p99_ms is not None and row.p99_ms <= question.objective_ms
+
+
+def _findings(question: Question, answer: Answer, basis: str) -> Iterator[tuple[str, str]]:
+    if row := answer.latency:
+        yield "Latency", f"At {row.offered_per_s:,} trades a second, {_latency_text(row)} ({basis})."
+    if row := answer.sustained:
+        if question.is_predicted:
+            how = f"(predicted: {SUSTAINED_SHARE:.0%} of the model's peak of {answer.peak_per_s:,})"
+        else:
+            how = f"(measured for {question.hold_s:,} s; the peak of a few seconds is {answer.peak_per_s:,})"
+        late = "" if _is_in_time(question, row) else ", which misses the goal"
+        lower = (each for each in answer.rows if each.phase == "load" and each.offered_per_s < row.offered_per_s)
+        if late and (rates := [each.offered_per_s for each in lower if _is_in_time(question, each)]):
+            late += f"; {'the model meets' if question.is_predicted else 'a short run met'} it at {max(rates):,}"
+        yield "Sustained rate", f"{row.offered_per_s:,} trades a second {how}. There, {_latency_text(row)}{late}."
+    elif tried := [row for row in answer.rows if row.phase == "hold"]:
+        yield "Sustained rate", f"None was found. At {tried[-1].offered_per_s:,} a second, {tried[-1].why} ({basis})."
+    if size := answer.useful_block_bytes:
+        block = f"{size >> 20} MiB" if size >> 20 else f"{size >> 10} KiB"
+        block += f", about {round_rate(size / answer.trade_bytes):,} trades ({basis})"
+        yield "Largest useful block", f"{block}. At the sustained rate, a higher limit only adds room for bursts."
+    elif question.is_elastic:
+        yield "Largest useful block", "Under elastic capacity, the validators choose the block size."
+    elif any(row.phase == "block size" for row in answer.rows):
+        yield "Largest useful block", "None was found: no run with another block size kept up (measured)."
+    if name := answer.bottleneck:
+        remedy = "" if question.is_predicted and name == "processors" else _REMEDIES.get(name, "")
+        title = name if "_" in name else name.capitalize()
+        yield "Bottleneck", f"{title}: under the highest load, {answer.evidence} ({basis}).{remedy}"
+    if row := answer.outage:
+        without = f"Without {answer.lost_validator}, at {row.offered_per_s:,} trades a second"
+        yield "One validator lost", f"{without}, {_latency_text(row)} ({basis})."
+    elif question.validators < MIN_FAULT_TOLERANT:
+        yield "One validator lost", "The network halts (by the quorum rule). It takes four validators to lose one."
+
+
+def _settings_text(question: Question, answer: Answer) -> str:
+    values = ", ".join(f"{name}={value}" for name, value in answer.point._asdict().items())
+    start = "the given parameters" if question.fixed else "the network's own" if question.origin else "the defaults"
+    text = f"Keep {start}: {values}." if answer.point == question.first_point else f"Use {values}."
+    text += " The figures above are for these settings."
+    if answer.point.block_bytes > question.first_point.block_bytes:
+        text += f" Blocks of {question.first_point.block_bytes:,} bytes fill up under load."
+    if row := answer.before:
+        text += f" With {start}, at {row.offered_per_s:,} trades a second, {_latency_text(row)} (measured)."
+    return text + " A prediction does not try other intervals and delays." * question.is_predicted
+
+
+def _latency_text(row: Row) -> str:
+    return row.why or f"half are final within {row.p50_ms:,.0f} ms and 99% within {row.p99_ms:,.0f} ms"

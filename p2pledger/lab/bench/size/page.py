@@ -1,0 +1,95 @@
+"""The conclusion and the plots with which the page of a sizing begins. ``report.py`` adds the runs and the machine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from html import escape
+from typing import Any, Final
+
+from p2pledger.lab.bench.plots import Line, bars, plot
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.stages import STAGES
+
+COMMANDS: Final = {
+    "genesis_options": "For a new network, add to 'network genesis draft' or 'cluster up':",
+    "proposal": "For the running network:",
+}
+_PERCENTILES: Final = {"p50": "median", "p99": "99th percentile"}
+
+
+def size_sections(results: Results) -> str:
+    summary = results.summary
+    findings = "".join(
+        f"<dt>{escape(topic)}</dt><dd>{escape(text)}</dd>" for topic, text in summary["findings"].items()
+    )
+    findings += "".join(
+        f"<dd>{escape(title)}<pre>{escape(summary[name])}</pre></dd>"
+        for name, title in COMMANDS.items()
+        if summary.get(name)
+    )
+    conclusion = f"<h2>{escape(summary['verdict'])}</h2><p>{escape(results.note)}.</p><dl>{findings}</dl>"
+    return conclusion + load_plot(results) + _block_plot(results) + _stages_plot(results)
+
+
+def load_plot(results: Results) -> str:
+    """Plot the runs with the chosen interval and delay. At each rate, the last run counts."""
+    summary, goal_ms = results.summary, results.arguments["objective_ms"]
+    rows = [row for row in results.rows if row["phase"] in ("load", "latency")]
+    rows = [row for row in rows if all(row[name] == rows[-1][name] for name in ("block_interval_ms", "batch_delay_ms"))]
+    held = summary["sustained"] and summary["sustained"]["offered_per_s"]
+    lines = _lines(rows, "offered_per_s")
+    if held and summary["basis"] == "measured":  # A long run is slower, and does not belong on the same curve.
+        lines += _lines([summary["sustained"]], "offered_per_s")
+        lengths = ["short runs"] * 2 + [f"{results.arguments['hold_s']} s"] * 2
+        lines = [Line(f"{line.name}, {length}", line.points) for line, length in zip(lines, lengths, strict=True)]
+    return plot(
+        f"Latency against load, on {results.arguments['validators']} validators ({summary['basis']})",
+        "trades offered per second",
+        "milliseconds until final",
+        lines,
+        log_x=True,
+        log_y=True,
+        limit=(f"goal: {goal_ms:,} ms", goal_ms),
+        marker=(f"sustained: {held:,}", held) if held else None,
+    )
+
+
+def _block_plot(results: Results) -> str:
+    rows = [row for row in results.rows if row["phase"] == "block size"]
+    if not rows:
+        return ""
+    load, x_name = f"at {rows[0]['offered_per_s']:,} trades a second", "block size limit in KiB"
+    if results.arguments["is_predicted"]:
+        load, x_name = "as the load rises", "mean block size in KiB"
+    useful = (results.summary["useful_block_bytes"] or 0) // 1024
+    return plot(
+        f"Latency against block size, {load} ({results.summary['basis']})",
+        x_name,
+        "milliseconds until final",
+        _lines(rows, "block_bytes", 1024),
+        log_x=True,
+        marker=(f"largest useful: {useful:,}", useful) if useful else None,
+    )
+
+
+def _stages_plot(results: Results) -> str:
+    if not (stages := results.summary["stages"]):
+        return ""
+    rate = [row for row in results.rows if row["phase"] in ("latency", "stages")][-1]["offered_per_s"]
+    stand_in = f" on {min(4, results.arguments['validators'])} local validators" * results.arguments["is_predicted"]
+    lengths = [(_PERCENTILES[group], [means[f"{name}_ms"] for name in STAGES]) for group, means in stages.items()]
+    return bars(
+        f"The stages of a trade, at {rate:,} a second (measured{stand_in})", "milliseconds", STAGES, lengths
+    ) + (
+        "<p>A client <i>sends</i> the trade, and its node puts it into a <i>batch</i>. A leader <i>proposes</i> a "
+        "block, and a quorum <i>votes</i>. The node <i>executes</i> the block, <i>finalises</i> it after a second "
+        "round of votes, and <i>notifies</i> the client.</p>"
+    )
+
+
+def _lines(rows: Iterable[Mapping[str, Any]], x_name: str, unit: int = 1) -> list[Line]:
+    by_x = sorted({row[x_name] / unit: row for row in rows}.items())
+    return [
+        Line(title, tuple((x, row[f"{name}_ms"]) for x, row in by_x if row[f"{name}_ms"] is not None))
+        for name, title in _PERCENTILES.items()
+    ]

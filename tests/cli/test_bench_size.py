@@ -1,0 +1,215 @@
+"""``p2pledger bench size``: its answers for a fake cluster with known limits, and its real parts."""
+
+from dataclasses import asdict, dataclass, field
+from math import inf
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from p2pledger.client.access.consortium import Consortium
+from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.outage import most_central
+from p2pledger.lab.bench.predict.trial import Silent
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.runner import fresh_run
+from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.lab.bench.size.links import in_local_order, with_round_trips
+from p2pledger.lab.sim.timed import Costs
+from tests.lab.bench.sample_results import MACHINE
+from tests.lab.bench.surfaces import Surface
+
+
+@dataclass
+class Network:
+    """It makes 20 blocks a second, and carries ``peak`` trades a second for seconds and ``lasting`` for longer."""
+
+    peak: int = 10_000
+    lasting: int = 7_000
+    floor_ms: int = 200
+    change: object = lambda plan: {}
+    plans: list = field(default_factory=list)
+
+    def run(self, kind, values, progress):
+        self.plans.append(plan := Plan(**values))
+        rate, parameters = int(plan.arrivals.partition(":")[2]), plan.parameters
+        uplink = Topology.parse(plan.network).uplink_bytes_per_s or inf
+        carried = min(
+            rate, self.peak if plan.seconds < 30 else self.lasting, uplink / 400, parameters["block_bytes"] * 20 / 460
+        )
+        latency_ms = (self.floor_ms + parameters["block_interval_ms"]) * (2 if kind == "outage" else 1)
+        series = [(at, rate * at, carried * at) for at in range(int(plan.seconds) + 1)]
+        return Surface(
+            lambda _: latency_ms + 4_000 * (1 - carried / rate),
+            block_bytes=carried * 460 // 20,
+            cores=2 * carried / self.peak,
+            bytes_per_s=400 * carried,
+            change=lambda *_: {"committed_per_s": carried, "series": series, **self.change(plan)},
+        ).measure("", plan, inf) | ({} if plan.trace else {"nodes": [], "blocks": 20 * plan.seconds})
+
+
+@pytest.fixture
+def network(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("p2pledger.lab.bench.machine.busy_cores", lambda: 0.0)
+    monkeypatch.setattr("p2pledger.lab.bench.size.run.describe_machine", lambda _: MACHINE)
+    monkeypatch.setattr("p2pledger.lab.bench.size.run.fresh_run", (fake := Network()).run)
+    return fake
+
+
+@pytest.fixture
+def size(p2pledger, network):
+    return lambda options="": p2pledger("bench", "size", *options.split())
+
+
+def test_it_answers_in_80_columns_on_a_page_and_in_json(size, p2pledger, monkeypatch):
+    for module in "shared.fitting", "measurement.bench_size":
+        monkeypatch.setattr(f"p2pledger.cli.{module}.terminal_width", lambda: 80)
+    done = size("--out out --set epoch_blocks=500")
+    assert (done.code, done.data.count("(measured")) == (0, 5)
+    assert max(map(len, done.data.splitlines())) <= 80
+    page = Path("out/report.html").read_text(encoding="utf-8")
+    assert page.index("is met, even with") < page.index("--set block_interval_ms=20") < page.index("<svg")
+    assert page.count("<svg") == 3
+    assert "sustained: 6,000" in ElementTree.parse("out/latency.svg").getroot().itertext()
+    found = p2pledger("bench", "rerun", "out", "--json").values
+    assert (found["peak_per_s"], found["bottleneck"], found["useful_block_bytes"]) == (10_000, "processors", 2**18)
+    assert [round(found[name]["p50_ms"]) for name in ("latency", "outage")] == [220, 440]
+
+
+@pytest.mark.parametrize(("lasting", "stated"), [(3_000, 2_600), (100, None)])
+def test_a_rate_that_does_not_last_is_not_stated(size, network, lasting, stated):
+    network.lasting = lasting
+    held = size("--json").values["sustained"]
+    assert (held and held["offered_per_s"]) == stated
+
+
+@pytest.mark.parametrize(
+    ("options", "objective", "words"),
+    [
+        ("--objective 100", "missed", "take longer"),
+        ("--objective 210", "met", "only while all"),
+        ("-n 3", "met", "only while all"),
+        ("--rate 8123", "borderline", "above the sustained"),
+        ("--rate 1000000", "missed", "does not carry"),
+    ],
+)
+def test_the_goal_is_judged(size, options, objective, words):
+    done = size(f"--json {options}")
+    assert (done.code, done.values["objective"]) == (objective != "met", objective)
+    assert words in done.values["verdict"]
+
+
+@pytest.mark.parametrize("mbit", [5, 0.2])
+def test_narrow_links_are_the_bottleneck(size, mbit):
+    Path("links.toml").write_text(f"[network]\nbandwidth_mbit = {mbit}\n")
+    found = size("--network links.toml --json").values
+    assert found["bottleneck"] == "bandwidth"
+    assert 0.6 < found["sustained"]["offered_per_s"] * 400 / (mbit * 125_000) <= 0.8
+
+
+def test_all_runs_avoid_a_lucky_order_of_leaders(size, network):
+    def distance_between_the_frankfurt_turns(seed):
+        order = [seat.name for seat in Consortium.make(4, seed=seed).genesis.validator_set.members]
+        return abs(order.index("CCDC") - order.index("VENUE-B"))
+
+    size("--regions frankfurt,virginia,singapore --seed 8")
+    (seed,) = {plan.seed for plan in network.plans}
+    assert distance_between_the_frankfurt_turns(8) == 2 != distance_between_the_frankfurt_turns(seed)
+
+
+def test_one_stall_is_not_the_peak(size, network):
+    network.change = lambda plan: {"committed_per_s": 150} if len(network.plans) == 1 else {}
+    assert size("--json").values["peak_per_s"] == 10_000
+
+
+def test_poor_parameters_are_improved_unless_they_are_fixed(size, network):
+    poor = {"block_bytes": 70_000, "max_batch_bytes": 70_000, "block_interval_ms": 200}
+    Path("genesis.bin").write_bytes(Consortium.make(list("ABCD"), seed=1, overrides=poor).genesis.encode())
+    found = size("--from genesis.bin --json").values
+    assert found["proposal"].endswith("--by A")
+    assert all(each in found["proposal"] for each in ("block_bytes=4194304", "block_interval_ms=5"))
+    assert (found["lost_validator"], round(found["before"]["p50_ms"])) == ("D", 400)
+    assert all(found["recommended"].items() <= found[name].items() for name in ("latency", "sustained", "outage"))
+    found = size("--from genesis.bin --set block_bytes=70000 --set block_interval_ms=200 --json").values
+    assert (found["proposal"], found["bottleneck"]) == (None, "block size")
+
+
+def test_ctrl_c_keeps_the_findings_so_far(size, network, monkeypatch):
+    def interrupt(plan):
+        if plan.seconds > 30:
+            raise KeyboardInterrupt
+        return {}
+
+    monkeypatch.setattr("signal.signal", lambda *_: None)  # The command would ignore SIGINT from then on.
+    network.change = interrupt
+    assert size("--out out").code == 130
+    page = Path("out/report.html").read_text(encoding="utf-8")
+    assert ("<b>partial</b>" in page, "within 220 ms" in page, "--set" in page) == (True, True, False)
+
+
+def test_an_incorrect_run_gives_no_answer(size, network):
+    network.change = lambda plan: {"faults": ("supply differs",)} if plan.parameters["block_bytes"] < 2**20 else {}
+    done = size()
+    assert (done.code, done.data, "supply differs" in done.talk) == (1, "", True)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--regions frankfort", "frankfurt"),
+        ("--regions tokyo --network links.toml", "exclude each other"),
+        ("--workload dvpp", "Did you mean dvp?"),
+        ("-n 50 --workload market", "cannot be predicted"),
+        ("-n 50 --measure", "1 to 40"),
+        ("--set block_bytes=5", "limits are inconsistent"),
+        ("--from nowhere", "no such file"),
+    ],
+)
+def test_bad_input_is_refused_before_anything_is_written(size, tmp_path, options, message):
+    assert message in size(options).talk
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_an_institution_estimates_the_round_trips_between_its_peers():
+    names = in_local_order(["A", "B", "CCDC", "down"])
+    trips_us = {frozenset(("CCDC", "A")): 20_000, frozenset(("CCDC", "B")): 90_000}
+    links = Topology.parse(with_round_trips(Topology(uplink_bytes_per_s=125_000), names, trips_us).to_manifest())
+    delays_us = [links.link_shape("CSDC", name).latency_us for name in ("CCDC", "VENUE-A", "VENUE-B")]
+    assert (delays_us, links.uplink_rate("CSDC")) == ([10_000, 45_000, 45_000], 125_000)
+    assert most_central(links.nodes, links) == "CSDC"
+
+
+@pytest.mark.slow
+def test_a_running_network_gives_its_round_trips(size, network, p2pledger, monkeypatch):
+    monkeypatch.setattr("p2pledger.lab.bench.size.links.HEARTBEAT_INTERVAL_S", 0)
+    Path("links.toml").write_text("[network]\nlatency_ms = 20\nbandwidth_mbit = 8\n")
+    try:
+        p2pledger("cluster", "up", "-n", 2, "--no-explorer", "--detach", "-d", "ours", "--network", "links.toml")
+        assert "own round trips" in size("--from ours --json").values["note"]
+    finally:
+        p2pledger("cluster", "down", "-d", "ours")
+    links = Topology.parse(network.plans[0].network)
+    assert (links.link_shape("CCDC", "CSDC").latency_us >= 19_000, links.uplink_rate("CCDC")) == (True, 1_000_000)
+
+
+@pytest.mark.slow
+def test_a_real_cluster_settles_without_one_validator():
+    run = fresh_run("outage", asdict(Plan(arrivals="fixed:20", seconds=1, warmup_s=0, limit_s=60)), Silent())
+    assert (run["faults"], run["committed"]) == ([], 20)
+    assert [node["name"] for node in run["nodes"] if not node["wall_s"]] == ["VENUE-B"]
+
+
+@pytest.mark.slow
+def test_more_validators_than_the_cores_allow_are_predicted(size, monkeypatch):
+    monkeypatch.setattr("p2pledger.cli.measurement.bench_size._VALIDATORS_PER_CORE", 0)
+    monkeypatch.setattr("p2pledger.lab.bench.size.predicted.measure_costs", lambda _: Costs())
+    monkeypatch.setattr("p2pledger.lab.bench.predict.capacity._PROBES", ((5, 1.0), (100, 0.5), (1_000, 0.5)))
+    Path("links.toml").write_text("[network]\nlatency_ms = 50\nbandwidth_mbit = 2\n")
+    done = size("-n 5 --rate 20 --network links.toml --out out")
+    assert (done.data.count("(predicted"), done.data.count("(measured")) == (5, 0)
+    found = Results.open(Path("out")).summary
+    assert (found["bottleneck"], found["outage"]["why"]) == ("bandwidth", "")
+    assert found["latency"]["p50_ms"] > 150
+    assert 100 < found["sustained"]["offered_per_s"] < 250_000 / (457 * 4 / 5)
+    assert "measured on 4 local validators" in Path("out/report.html").read_text(encoding="utf-8")
