@@ -11,7 +11,7 @@ from contextlib import ExitStack
 import pytest
 
 from p2pledger import Keypair, gossip
-from tests.engine.gossip.waiting import until
+from tests.polling import until
 from tests.released.history import environment_of, program_of
 from tests.sizes import sized
 

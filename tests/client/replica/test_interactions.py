@@ -11,7 +11,7 @@ import pytest
 from p2pledger import InvalidInput, aio, allow_stale, sync
 from p2pledger.replication import MachineFailed, Payment, ReplicaStopped, TimedOut
 from tests.client.replica.journal import Journal
-from tests.test_gossip_processes import until
+from tests.polling import until
 
 STORE = {"owner": "broker-1", "channel": "store"}
 

@@ -12,7 +12,7 @@ from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.streams import WINDOW_MS
 from p2pledger.engine.network.effects import Received
 from tests.engine.gossip.network import Network, assert_delivered_once, discovered, linked, publish
-from tests.engine.gossip.waiting import until
+from tests.polling import until
 
 
 def inject(network, sender, node, *messages):

@@ -1,4 +1,4 @@
-"""Waits for the counters of nodes in other threads and processes, which have no event."""
+"""Waits for a condition in another thread or process, where there is no event."""
 
 import time
 
