@@ -11,7 +11,8 @@ from statistics import median_high
 
 import trio
 
-from p2pledger.client.access.consortium import MAX_VALIDATORS, development_keypair, validator_names
+from p2pledger.client.access.consortium import MAX_VALIDATORS, validator_names
+from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.cluster.node_health import healths_of
 from p2pledger.engine.network.topology import Override, Region, Topology
 from p2pledger.engine.server.heartbeat import HEARTBEAT_INTERVAL_S
