@@ -50,6 +50,7 @@ from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.market.application import MARKET
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.reasons import Reason
 
 ROWS = ("cache", "restart", "join", "index", "latency")
 GROUP, GROUPS_IN_FLIGHT, MIB = 100, 20, 2**20
@@ -105,10 +106,14 @@ class Run:
 
 
 async def settle(client: Client, group: Group) -> None:
-    ids, signed = zip(*group, strict=True)
-    assert not any(codes := (await client.submit(signed)).codes), codes
-    for outcome in (await client.wait_settled(ids, 600)).values():
-        outcome.check()
+    while group:
+        codes = (await client.submit([signed for _, signed in group])).codes
+        assert set(codes) <= {0, Reason.BUSY}, codes
+        if accepted := [each[0] for each, code in zip(group, codes, strict=True) if not code]:
+            for outcome in (await client.wait_settled(accepted, 600)).values():
+                outcome.check()
+        if group := [each for each, code in zip(group, codes, strict=True) if code]:
+            await trio.sleep(0.1)
 
 
 @asynccontextmanager
