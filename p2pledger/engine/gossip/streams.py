@@ -5,7 +5,7 @@ a peer that returns too late still learns how much it has lost.
 
 A node is owed the messages that were published while it ran. That is judged by ages on monotonic clocks, because Unix
 clocks may differ by minutes. Extents are unsigned: a peer can falsify the count of missing messages, but cannot make a
-node skip one.
+node skip one that was signed after its start.
 """
 
 from __future__ import annotations
