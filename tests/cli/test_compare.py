@@ -27,3 +27,11 @@ def test_equal_failures_alone_do_not_pass(p2pledger, tmp_path):
     late = results(tmp_path / "late", *[run("fixed:1", [1.0] * 9, lag_p99_ms=50.0)] * 3).folder
     done = p2pledger("bench", "compare", late, late, "--json")
     assert (done.code, done.values["worse"], done.values["comparable"]) == (1, False, False)
+
+
+def test_a_baseline_without_figures_does_not_pass_a_slower_result(p2pledger, tmp_path):
+    slow = results(tmp_path / "slow", *[run("fixed:1", [900.0] * 9)] * 3).folder
+    for name, value in ("lag_p99_ms", 50.0), ("faults", ["supply differs"]):
+        baseline = results(tmp_path / name, *[run("fixed:1", [1.0] * 9, **{name: value})] * 3).folder
+        done = p2pledger("bench", "compare", baseline, slow, "--json")
+        assert (done.code, done.values["comparable"]) == (1, False)

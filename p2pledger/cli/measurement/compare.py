@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.measurement.bench_options import (
-    ResultsArgument,
-)
+from p2pledger.cli.measurement.bench_options import ResultsArgument
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.fitting import table
@@ -45,7 +43,7 @@ def bench_compare(
     pair = Results.open(before), Results.open(after)
     lines, changed = compare(*pair, tolerance=tolerance / 100), changes(*pair)
     worse = any(line.verdict == "worse" for line in lines)
-    is_comparable = worse or any(line.verdict != "not comparable" and line.figure != "failed_share" for line in lines)
+    is_comparable = any(line.verdict != "not comparable" and line.figure.endswith(("_ms", "_per_s")) for line in lines)
     if as_json:
         lists = {"changes": list(map(asdict, changed)), "differences": list(map(asdict, lines))}
         emit("p2pledger.bench.compare/1", {"worse": worse, "comparable": is_comparable, **lists})
