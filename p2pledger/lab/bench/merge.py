@@ -166,13 +166,16 @@ def _joined(parts: Sequence[_Part], at: int) -> dict[str, Any]:
 def _added(series: Iterable[Sequence[Sequence[float]]]) -> list[list[float]]:
     """Sum several time series of (seconds, orders due, orders final).
 
-    The sum has the times of the longest series. At each time, every series contributes its latest point.
+    The sum has the times of the longest series. The others are interpolated, or a steady rate would seem to jump.
     """
     all_series = list(series)
     total = [[point[0], 0, 0] for point in max(all_series, key=len)]
     for points in all_series:
         for point in total:
-            if known := bisect_right(points, point[0], key=lambda each: each[0]):
-                point[1] += points[known - 1][1]
-                point[2] += points[known - 1][2]
+            known = bisect_right(points, point[0], key=lambda each: each[0])
+            before = points[known - 1] if known else (0, 0, 0)
+            after = points[known] if known < len(points) else before
+            share = (point[0] - before[0]) / (after[0] - before[0] or 1)
+            for at in 1, 2:
+                point[at] += round(before[at] + share * (after[at] - before[at]))
     return total

@@ -135,7 +135,10 @@ def bars(title: str, x_name: str, parts: Sequence[str], rows: Sequence[tuple[str
 
 def _visible(line: Line, log_x: bool, log_y: bool) -> Line:
     at = [i for i, (x, y) in enumerate(line.points) if not ((log_x and x <= 0) or (log_y and y <= 0))]
-    at = at[:: ceil(len(at) / _MOST_POINTS)] if len(at) > _MOST_POINTS else at
+    if len(at) > _MOST_POINTS:  # Keep the extremes of each stretch, or a short stall would vanish.
+        step = ceil(2 * len(at) / _MOST_POINTS)
+        stretches = (sorted(at[i : i + step], key=lambda k: line.points[k][1]) for i in range(0, len(at), step))
+        at = sorted({stretch[end] for stretch in stretches for end in (0, -1)})
     return Line(
         line.name,
         tuple(line.points[i] for i in at),

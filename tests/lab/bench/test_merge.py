@@ -9,6 +9,7 @@ import pytest
 
 from p2pledger.lab.bench import finality
 from p2pledger.lab.bench.merge import merge
+from p2pledger.lab.bench.plots import Line, plot
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import Plan
@@ -52,7 +53,7 @@ def test_percentiles_are_those_of_all_transactions_and_counts_are_added(tmp_path
     ]
     assert [(line["generator"], line["p50_ms"]) for line in merged.summary["generators"]] == [(1, 2), (2, 2), (3, 1)]
     [joined] = merged.runs()
-    assert (joined["series"], joined["accounts"]) == ([[0.9, 4, 3], [2.0, 28, 26]], ["1", "2", "3"])
+    assert (joined["series"], joined["accounts"]) == ([[0.9, 22, 19], [2.0, 28, 26]], ["1", "2", "3"])
     assert "bench load" in page(Results.open(tmp_path / "all"))
 
 
@@ -132,3 +133,17 @@ def test_a_stall_shows_in_its_kind_and_at_its_time(tmp_path: Path, monkeypatch) 
     page(merged)
     assert plots["Rate over time at 2 x fixed:10"][1].points == ((1, 20), (2, 20), (3, 0))
     assert plots["Latency over time at 2 x fixed:10"][0].points == ((0, 2), (1, 1), (2, 10_000))
+
+
+def test_steady_generators_that_sample_at_different_times_add_up_to_a_steady_rate(tmp_path: Path) -> None:
+    times_ms = {1: (250, 502, 752, 1_004), 2: (251, 501, 753, 1_004)}
+    parts = [part(tmp_path / str(n), n, series=[[ms / 1000, ms, ms] for ms in times_ms[n]]) for n in times_ms]
+    [joined] = merge(parts, tmp_path / "all").runs()
+    assert joined["series"] == [[ms / 1000, 2 * ms, 2 * ms] for ms in times_ms[1]]
+
+
+@pytest.mark.parametrize("stalled", [0, 900])
+def test_a_long_plot_keeps_a_short_stall(stalled: int) -> None:
+    steady = dict.fromkeys(range(600), 50)
+    figures = {plot("", "", "", [Line("", tuple(points.items()))]) for points in (steady, steady | {301: stalled})}
+    assert len(figures) == 2
