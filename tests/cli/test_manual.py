@@ -149,3 +149,9 @@ def test_a_terminal_gets_formatted_text_in_a_pager(monkeypatch, capsys, tmp_path
     text = (tmp_path / "paged").read_text() if is_installed else capsys.readouterr().out
     assert not any(each in text for each in ("```", "|---", "**", "…"))
     assert "\n$ p2pledger bench gossip --load 1000@100 --nodes 3 --seconds 2 --runs 1 --out gossip\n" in text
+
+
+@pytest.mark.parametrize("title", ["Replica.status", "ReplicaStatus"])
+def test_headings_with_the_same_anchor_are_told_apart(p2pledger: Command, title: str) -> None:
+    commands = p2pledger("docs", "--search", title).data.splitlines()[::2]
+    assert title in [p2pledger(*line.split()[1:]).data.split()[1] for line in commands]

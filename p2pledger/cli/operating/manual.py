@@ -84,7 +84,8 @@ def _search(words: list[str]) -> None:
                 rank = 4 * (phrase in title.lower()) + 3 * is_guide + min(3, lowered.count(phrase))
                 sentences = re.split(r"\n|(?<=\.) ", body.strip())
                 excerpt = max(sentences, key=lambda each: sum(word in each.lower() for word in (phrase, *words)))
-                found.append((-rank, f"p2pledger docs {name}#{_anchor(title)}\n  {shorten(excerpt, 76)}"))
+                anchor = title if re.fullmatch(r"[\w.]+", title) else _anchor(title)
+                found.append((-rank, f"p2pledger docs {name}#{anchor}\n  {shorten(excerpt, 76)}"))
     if not found:
         raise InvalidInput(f"no section of the manual contains {phrase!r}", hint="Use fewer words", code="usage")
     print(*(lines for _, lines in sorted(found)[:_MAX_FOUND]), sep="\n")
@@ -139,7 +140,8 @@ def find_section(page: Path, heading: str) -> tuple[Path, str]:
     wanted = _anchor(heading)
     files = [page, *sorted(page.with_suffix("").glob("*.md"))]
     for file in files:
-        for title, text in _sections(file.read_text(encoding="utf-8")):
+        # An exact title wins, since Replica.status and ReplicaStatus have the same anchor.
+        for title, text in sorted(_sections(file.read_text(encoding="utf-8")), key=lambda each: each[0] != heading):
             code, _, name = title.partition(" ")
             if wanted in map(_anchor, (title, code, name) if code.isdigit() else (title,)):
                 return file, text
