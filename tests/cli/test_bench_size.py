@@ -1,23 +1,33 @@
 """``p2pledger bench size``: its answers for a fake cluster with known limits, and its real parts."""
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
+from itertools import combinations
 from math import inf
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 
-from p2pledger.client.access.consortium import Consortium
+from p2pledger.client.access.consortium import Consortium, validator_names
 from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.capacity_vote import terms_to_vote
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.network_plan import NetworkPlan
 from p2pledger.lab.bench.outage import most_central
 from p2pledger.lab.bench.predict.trial import Silent
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
-from p2pledger.lab.bench.settlement_run import Plan
-from p2pledger.lab.bench.size.links import in_local_order, with_round_trips
+from p2pledger.lab.bench.settlement_run import Plan, trades_for
+from p2pledger.lab.bench.size.links import has_latency, in_local_order, with_round_trips
 from p2pledger.lab.sim.timed import Costs
 from tests.lab.bench.sample_results import MACHINE
 from tests.lab.bench.surfaces import Surface
+
+FILE_TRADE = "broker-1,broker-2,ZZ0000000008@CCDC,1,CNY@ICBC,1\n"
+
+
+def rate_of(plan):
+    return int(plan.arrivals.partition(":")[2])
 
 
 @dataclass
@@ -32,7 +42,7 @@ class Network:
 
     def run(self, kind, values, progress):
         self.plans.append(plan := Plan(**values))
-        rate, parameters = int(plan.arrivals.partition(":")[2]), plan.parameters
+        rate, parameters = rate_of(plan), plan.parameters
         uplink = Topology.parse(plan.network).uplink_bytes_per_s or inf
         carried = min(
             rate, self.peak if plan.seconds < 30 else self.lasting, uplink / 400, parameters["block_bytes"] * 20 / 460
@@ -118,8 +128,9 @@ def test_all_runs_avoid_a_lucky_order_of_leaders(size, network):
     assert distance_between_the_frankfurt_turns(8) == 2 != distance_between_the_frankfurt_turns(seed)
 
 
-def test_one_stall_is_not_the_peak(size, network):
-    network.change = lambda plan: {"committed_per_s": 150} if len(network.plans) == 1 else {}
+@pytest.mark.parametrize("committed_per_s", [150, 100])
+def test_one_stall_is_not_the_peak(size, network, committed_per_s):
+    network.change = lambda plan: {"committed_per_s": committed_per_s} if len(network.plans) == 1 else {}
     assert size("--json").values["peak_per_s"] == 10_000
 
 
@@ -159,6 +170,7 @@ def test_an_incorrect_run_gives_no_answer(size, network):
     [
         ("--regions frankfort", "frankfurt"),
         ("--regions tokyo --network links.toml", "exclude each other"),
+        ("--regions tokyo,tokyo,tokyo,london", "more than once"),
         ("--workload dvpp", "Did you mean dvp?"),
         ("-n 50 --workload market", "cannot be predicted"),
         ("-n 50 --measure", "1 to 40"),
@@ -206,10 +218,116 @@ def test_more_validators_than_the_cores_allow_are_predicted(size, monkeypatch):
     monkeypatch.setattr("p2pledger.lab.bench.size.predicted.measure_costs", lambda _: Costs())
     monkeypatch.setattr("p2pledger.lab.bench.predict.capacity._PROBES", ((5, 1.0), (100, 0.5), (1_000, 0.5)))
     Path("links.toml").write_text("[network]\nlatency_ms = 50\nbandwidth_mbit = 2\n")
-    done = size("-n 5 --rate 20 --network links.toml --out out")
+    done = size("-n 5 --rate 1 --network links.toml --out out")
     assert (done.data.count("(predicted"), done.data.count("(measured")) == (5, 0)
     found = Results.open(Path("out")).summary
     assert (found["bottleneck"], found["outage"]["why"]) == ("bandwidth", "")
     assert found["latency"]["p50_ms"] > 150
     assert 100 < found["sustained"]["offered_per_s"] < 250_000 / (457 * 4 / 5)
+    assert found["useful_block_bytes"] <= 2**16  # A tenth of a second of trades, twice.
     assert "measured on 4 local validators" in Path("out/report.html").read_text(encoding="utf-8")
+
+
+def test_a_goal_that_only_short_runs_meet_is_missed(size, network):
+    slow = {"latencies": Histogram.of(10_000_000, [3_500_000] * 100)}
+    network.change = lambda plan: slow if plan.seconds > 30 else {}
+    found = size("--rate 5900 --json").values
+    assert (found["objective"], round(found["latency"]["p99_ms"], -2)) == ("missed", 3_500)
+
+
+def test_the_requested_rate_is_held_if_no_higher_one_lasts(size, network):
+    network.lasting = 1_000
+    found = size("--json").values
+    assert (found["objective"], found["sustained"]["offered_per_s"]) == ("met", 200)
+
+
+def test_a_few_trades_in_flight_are_no_backlog(size, network):
+    network.change = lambda plan: {"committed_per_s": 8.8} if plan.arrivals == "poisson:10" else {}
+    found = size("--rate 10 --json").values
+    assert (found["objective"], found["peak_per_s"]) == ("met", 10_000)
+
+
+@pytest.mark.parametrize(("index_cores", "bottleneck"), [(0, "unknown"), (1.5, "processors")])
+def test_idle_processors_are_not_the_bottleneck(size, network, index_cores, bottleneck):
+    network.change = lambda plan: {"committed_per_s": min(rate_of(plan), 500), "cores": {"index": index_cores}}
+    assert size("--json").values["bottleneck"] == bottleneck
+
+
+def test_a_late_generator_is_named_beside_its_latency(size, network):
+    network.change = lambda plan: {"lag_p99_ms": 150}
+    assert "generator was late" in size("--json").values["findings"]["Latency"]
+
+
+@pytest.mark.parametrize(("reason", "objective"), [("insufficient_free", "met"), ("expired", "missed")])
+def test_refusals_are_stated_and_those_of_overload_miss_the_goal(size, network, reason, objective):
+    half = {"submitted": 1_000, "committed": 500, "rejected": {reason: 500}}
+    network.change = lambda plan: half | {"committed_per_s": min(rate_of(plan), network.peak) / 2}
+    found = size("--rate 4000 --json").values
+    assert found["objective"] == objective
+    assert f"50% of the load ({reason})" in found["findings"]["Refusals"]
+
+
+def test_a_workload_that_is_refused_altogether_says_why(size, network):
+    network.change = lambda plan: {"committed": 0, "rejected": {"insufficient_free": 9}, "latencies": Histogram(1)}
+    assert "insufficient_free" in size().talk
+
+
+def test_a_workload_that_runs_out_leads_to_the_findings_so_far(size, network):
+    Path("few.csv").write_text("seller,buyer,asset,quantity,money,price\n" + 3 * FILE_TRADE)
+    network.change = lambda plan: trades_for(plan, 4) if plan.seconds > 30 else {}
+    talk = size("--workload file:few.csv --out out").talk
+    assert ("only 3 trades" in talk, "--seconds" in talk, "out/report.html" in talk) == (True, False, True)
+
+
+@pytest.mark.parametrize("topic", ["Sustained rate", "Largest useful block"])
+def test_an_interrupted_search_states_no_result(size, network, monkeypatch, topic):
+    def interrupt(plan):
+        if rate_of(plan) == 4_000 and (topic == "Sustained rate" or plan.parameters["block_bytes"] == 2**18):
+            raise KeyboardInterrupt
+        return {}
+
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    network.change, network.lasting, network.floor_ms = interrupt, 5_000, 20
+    assert size("--out out").code == 130
+    findings = Results.open(Path("out")).summary["findings"]
+    assert topic not in findings
+    assert "block_interval_ms=5" in findings["Settings"]
+
+
+@pytest.mark.parametrize("count", [4, 7])
+def test_one_slow_link_stays_one_slow_link(size, network, count):
+    Path("links.toml").write_text('[[links]]\nbetween = ["CCDC", "CSDC"]\nlatency_ms = 40\n')
+    assert size(f"-n {count} --network links.toml").code == 0
+    links = Topology.parse(network.plans[0].network)
+    pairs = combinations(validator_names(count), 2)
+    assert [pair for pair in pairs if links.link_shape(*pair).latency_us] == [("CCDC", "CSDC")]
+
+
+def test_one_narrow_uplink_does_not_replace_the_round_trips():
+    assert not has_latency(Topology.parse('[regions.branch]\nnodes = ["CCDC"]\nbandwidth_mbit = 5\n'))
+    assert has_latency(Topology.parse("[regions.tokyo]\n[regions.london]\n"))
+
+
+def test_the_proposal_has_all_terms_of_elastic_capacity(size, network):
+    Path("<b>.bin").write_bytes(Consortium.make(4, seed=1).genesis.encode())
+    proposal = size("--from <b>.bin --set elastic=1 --json --out out").values["proposal"]
+    voted = terms_to_vote(network.plans[-1].parameters, network.plans[-1].cluster_parameters())
+    assert [name for name, value in voted.items() if f"--set {name}={value} " not in proposal] == []
+    assert "<b>.bin" not in Path("out/report.html").read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize(("count", "halts"), [(5, True), (6, False)])
+def test_a_network_cannot_lose_a_third_of_its_weight(size, count, halts):
+    genesis = Consortium.make(count, seed=1).genesis
+    seats = tuple(replace(seat, weight=1 + (seat.name == "CSDC")) for seat in genesis.validators)
+    Path("genesis.bin").write_bytes(replace(genesis, validators=seats).encode())
+    found = size("--from genesis.bin --json").values
+    assert ("even with one validator lost" in found["verdict"]) != halts
+    assert ("halts without CSDC" in found["findings"]["One validator lost"]) == halts
+
+
+def test_a_member_without_a_seat_is_not_told_to_propose(size, p2pledger, monkeypatch):
+    p2pledger("node", "init", "Broker", "--kind", "client", "-d", "broker")
+    plan = NetworkPlan(4, "", {"block_interval_ms": 200}, "the genesis", tuple("ABCD"), dict.fromkeys("ABCD", 1))
+    monkeypatch.setattr("p2pledger.lab.bench.network_plan.plan_network", lambda *_: plan)
+    assert size("--from broker --json").values["proposal"].endswith("--by A")

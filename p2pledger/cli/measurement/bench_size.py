@@ -125,11 +125,16 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
     topology, words = Topology(), question.links
     if regions is not None:
         topology = in_regions([name.strip() for name in regions.split(",")])
+        if len(topology.regions) <= regions.count(","):
+            hint = "For an uneven spread, place the validators with --network"
+            raise InvalidInput("--regions names a region more than once", hint=hint, code="usage")
     elif network is not None:
         topology, words = Topology.parse(read_network(network)), f"on the links of {network}"
     if start is None:
         topology.check_names(validator_names(min(question.validators, MAX_VALIDATORS)))
-        topology = links.with_all_nodes(topology, min(question.validators, 4))
+        # Only a manifest of a whole, smaller network is scaled up.
+        if set(topology.nodes) != set(validator_names(max(4, len(topology.nodes)))):
+            topology = links.with_all_nodes(topology, question.validators)
     else:
         plan = read_plan(start, network, None, can_vote=True)
         names, count = links.in_local_order(plan.names), validators or plan.validators
@@ -143,12 +148,15 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
             estimated = len(topology.overrides) - len(trips_us)
             words += f"; {estimated} of {len(topology.overrides)} are estimated)" if estimated else ")"
         proposer = Institution.load(start).card.name if is_institution(start) else names[0]
+        options = ("--by", proposer, *(("--directory", str(start)) if start.is_dir() else ()))
+        heavy = tuple(name for name in names if 3 * plan.weights[name] >= sum(plan.weights.values()))
         question = Question(
             validators=count,
             start=plan.parameters,
             origin=plan.origin,
             names=names if count == len(names) else (),
-            proposal_options=("--by", proposer, *(("--directory", str(start)) if start.is_dir() else ())),
+            indispensable=heavy if count == len(names) else (),
+            proposal_options=options if proposer in names else ("--by", names[0]),  # Only a validator may propose.
         )
     if regions is not None:
         words = f"in {', '.join(region.name for region in topology.regions[: question.validators])}"

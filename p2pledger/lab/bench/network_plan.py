@@ -40,7 +40,7 @@ _ALWAYS_COPIED: Final = ("block_bytes", "block_interval_ms", "batch_delay_ms")
 class NetworkPlan:
     """``links`` is the text of a manifest with a local cluster's names.
 
-    A copy has its ``origin`` in words, and the ``names`` of the original's validators.
+    A copy has its ``origin`` in words, and the ``names`` and ``weights`` of the original's validators.
     """
 
     validators: int
@@ -48,6 +48,7 @@ class NetworkPlan:
     parameters: dict[str, int] = field(default_factory=dict)
     origin: str = ""
     names: tuple[str, ...] = ()
+    weights: dict[str, int] = field(default_factory=dict)
 
 
 @contextmanager
@@ -76,10 +77,12 @@ def plan_network(path: Path | None, links: str = "", validators: int | None = No
         why = f"its engine is {genesis.engine}"
         raise InvalidInput("only a simplex network can be tuned or copied", where=str(path), why=why, code="usage")
     values, names = genesis.parameters.values_by_name(), sorted(seat.name for seat in genesis.validators)
+    weights = {seat.name: seat.weight for seat in genesis.validators}
     origin = f"the genesis of {path}"
     if path.is_dir() and (rules := trio.run(_rules_in_force, path)):
         values = {line.name: dict(line.facts)["value"] for line in rules if line.section == "parameters"}
         names = [line.name for line in rules if line.section == "validators"]
+        weights = {line.name: dict(line.facts)["weight"] for line in rules if line.section == "validators"}
         origin = f"the parameters in force in {path}"
     elif path.is_dir():
         origin += " (no node answers, so later votes are not known)"
@@ -96,7 +99,7 @@ def plan_network(path: Path | None, links: str = "", validators: int | None = No
         links = manifest_text(path / NETWORK_FILE)
     count = len(names) if validators is None else validators
     links = links and _local_links(Topology.parse(links), names, count).to_manifest()
-    return NetworkPlan(count, links, start, origin, tuple(names))
+    return NetworkPlan(count, links, start, origin, tuple(names), weights)
 
 
 def _genesis(path: Path) -> Genesis:

@@ -18,6 +18,7 @@ class Row:
     """One run, or one point of the model. ``basis`` is measured or predicted.
 
     A percentile is None if too many trades did not settle. ``why`` is empty if the network kept up.
+    ``saturated`` means that the generator's lag is a large part of the latency.
     """
 
     phase: str
@@ -31,6 +32,7 @@ class Row:
     committed_per_s: float | None = None
     correct: bool = True
     why: str = ""
+    saturated: bool = False
 
 
 @dataclass(slots=True)
@@ -42,6 +44,7 @@ class Answer:
     before: Row | None = None
     latency: Row | None = None
     stages: Breakdown = field(default_factory=dict)
+    refused_shares: dict[str, float] = field(default_factory=dict)
     peak_per_s: int | None = None
     sustained: Row | None = None
     bottleneck: str | None = None

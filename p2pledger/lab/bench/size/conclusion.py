@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from typing import Any, Final
 
+from p2pledger.lab.bench.capacity_vote import terms_to_vote
 from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate
 from p2pledger.lab.bench.size.question import MIN_FAULT_TOLERANT, Question
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
@@ -15,6 +16,7 @@ _REMEDIES: Final = {
     "processors": " They share this machine; --predict gives each its own.",
     "generator": " It shares this machine; --predict needs none.",
     "bandwidth": " Only wider links raise the rate.",
+    "unknown": " No resource was used up: look for other programs, or a limit such as block_work or lane_bytes.",
 }
 
 
@@ -22,13 +24,16 @@ def summary_of(question: Question, answer: Answer, *, is_complete: bool) -> dict
     """Return the summary that docs/operating/sizing.md describes. Only a complete answer recommends settings."""
     basis = "predicted" if question.is_predicted else "measured"
     objective, verdict = _judge_goal(question, answer) if is_complete else ("unknown", "The sizing did not finish.")
-    findings = dict(_findings(question, answer, basis))
+    findings = dict(_findings(question, answer, basis, is_complete))
     figures = {name: value for name, value in asdict(answer).items() if name not in ("point", "rows")}
     summary = {"verdict": verdict, "findings": findings, "objective": objective, "basis": basis, **figures}
     if not is_complete:
-        return summary
+        if answer.point != question.first_point:
+            findings["Settings"] = f"The figures so far are for {_point_text(answer)}."
+        return summary | {"useful_block_bytes": None}
     findings["Settings"] = _settings_text(question, answer)
     values = question.parameters(answer.point)
+    values |= terms_to_vote(values, question.plan(answer.point, 1, 1, 0).cluster_parameters())
     changed = [name for name, value in values.items() if value != question.start.get(name)]
     votable = [name for name in changed if name in VOTE_ONLY_PARAMETERS or question.is_votable(answer.point, name)]
     if question.origin and (others := [name for name in changed if name not in votable]):
@@ -53,41 +58,40 @@ def _judge_goal(question: Question, answer: Answer) -> tuple[str, str]:
     goal += " predicted to be" * question.is_predicted
     if answer.latency is None or answer.latency.offered_per_s != question.rate or answer.latency.why:
         return "missed", f"{goal} missed: the network does not carry this rate."
-    if not _is_in_time(question, answer.latency):
+    if not question.is_in_time(answer.latency):
         return "missed", f"{goal} missed: trades take longer."
     if answer.sustained is None or answer.sustained.offered_per_s < question.rate:
         return "borderline", f"{goal} met for seconds, but this rate is above the sustained one."
-    if answer.outage is None or not _is_in_time(question, answer.outage):
+    if answer.outage is None or not question.is_in_time(answer.outage):
         return "met", f"{goal} met, but only while all validators run."
     return "met", f"{goal} met, even with one validator lost."
 
 
-def _is_in_time(question: Question, row: Row) -> bool:
-    return not row.why and row.p99_ms is not None and row.p99_ms <= question.objective_ms
-
-
-def _findings(question: Question, answer: Answer, basis: str) -> Iterator[tuple[str, str]]:
+def _findings(question: Question, answer: Answer, basis: str, is_complete: bool) -> Iterator[tuple[str, str]]:
     if row := answer.latency:
         yield "Latency", f"At {row.offered_per_s:,} trades a second, {_latency_text(row)} ({basis})."
+    if refused := [f"{share:.0%} of the load ({why})" for why, share in answer.refused_shares.items() if share >= 0.01]:
+        text = f"The ledger refused {', '.join(refused)}."
+        yield "Refusals", f"{text} The rates include these trades; the latencies and the goal do not."
     if row := answer.sustained:
         if question.is_predicted:
             how = f"(predicted: {SUSTAINED_SHARE:.0%} of the model's peak of {answer.peak_per_s:,})"
         else:
             how = f"(measured for {question.hold_s:,} s; the peak of a few seconds is {answer.peak_per_s:,})"
-        late = "" if _is_in_time(question, row) else ", which misses the goal"
+        late = "" if question.is_in_time(row) else ", which misses the goal"
         lower = (each for each in answer.rows if each.phase == "load" and each.offered_per_s < row.offered_per_s)
-        if late and (rates := [each.offered_per_s for each in lower if _is_in_time(question, each)]):
+        if late and (rates := [each.offered_per_s for each in lower if question.is_in_time(each)]):
             late += f"; {'the model meets' if question.is_predicted else 'a short run met'} it at {max(rates):,}"
         yield "Sustained rate", f"{row.offered_per_s:,} trades a second {how}. There, {_latency_text(row)}{late}."
-    elif tried := [row for row in answer.rows if row.phase == "hold"]:
+    elif is_complete and (tried := [row for row in answer.rows if row.phase == "hold"]):
         yield "Sustained rate", f"None was found. At {tried[-1].offered_per_s:,} a second, {tried[-1].why} ({basis})."
-    if size := answer.useful_block_bytes:
+    if is_complete and (size := answer.useful_block_bytes):
         block = f"{size >> 20} MiB" if size >> 20 else f"{size >> 10} KiB"
         block += f", about {round_rate(size / answer.trade_bytes):,} trades ({basis})"
         yield "Largest useful block", f"{block}. At the sustained rate, a higher limit only adds room for bursts."
     elif question.is_elastic:
         yield "Largest useful block", "Under elastic capacity, the validators choose the block size."
-    elif any(row.phase == "block size" for row in answer.rows):
+    elif is_complete and any(row.phase == "block size" for row in answer.rows):
         yield "Largest useful block", "None was found: no run with another block size kept up (measured)."
     if name := answer.bottleneck:
         remedy = "" if question.is_predicted and name == "processors" else _REMEDIES.get(name, "")
@@ -98,10 +102,16 @@ def _findings(question: Question, answer: Answer, basis: str) -> Iterator[tuple[
         yield "One validator lost", f"{without}, {_latency_text(row)} ({basis})."
     elif question.validators < MIN_FAULT_TOLERANT:
         yield "One validator lost", "The network halts (by the quorum rule). It takes four validators to lose one."
+    elif names := " or ".join(question.indispensable):
+        yield "One validator lost", f"The network halts without {names}: the others' weight is no quorum."
+
+
+def _point_text(answer: Answer) -> str:
+    return ", ".join(f"{name}={value}" for name, value in answer.point._asdict().items())
 
 
 def _settings_text(question: Question, answer: Answer) -> str:
-    values = ", ".join(f"{name}={value}" for name, value in answer.point._asdict().items())
+    values = _point_text(answer)
     start = "the given parameters" if question.fixed else "the network's own" if question.origin else "the defaults"
     text = f"Keep {start}: {values}." if answer.point == question.first_point else f"Use {values}."
     text += " The figures above are for these settings."
@@ -113,4 +123,5 @@ def _settings_text(question: Question, answer: Answer) -> str:
 
 
 def _latency_text(row: Row) -> str:
-    return row.why or f"half are final within {row.p50_ms:,.0f} ms and 99% within {row.p99_ms:,.0f} ms"
+    text = row.why or f"half are final within {row.p50_ms:,.0f} ms and 99% within {row.p99_ms:,.0f} ms"
+    return text + ", partly because the load generator was late" * row.saturated

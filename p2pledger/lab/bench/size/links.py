@@ -14,6 +14,7 @@ import trio
 from p2pledger.client.access.consortium import MAX_VALIDATORS, validator_names
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.cluster.node_health import healths_of
+from p2pledger.engine.network.regions import REGIONS
 from p2pledger.engine.network.topology import Override, Region, Topology
 from p2pledger.engine.server.heartbeat import HEARTBEAT_INTERVAL_S
 from p2pledger.lab.bench.predict.placement import names_of, placed
@@ -35,7 +36,7 @@ def _local_names(count: int) -> tuple[str, ...]:
 
 def with_all_nodes(topology: Topology, count: int) -> Topology:
     """Name the validators that a manifest leaves at the default links, or ``placed`` would move them elsewhere."""
-    unnamed = tuple(name for name in _local_names(count) if name not in topology.nodes)
+    unnamed = tuple(name for name in _local_names(count) if not topology.region_of(name))
     if not unnamed or not topology.nodes:
         return topology
     return replace(topology, regions=(*topology.regions, Region("default-links", unnamed)))
@@ -58,7 +59,8 @@ def typical_seed(topology: Topology, count: int, first: int) -> int:
 
 
 def has_latency(topology: Topology) -> bool:
-    return bool(topology.regions or topology.default.latency_us or any(each.latency_us for each in topology.overrides))
+    is_on_map = any(region.name in REGIONS for region in topology.regions)
+    return bool(is_on_map or topology.default.latency_us or any(each.latency_us for each in topology.overrides))
 
 
 def read_round_trips(directory: Path, names: Sequence[str]) -> RoundTrips:

@@ -19,7 +19,7 @@ from p2pledger.lab.bench.machine import Machine
 from p2pledger.lab.bench.outage import most_central
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate, round_size
-from p2pledger.lab.bench.size.question import MIN_FAULT_TOLERANT, Question
+from p2pledger.lab.bench.size.question import Question
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.bench.tune.bottleneck import bottleneck_of
 from p2pledger.lab.bench.tune.samples import Sample
@@ -46,8 +46,11 @@ _SUSTAINED_LINK_SHARE: Final = 0.8
 """Replaces ``SUSTAINED_SHARE`` under a limit of bandwidth, since links do not slow down as the state grows."""
 _LINK_SHARE: Final = 0.85
 """The highest use of a link that the load aims at. Beyond it, blocks and their latency grow without bound."""
+_BUSY: Final = 0.7
+"""The use of all cores, or of one validator's, from which they limit the rate."""
+_OVERLOAD_REASONS: Final = frozenset({"busy", "not_ready", "block_full", "expired"})
 _MAX_STEPS: Final = 12
-_MAX_HOLDS: Final = 4
+_MAX_HOLDS: Final = 5
 _MAX_SIZES: Final = 5
 
 
@@ -64,6 +67,12 @@ class _Run:
     @property
     def median_ms(self) -> float:
         return inf if self.row.why else self.row.p50_ms or inf
+
+    @property
+    def carried_per_s(self) -> float:
+        """The committed rate, plus the trades that the market's rules refused."""
+        refused = sum(count for reason, count in self.values["rejected"].items() if reason not in _OVERLOAD_REASONS)
+        return float(self.values["committed_per_s"] / (1 - refused / self.values["submitted"]))
 
 
 class Measurement:
@@ -84,7 +93,7 @@ class Measurement:
             self._probe(round_rate(rate / 4))
         runs = self._raise_load(runs)
         top = max(runs, key=lambda run: run.row.offered_per_s)
-        peak = max(min(run.row.committed_per_s or 0, run.row.offered_per_s) for run in runs)
+        peak = max(min(run.carried_per_s, run.row.offered_per_s) for run in runs)
         answer.peak_per_s, answer.bottleneck, answer.evidence = round_rate(peak), top.bottleneck, top.sentence
         yield "latency", 15
         rate = rate if is_carried else round_rate(peak / 2)
@@ -93,7 +102,7 @@ class Measurement:
             at_start = (row for row in answer.rows if _point_of(row) == question.first_point)
             answer.before = next((row for row in at_start if row.offered_per_s == rate), None)
         yield "lost validator", 20
-        if question.validators >= MIN_FAULT_TOLERANT:
+        if question.can_lose_one:
             plan = self._plan(answer.point, rate, _LATENCY_S)
             answer.outage = self._run("outage", plan, rate).row
             local = validator_names(question.validators)
@@ -101,6 +110,10 @@ class Measurement:
             answer.lost_validator = (question.names or local)[local.index(lost)]
         yield "sustained rate", 1.6 * question.hold_s
         held = self._hold(peak * (_SUSTAINED_LINK_SHARE if top.bottleneck == "bandwidth" else SUSTAINED_SHARE))
+        is_late = held is not None and not question.is_in_time(held.row)
+        if held and is_late and question.is_in_time(answer.latency) and rate <= held.row.offered_per_s < 2 * rate:
+            # So near a rate that misses the goal in a long run, a short run proves nothing.
+            answer.latency = self._run("hold", self._plan(answer.point, rate, question.hold_s), rate).row
         yield "block size", 55
         if held is not None and not question.is_elastic:
             self._shrink_blocks(held)
@@ -108,12 +121,14 @@ class Measurement:
     def measure_stages(self, phase: str, rate: int) -> Row:
         run = self._run(phase, replace(self._plan(self._answer.point, rate, _LATENCY_S), stages=True), rate)
         self._answer.stages, self._answer.trade_bytes = run.values["stages"], run.values["transaction_bytes"]
+        submitted, refused = run.values["submitted"], run.values["rejected"]
+        self._answer.refused_shares = {reason: round(count / submitted, 4) for reason, count in refused.items()}
         return run.row
 
     def _probe(self, rate: int) -> _Run:
         """Make a short run at a rate. If the block size holds it back, repeat it with larger blocks.
 
-        A run that falls behind by at most a quarter may have met a stall of the machine, and is repeated once.
+        A run that falls behind by at most a quarter, or without a cause, may have met a stall, and is repeated once.
         """
         answer, usual, is_repeated = self._answer, Parameters().block_bytes, False
         while True:
@@ -123,7 +138,7 @@ class Measurement:
             is_full = run.bottleneck == "block size" or (size < usual and run.evidence["fill"] >= _FULL)
             if is_full and larger != answer.point:
                 answer.point = larger
-            elif is_repeated or not run.row.why or run.values["committed_per_s"] < 0.75 * rate:
+            elif is_repeated or not run.row.why or (run.carried_per_s < 0.75 * rate and run.bottleneck != "unknown"):
                 return run
             else:
                 is_repeated = True
@@ -169,8 +184,10 @@ class Measurement:
 
     def _hold(self, rate: float) -> _Run | None:
         """Offer a rate for the whole holding time, and lower it until the network keeps up."""
-        for _ in range(_MAX_HOLDS):
+        for attempt in range(_MAX_HOLDS):
             rate = round_rate(rate)
+            if attempt == _MAX_HOLDS - 1:  # The verdict needs at least the requested rate.
+                rate = min(rate, self._question.rate)
             run = self._run("hold", self._plan(self._answer.point, rate, self._question.hold_s), rate)
             if not run.row.why:
                 self._answer.sustained = run.row
@@ -223,14 +240,21 @@ class Measurement:
         if faults := "; ".join(values["faults"]):
             self._answer.rows.append(replace(row, correct=False, why=faults))
             raise P2PLedgerError("a run failed its correctness checks", why=faults, code="run_failed")
+        if not len(latencies):
+            raise P2PLedgerError("every trade was refused", why=", ".join(values["rejected"]), code="run_failed")
         p50_ms, p99_ms = (us and round(us / 1000, 1) for us in map(latencies.percentile_us, (0.5, 0.99)))
         sample = Sample(phase, point, rate, plan, latencies, values)
         why = why_behind(sample, is_long=phase == "hold")
         row = replace(row, p50_ms=p50_ms, p99_ms=p99_ms, committed_per_s=values["committed_per_s"], why=why)
+        row = replace(row, saturated=sample.is_late and 4 * values["lag_p99_ms"] >= (p99_ms or inf))
         self._answer.rows.append(row)
         if not plan.trace:
             return _Run(row, values)
         name, sentence, evidence = bottleneck_of([sample], 50, self._machine)
+        if name not in ("generator", "bandwidth", "block size"):  # A mere wait explains a latency, but no rate.
+            cores, busiest = sample.cores_used + sum(values["cores"].values()), evidence["busiest_validator_share"]
+            name = "processors" if max(cores / self._machine.cores, busiest) >= _BUSY else "unknown"
+            sentence = f"{cores:.2f} of {self._machine.cores} cores were used, {busiest:.2f} by the busiest validator"
         return _Run(row, values, name, sentence.partition(";")[0], evidence)
 
 
@@ -243,8 +267,12 @@ def why_behind(sample: Sample, *, is_long: bool) -> str:
     values = sample.values
     if sample.latencies.over:
         return "trades timed out"
+    if sum(values["rejected"].get(reason, 0) for reason in _OVERLOAD_REASONS) > 0.01 * values["submitted"]:
+        return "trades were refused for overload"
     # A refusal is an outcome too, but the series counts it as backlog.
     due_per_s = values["offered_per_s"] * (1 - sample.failed_share)
     if is_long and sample.failed_share < 0.01:
         return "; ".join(why_not_sustained({**values, "expected": values["rejected"]}))
-    return "the backlog grows" if values["committed_per_s"] < (0.98 if is_long else _KEPT_UP) * due_per_s else ""
+    # Up to an eighth of the trades are in flight at each end of the window. Allow three standard deviations for them.
+    share = min(0.98 if is_long else _KEPT_UP, 1 - 1.5 / sqrt(values["submitted"]))
+    return "the backlog grows" if values["committed_per_s"] < share * due_per_s else ""

@@ -15,7 +15,7 @@ from p2pledger.lab.bench.predict.placement import names_of
 from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
 from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate, round_size
 from p2pledger.lab.bench.size.measured import Measurement
-from p2pledger.lab.bench.size.question import MIN_FAULT_TOLERANT, Question
+from p2pledger.lab.bench.size.question import Question
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -56,8 +56,16 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
         what = f"{count} simulated validators do not carry {simulated:,} trades a second"
         raise P2PLedgerError(what, hint="Lower --rate, or widen the links", code="prediction_failed")
 
-    def stretch(rate: int) -> float:
-        return capacity.stretch_at(setup, base, units, rate) / capacity.stretch_at(setup, base, units, simulated)
+    requested = base
+    if (busy := min(_MAX_SIMULATED_PER_S, peak // 2)) > 2 * simulated:
+        # An idle network makes no blocks, and the model would take its pauses for long views.
+        loaded = trial.offer(busy, _SECONDS, _WARMUP_S)
+        base = loaded if loaded.percentile_ms(0.99) < inf else base
+        limits = capacity.capacity_of(setup, base, units, inf)
+        peak = limits.trades_per_s
+
+    def stretch(rate: int, sample: Sample = base) -> float:
+        return capacity.stretch_at(setup, base, units, rate) / capacity.stretch_at(setup, base, units, sample.rate)
 
     def mean_block_bytes(rate: int) -> int:
         return round(rate * stretch(rate) * base.elapsed_s / max(1, base.blocks) * base.trade_bytes)
@@ -65,7 +73,7 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
     def row_at(phase: str, rate: int, sample: Sample = base) -> Row:
         if sample.percentile_ms(0.99) == inf:
             return Row(phase, "predicted", *answer.point, rate, why="trades timed out")
-        p50_ms, p99_ms = (round(sample.percentile_ms(share) * stretch(rate), 1) for share in (0.5, 0.99))
+        p50_ms, p99_ms = (round(sample.percentile_ms(share) * stretch(rate, sample), 1) for share in (0.5, 0.99))
         return Row(phase, "predicted", *answer.point, rate, p50_ms, p99_ms)
 
     sustained, answer.peak_per_s = round_rate(SUSTAINED_SHARE * peak), round_rate(peak)
@@ -76,13 +84,13 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
     answer.useful_block_bytes = round_size(_BLOCK_HEADROOM * mean_block_bytes(sustained))
     needed_bytes = max(answer.useful_block_bytes, round_size(mean_block_bytes(rate)), answer.point.block_bytes)
     answer.point = answer.point._replace(block_bytes=min(needed_bytes, roomy.block_bytes))
-    answer.latency, answer.sustained = row_at("latency", rate), row_at("hold", sustained)
+    answer.latency, answer.sustained = row_at("latency", rate, requested), row_at("hold", sustained)
     rates = sorted({round_rate(peak * share) for share in (0.03, 0.1, 0.2, 0.4, 0.8)})
     answer.rows += [answer.latency, answer.sustained, *(row_at("load", each) for each in rates)]
     answer.rows += [replace(row_at("block size", each), block_bytes=mean_block_bytes(each)) for each in rates]
 
     yield "lost validator", 5 + count / 2
-    if count >= MIN_FAULT_TOLERANT:
+    if question.can_lose_one:
         names = names_of(count)
         lost = names.index(most_central(names, setup.links()))
         trial.network.validators[lost].set_fault("dead")

@@ -10,6 +10,7 @@ from p2pledger.engine.ledger.parameters_in_force import vote_refusal_reason
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.lab.bench.size.answer import Row
 from p2pledger.lab.bench.tune.settings import Point
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
@@ -25,6 +26,7 @@ class Question:
     ``network`` is a manifest for ``placed``, and ``links`` describes it in words. The parameters begin at ``start``,
     or at a founded network's defaults, and ``fixed`` ones stay. A copy of a network has its ``origin`` in words, its
     validators' ``names`` in the order of their local stand-ins, and the ``proposal_options`` for a vote there.
+    ``indispensable`` are those that hold a third of its weight or more.
     """
 
     rate: int = 200
@@ -41,6 +43,7 @@ class Question:
     origin: str = ""
     names: tuple[str, ...] = ()
     proposal_options: tuple[str, ...] = ()
+    indispensable: tuple[str, ...] = ()
 
     def check(self) -> None:
         """Raise InvalidInput or BadConfiguration if the question cannot be answered."""
@@ -61,6 +64,13 @@ class Question:
     @property
     def is_elastic(self) -> bool:
         return bool((self.start | self.fixed).get("elastic"))
+
+    @property
+    def can_lose_one(self) -> bool:
+        return self.validators >= MIN_FAULT_TOLERANT and not self.indispensable
+
+    def is_in_time(self, row: Row) -> bool:
+        return not row.why and row.p99_ms is not None and row.p99_ms <= self.objective_ms
 
     def parameters(self, point: Point) -> dict[str, int]:
         return self.start | self.fixed | point._asdict()

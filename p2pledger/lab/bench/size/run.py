@@ -24,6 +24,7 @@ from p2pledger.lab.bench.size.measured import Measurement
 from p2pledger.lab.bench.size.page import load_plot
 from p2pledger.lab.bench.size.predicted import prediction_steps
 from p2pledger.lab.bench.size.question import Question
+from p2pledger.primitives.errors import P2PLedgerError
 
 
 def size_network(question: Question, folder: Path, progress: Progress) -> Results:
@@ -64,6 +65,12 @@ def size_network(question: Question, folder: Path, progress: Progress) -> Result
         for step in prediction_steps(question, answer, real) if question.is_predicted else real.steps():
             bar.begin_step(*step)
         results.status = "complete"
+    except P2PLedgerError as error:
+        if "--seconds" in error.hint:  # It is an option of the other benchmarks.
+            error.hint = "Give the workload more trades"
+        if answer.rows:
+            error.hint += f"{'. ' * bool(error.hint)}The findings so far are in {folder / 'report.html'}"
+        raise
     finally:
         bar.ended.set()
         save()
