@@ -133,7 +133,7 @@ def core_of(source: Path) -> str:
 def run_in(source: Path, plan: Mapping[str, Any], *program: str) -> dict[str, Any]:
     """One run in a fresh process. The plan has only the fields that differ from that side's defaults."""
     command = python_in(source, *(program or ("-m", "p2pledger.bench.worker")))
-    run = fresh_run("settling", plan, Silent(), _RUN_WITHIN_S, command)
+    run = fresh_run("settling", plan, Silent(), _RUN_WITHIN_S + 3 * plan.get("seconds", 0), command)
     if run["faults"]:
         raise P2PLedgerError("; ".join(run["faults"]))
     return run

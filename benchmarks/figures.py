@@ -1,9 +1,10 @@
 """Measures the main tables of docs/operating/performance.md and the README's figures, and writes them there.
 
-    make figures                            # about ten minutes on two idle cores
+    make figures                            # about half an hour on two idle cores
     make figures FIGURES_ARGS=--quick       # one short round, which writes copies of the pages under --out
 
 Each round runs every step once, and every second round reverses their order. A figure is the median of the rounds.
+The sustained rates are single runs of five minutes.
 CometBFT takes part if peer_cometbft.py has built it, and PostgreSQL if it is installed.
 
 The results are saved after each step, so --resume repeats only the steps that failed or did not run. A figure without
@@ -23,6 +24,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -34,11 +36,13 @@ from against_release import REPOSITORY, cometbft_run, core_of, latency, python_i
 from p2pledger import core
 from p2pledger.cli.output import say
 from p2pledger.lab.bench.core import Amounts, measure
-from p2pledger.lab.bench.index_lag import final_lag_s
+from p2pledger.lab.bench.finality import why_not_sustained
 from p2pledger.lab.bench.machine import busy_cores, describe_machine
 from p2pledger.lab.bench.report import stages_plot, standalone_svg
+from p2pledger.lab.bench.size.answer import round_rate
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.tables import histogram_of
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import P2PLedgerError
 
 PAGES: Final = ("README.md", "docs/operating/performance.md")
@@ -46,6 +50,9 @@ PLOT: Final = "docs/operating/plots/stages.svg"
 OURS, PEER = "p2pledger", "CometBFT"
 RATES: Final = (100, 500)
 MISSING: Final = "not measured"
+FOUNDED: Final = {name: getattr(Parameters(), name) for name in ("block_interval_ms", "batch_delay_ms")}
+"""The pace of a founded network. A local cluster makes blocks without a pause."""
+_MAX_HOLDS: Final = 4
 CORE_ROWS: Final = {
     "transfers verified and executed": ("block", "signatures not seen before"),
     "the same, with signatures already checked": ("block", "signatures checked before"),
@@ -70,15 +77,17 @@ class Size:
     overload_s: float = 6.0
     offers: tuple[int, ...] = (30_000, 60_000, 120_000)
     peer_offers: tuple[int, ...] = (1_500, 3_000, 6_000, 12_000, 24_000)
-    market_s: float = 22.0
-    market_rate: int = 1_000
+    probe_s: float = 15.0
+    hold_s: float = 300.0
+    trade_rates: tuple[int, ...] = (3_000, 4_500, 6_500, 10_000, 15_000, 22_000)
+    market_rates: tuple[int, ...] = (450, 650, 1_000, 1_500, 2_200, 3_300, 5_000)
     investors: int = 10_000
     library_s: float = 4.0
     core_rounds: int = 9
     accounts: int = 1_000_000
 
 
-QUICK: Final = Size(1, 5.0, 2.0, (1_000,), (200,), 4.0, 100, 1_000, 1.0, 1, 10_000)
+QUICK: Final = Size(1, 5.0, 2.0, (1_000,), (200,), 2.0, 4.0, (500,), (100,), 1_000, 1.0, 1, 10_000)
 
 
 @dataclass(slots=True)
@@ -127,15 +136,25 @@ def throughput(system: str, runner: Runner, offers: Sequence[int], plan: Values)
     return {}
 
 
-def market(size: Size, plan: Values) -> Values:
-    load = {"workload": "market", "investors": size.investors, "arrivals": f"fixed:{size.market_rate}"}
-    run = run_in(REPOSITORY, {**plan, **load, "seconds": size.market_s})
-    p50_us, p99_us = (histogram_of(run).percentile_us(share) for share in (0.5, 0.99))
-    if p50_us is None or p99_us is None or run["rejected"]:
-        raise P2PLedgerError(f"only {run['committed']:,} of {run['submitted']:,} transactions were final in time")
-    lag_s = final_lag_s(run["index_lags"], size.market_s)
-    latencies = {"market p50": p50_us / 1000, "market p99": p99_us / 1000}
-    return {"market rate": run["committed_per_s"], "market lag": lag_s, **latencies}
+def sustained(name: str, runner: Runner, rates: Sequence[int], size: Size, plan: Values) -> Values:
+    """A rate that holds for ``hold_s``, and its latency.
+
+    Short runs rise until one falls behind. Long runs then begin a quarter below the last good one, since a node slows
+    down as its state grows, and drop by a quarter until one keeps up.
+    """
+
+    def kept_up(rate: int, seconds: float) -> Values | None:
+        run = runner({**plan, "arrivals": f"fixed:{rate}", "seconds": plan["warmup_s"] + seconds})
+        why = "; ".join(why_not_sustained(run))
+        say(f"        {rate:,} a second for {seconds:g} s: {why or 'kept up'}")
+        return None if why else run
+
+    rate = max(takewhile(lambda rate: kept_up(rate, size.probe_s), rates), default=rates[0])
+    for _ in range(_MAX_HOLDS):
+        if run := kept_up(rate := round_rate(0.75 * rate), size.hold_s):
+            latencies = {f"{name} p{p}": (histogram_of(run).percentile_us(p / 100) or 0) / 1000 for p in (50, 99)}
+            return {f"{name} rate": run["committed_per_s"], **latencies}
+    raise P2PLedgerError(f"not even {rate:,} transactions a second were sustained")
 
 
 def interfaces() -> Values:
@@ -162,7 +181,8 @@ def core_rates(size: Size) -> Values:
 
 
 def steps_of(size: Size, cometbft: Path | None, postgres: Path | None) -> Iterator[tuple[str, Callable[[], Values]]]:
-    systems = [(OURS, partial(run_in, REPOSITORY), size.offers)]
+    ours = partial(run_in, REPOSITORY)
+    systems = [(OURS, ours, size.offers)]
     if cometbft:
         systems.append((PEER, partial(cometbft_run, cometbft), size.peer_offers))
     programs = {row: partial(bench_library.library_rate, REPOSITORY, row) for row in ("trade", "each_of")}
@@ -177,7 +197,7 @@ def steps_of(size: Size, cometbft: Path | None, postgres: Path | None) -> Iterat
         for system, runner, offers in systems:
             overload = {**plan, "seconds": size.overload_s}
             steps[f"{system} under overload"] = partial(throughput, system, runner, offers, overload)
-        steps["market"] = partial(market, size, plan)
+        steps["a founded network"] = partial(latency_of, "founded", ours, RATES[0], {**plan, "parameters": FOUNDED})
         for row, rate_of in programs.items():
             steps[row] = lambda row=row, rate_of=rate_of: {row: rate_of(size.library_s)}
         steps["FIX and HTTP"] = interfaces
@@ -185,6 +205,10 @@ def steps_of(size: Size, cometbft: Path | None, postgres: Path | None) -> Iterat
             yield f"round {number}, {title}", steps[title]
     yield "stages", partial(stages, first)
     yield "core", partial(core_rates, size)  # It alternates its own rounds.
+    founded = {**first, "parameters": FOUNDED}
+    market = {**founded, "workload": "market", "investors": size.investors}
+    yield "sustained trades", partial(sustained, "trades", ours, size.trade_rates, size, founded)
+    yield "sustained market", partial(sustained, "market", ours, size.market_rates, size, market)
 
 
 def run_steps(results: Results, steps: Iterator[tuple[str, Callable[[], Values]]], file: Path) -> None:
@@ -231,35 +255,40 @@ def blocks_of(results: Results) -> dict[str, str]:
     def stream(title: str, name: str) -> tuple[str, ...]:
         return title, "", "", text(f"{name}, CPU (us)", "us")
 
+    def held(title: str, name: str) -> tuple[str, ...]:
+        return title, text(f"{name} rate"), text(f"{name} p50", "ms"), text(f"{name} p99", "ms")
+
+    interval, duration = f"{FOUNDED['block_interval_ms']} ms", f"{size['hold_s'] / 60:.2g} minutes"
     plot = "\n\n![The stages of a typical trade, from single traced runs](plots/stages.svg)"
     postgres = "one PostgreSQL server, without a replica or signatures, on the same eight accounts"
     return {
-        "headline": f"All processes share {machine}.\n\n"
+        "headline": f"Four validators and their load share {machine}. "
+        f"A founded network's block interval is {interval}, and a local cluster has none.\n\n"
         + table(
-            ("measurement", "result"),
-            ("median time to finality on four validators, at 100 trades a second",
-             beside_peer("p50 at 100/s (ms)", "ms")),
-            ("peak trades a second in an overload of seconds, signed beforehand", text(f"{OURS}: throughput")),
-            (f"median time to finality in a market's daily mix, at {size['market_rate']:,} transactions a second",
-             text("market p50", "ms")),
-            ("trades a second from one bulk call of the library", text("each_of")),
-            ("transfers a second that one core verifies and executes", text("transfers verified and executed")),
+            ("measurement", "block interval", "result"),
+            (f"trades a second, sustained for {duration}", interval, text("trades rate")),
+            (f"transactions a second of a market's daily mix with an index, sustained for {duration}", interval,
+             text("market rate")),
+            ("median time to finality at 100 trades a second", interval, text("founded: p50 at 100/s (ms)", "ms")),
+            ("the same", "none", beside_peer("p50 at 100/s (ms)", "ms")),
+            ("transfers a second that one core verifies and executes, without a network", "",
+             text("transfers verified and executed")),
             align="---",
         ),
         "machine": f"These tables are from one run of p2pledger {setup['version']} under {setup['python']}, "
         f"on {machine}. Each figure is the median of {size['rounds']} alternating rounds "
-        f"({size['core_rounds']} for the core).{gaps}",
+        f"({size['core_rounds']} for the core, and one for the sustained rates).{gaps}",
         "latency": table(
             ("", OURS, *([f"{PEER} {peer}", "ratio"] if peer else [])),
             *(compared(f"{p} at {rate} trades/s", f"{p} at {rate}/s (ms)") for rate in RATES for p in ("p50", "p99")),
             compared("a validator's CPU time per block at 100 trades/s", "CPU per block at 100/s (ms)"),
-            compared("trades/s under overload", "throughput", ""),
+            compared("peak trades/s in an overload of seconds", "throughput", ""),
         )
         + (plot if results.each("stages") else ""),
-        "market": table(
-            ("investors", "transactions a second", "p50", "p99", f"the index's lag after {size['market_s']:g} s"),
-            (f"{size['investors']:,}", text("market rate"), text("market p50", "ms"), text("market p99", "ms"),
-             text("market lag", "s")),
+        "sustained": table(
+            (f"for {duration}, at a block interval of {interval}", "transactions a second", "p50", "p99"),
+            held("plain trades, without an index", "trades"),
+            held(f"a market of {size['investors']:,} investors, with one index", "market"),
         ),
         "library": table(
             ("", "trades a second"),

@@ -3,10 +3,14 @@
 import importlib
 import json
 import re
+from base64 import b64encode
 from dataclasses import asdict
 from pathlib import Path
 
 import pytest
+
+from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.primitives.errors import P2PLedgerError
 
 REPOSITORY = Path(__file__).parents[3]
 MARKED = re.compile(r"^<!-- figures (\w+) -->$(.*?)^<!-- end of figures -->$", re.MULTILINE | re.DOTALL)
@@ -54,6 +58,28 @@ def test_a_failed_step_loses_no_other_and_is_the_only_one_repeated(figures, tmp_
     resumed = figures.Results(saved["setup"], saved["steps"])
     figures.run_steps(resumed, [(title, lambda: {"x": 9}) for title in "abc"], file)
     assert (resumed.each("x"), resumed.failed) == ([1, 3, 9], [])
+
+
+def test_a_sustained_rate_comes_from_a_long_run_that_kept_up(figures):
+    tried, capacity = [], {15: 2_000, 300: 1_000}
+
+    def runner(plan):
+        rate, seconds = int(plan["arrivals"].removeprefix("fixed:")), plan["seconds"]
+        tried.append((rate, seconds))
+        settled = min(rate, capacity[seconds])
+        return {
+            **{"plan": plan, "rejected": {}, "timed_out": 0, "unfinished": 0, "index_lags": []},
+            **{"offered_per_s": rate, "committed_per_s": settled},
+            "series": [(at_s, at_s * rate, at_s * settled) for at_s in range(10)],
+            "latencies": b64encode(Histogram.of(10**7, [100 * rate]).encode()),
+        }
+
+    arguments = "a", runner, [800, 1_600, 3_200, 6_400], figures.Size(), {"warmup_s": 0}
+    assert figures.sustained(*arguments) == pytest.approx({"a rate": 900, "a p50": 90, "a p99": 90}, rel=0.01)
+    assert tried == [(800, 15), (1_600, 15), (3_200, 15), (1_200, 300), (900, 300)]
+    capacity[300] = 100
+    with pytest.raises(P2PLedgerError, match="not even"):
+        figures.sustained(*arguments)
 
 
 def test_throughput_is_the_best_rate_up_to_the_first_overload(figures):
