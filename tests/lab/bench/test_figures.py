@@ -68,8 +68,13 @@ def test_a_sustained_rate_comes_from_a_long_run_that_kept_up(figures):
         tried.append((rate, seconds))
         settled = min(rate, capacity[seconds])
         return {
-            **{"plan": plan, "rejected": {}, "timed_out": 0, "unfinished": 0, "index_lags": []},
-            **{"offered_per_s": rate, "committed_per_s": settled},
+            "plan": plan,
+            "rejected": {},
+            "timed_out": 0,
+            "unfinished": 0,
+            "index_lags": [],
+            "offered_per_s": rate,
+            "committed_per_s": settled,
             "series": [(at_s, at_s * rate, at_s * settled) for at_s in range(10)],
             "latencies": b64encode(Histogram.of(10**7, [100 * rate]).encode()),
         }
