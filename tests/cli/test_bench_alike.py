@@ -1,8 +1,10 @@
 """The behaviour that benchmarks share: the terminal's width, a busy machine, Ctrl-C, --from and link files."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+import trio
 
 from p2pledger.cli import output
 from p2pledger.cli.measurement.bench_options import tell
@@ -10,6 +12,7 @@ from p2pledger.cli.shared import fitting
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.contracts import Projected
+from p2pledger.lab.bench.costs.registers import settle_by_custody_transfer
 from p2pledger.lab.bench.results import Results
 from tests.lab.bench.sample_results import results, run
 
@@ -78,6 +81,67 @@ def test_ctrl_c_keeps_the_finished_results(p2pledger, monkeypatch):
     monkeypatch.setattr("p2pledger.lab.bench.contracts.measure", lambda _: interrupted(Projected("PAM", 1, 2, 3.75)))
     done = p2pledger("bench", "contracts")
     assert (done.code, "3.75" in done.talk) == (130, True)
+
+
+@pytest.fixture
+def interrupted(p2pledger, monkeypatch):
+    """Run a command that will be interrupted, and return its partial results."""
+
+    def run_command(words):
+        done = p2pledger(*words.split())
+        assert (done.code, done.data) == (130, "")
+        return done.talk.split("Partial results")[1]
+
+    monkeypatch.setattr("p2pledger.cli.output.signal", SimpleNamespace(signal=lambda *_: None, SIGINT=0, SIG_IGN=0))
+    return run_command
+
+
+def press_ctrl_c(*_):
+    raise KeyboardInterrupt
+
+
+def test_ctrl_c_keeps_the_delays_of_links(interrupted, monkeypatch):
+    monkeypatch.setattr("p2pledger.lab.bench.links._rate_mbit", press_ctrl_c)
+    Path("links.toml").write_text('[network]\nbandwidth_mbit = 8\n[regions.london]\nnodes = ["ONE", "TWO"]\n')
+    text = interrupted("bench links --samples 5 --network links.toml")
+    assert (text.count("ONE"), "Mbit/s" in text) == (2, False)
+
+
+@pytest.mark.slow
+def test_ctrl_c_before_the_vote_keeps_the_first_phase_of_a_surge(interrupted, monkeypatch):
+    monkeypatch.setattr("p2pledger.lab.bench.surge._VALIDATORS", 1)
+    monkeypatch.setattr("p2pledger.lab.bench.surge.vote", lambda *_: trio.Event().wait())
+    monkeypatch.setattr("p2pledger.lab.load.generator.Load._count_ended", lambda _, count: count and press_ctrl_c())
+    *_, row, _ = interrupted("bench surge --block-bytes 16384 --seconds 1").splitlines()
+    assert row.split()[:2] == ["before", "16,384"]
+
+
+def test_costs_copies_a_network_and_keeps_the_registrar_after_ctrl_c(p2pledger, interrupted, monkeypatch):
+    async def settle(trades, validators, seed, rate, overrides, network):
+        started.append((validators, overrides["batch_delay_ms"], bool(network)))
+        return settle_by_custody_transfer(trades) if validators == 1 else press_ctrl_c()
+
+    started = []
+    monkeypatch.setattr("p2pledger.lab.bench.costs.comparison.settle_on_ledger", settle)
+    Path("genesis.bin").write_bytes(Consortium.make(2, seed=1, overrides={"batch_delay_ms": 9}).genesis.encode())
+    Path("links.toml").write_text("[regions.london]\n")
+    assert "needs 4 to 16 validators" in p2pledger("report", "costs", "--from", "genesis.bin").talk
+    text = interrupted("report costs --trades 20 --from genesis.bin --network links.toml --validators 5")
+    assert started == [(1, 9, False), (5, 9, True)]
+    assert ("latency, median" in text, "better" in text) == (True, False)
+
+
+def test_link_faults_copies_a_network_without_its_epochs_and_retention(p2pledger, monkeypatch):
+    def start(overrides, network, **_):
+        started.update(overrides, placed=len(Topology.parse(network.read_text()).nodes))
+        raise SystemExit
+
+    started, own = {}, {"batch_delay_ms": 9, "epoch_blocks": 777, "retention_days": 1}
+    monkeypatch.setattr("p2pledger.lab.bench.two_ledgers.faults.linked_clusters", start)
+    Path("genesis.bin").write_bytes(Consortium.make(2, seed=1, overrides=own).genesis.encode())
+    Path("links.toml").write_text("[regions.london]\n")
+    p2pledger("bench", "link-faults", "--from", "genesis.bin", "--network", "links.toml")
+    assert started.items() >= {"batch_delay_ms": 9, "epoch_blocks": 16, "retention_days": 0, "placed": 5}.items()
 
 
 @pytest.mark.parametrize("name", ["finality", "capacity", "storage"])

@@ -32,6 +32,7 @@ def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
     wider += tuple(f"cluster logs {name}: default was 40 and is None" for name in ("--lines", "-n"))
     copying = ("tune", "bench finality", "bench capacity", "bench storage", "bench confidential", "bench two-ledgers")
     wider += tuple(f"{each} {name}: default was 4 and is None" for each in copying for name in ("--validators", "-n"))
+    wider += ("report costs --validators: default was 4 and is None",)
     # They still apply to a new link. A renewal keeps the link's own limits, which it used to reset unasked.
     limits = ("--trust-period: default was '14d'", "--max-open: default was 10000", "--max-per-party: default was 1000")
     wider += tuple(f"link propose {each} and is None" for each in limits)

@@ -30,7 +30,6 @@ from p2pledger.cli.measurement.bench_options import (
     read_plan,
     show,
     tell,
-    warn_if_busy,
 )
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say
@@ -41,6 +40,10 @@ if TYPE_CHECKING:
     from p2pledger.lab.bench.contracts import Projected
     from p2pledger.lab.bench.core import Figure
     from p2pledger.lab.bench.coupon import Phase
+    from p2pledger.lab.bench.day import Day
+    from p2pledger.lab.bench.links import Report
+    from p2pledger.lab.bench.program_blocks import SlowBlock
+    from p2pledger.lab.bench.surge import Phase as SurgePhase
 
 app = typer.Typer(help="Run benchmarks on this machine.", no_args_is_help=True)
 
@@ -98,11 +101,11 @@ def bench_core(
     require_memory("--accounts", accounts * 100)
     require_memory("--scale", scale * 2e7)
     environment = describe()
-    say(f"{environment.cpu}; {environment.core}; {environment.compiler or 'not compiled'}")
+    say(wrap(f"{environment.cpu}; {environment.core}; {environment.compiler or 'not compiled'}"))
     with keeping(_core_table) as figures:
         for figure in measure(Amounts(rounds, accounts, scale), only, level or ()):
             figures.append(figure)
-            say(f"  {figure.what} at {figure.level}: {figure.ours.median_ns:,.1f} ns a {figure.item}")
+            say(wrap(f"  {figure.what} at {figure.level}: {figure.ours.median_ns:,.1f} ns a {figure.item}"))
     if as_json:
         emit(
             "p2pledger.bench.core/1",
@@ -120,9 +123,8 @@ def bench_core(
             },
         )
         return
-    print(
-        f"{environment.cpu}\n{environment.core}, Python {environment.python}, commit {environment.commit or 'unknown'}"
-    )
+    print(wrap(environment.cpu))
+    print(wrap(f"{environment.core}, Python {environment.python}, commit {environment.commit or 'unknown'}"))
     print(wrap(f"peers: {', '.join(environment.peers) or 'none'}\n"))
     print(_core_table(figures))
 
@@ -199,17 +201,21 @@ def bench_day(
     import sys
     from dataclasses import asdict
 
-    from p2pledger.cli.shared.liquidity_table import day_text
     from p2pledger.lab.bench.day import measure
 
     counts, most = members or (16, 100), limit or sys.maxsize
-    warn_if_busy()
-    days = measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, say=say)
+    with keeping(_days_text) as days:
+        days.extend(measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, say=say))
     if as_json:
         emit("p2pledger.bench.day/1", {"assignment": "uniform", "seed": seed, "days": [asdict(day) for day in days]})
-        return
-    for day in days:
-        print(day_text(day), flush=True)
+    else:
+        print(_days_text(days))
+
+
+def _days_text(days: Sequence[Day]) -> str:
+    from p2pledger.cli.shared.liquidity_table import day_text
+
+    return "\n".join(map(day_text, days))
 
 
 @app.command("coupon")
@@ -329,20 +335,27 @@ def bench_programs(
 
     from p2pledger.lab.bench.program_blocks import BUDGET_GAS, HALF_VIEW_MS, measure
 
-    warn_if_busy()
-    found = measure(only, rounds, gas or BUDGET_GAS)
+    with keeping(_programs_table) as blocks:
+        found = measure(only, rounds, gas or BUDGET_GAS, blocks.append)
     if as_json:
         emit("p2pledger.bench.programs/1", {"budget_gas": BUDGET_GAS, "programs": [asdict(each) for each in found]})
     else:
-        titles = ("program", "calls", "ns a gas", f"ms for {BUDGET_GAS:,} gas", "longest")
-        rows = [
-            (each.name, f"{each.calls:,}", f"{each.gas_ns:.1f}", f"{each.median_ms:.0f}", f"{each.longest_ms:.0f}")
-            for each in found
-        ]
-        print(table(titles, rows, right=titles[1:]))
+        print(_programs_table(found))
     if found[0].median_ms >= HALF_VIEW_MS:
         say(f"The slowest block takes half a view ({HALF_VIEW_MS} ms) or longer on this machine.")
         raise SystemExit(1)
+
+
+def _programs_table(blocks: Sequence[SlowBlock]) -> str:
+    """Format the last figures of each program."""
+    from p2pledger.lab.bench.program_blocks import BUDGET_GAS
+
+    titles = ("program", "calls", "ns a gas", f"ms for {BUDGET_GAS:,} gas", "longest")
+    rows = [
+        (each.name, f"{each.calls:,}", f"{each.gas_ns:.1f}", f"{each.median_ms:.0f}", f"{each.longest_ms:.0f}")
+        for each in {block.name: block for block in blocks}.values()
+    ]
+    return table(titles, rows, right=titles[1:])
 
 
 def _print_phases(schema: str, measuring: Iterable[Phase], as_json: bool) -> None:
@@ -758,28 +771,30 @@ def bench_surge(
     from p2pledger.lab.bench.surge import measure
 
     local = read_plan(start, network, 4)
-    warn_if_busy()
-    with link_file(local.links) as links:
-        surge = trio.run(partial(measure, overrides=local.parameters, network=links), block_bytes, seconds, say)
+    with keeping(_surge_table) as phases, link_file(local.links) as links:
+        measure_local = partial(measure, overrides=local.parameters, network=links, keep=phases.extend)
+        surge = trio.run(measure_local, block_bytes, seconds, say)
     if as_json:
         emit("p2pledger.bench.surge/1", asdict(surge))
     else:
-        print(
-            listing(
-                surge.phases,
-                ("phase", lambda phase: phase.what),
-                (">block bytes", lambda phase: f"{phase.block_bytes:,}"),
-                (">seconds", lambda phase: f"{phase.seconds:.1f}"),
-                (">trades/s", lambda phase: f"{phase.trades_per_s:,.0f}"),
-                (">most in a block", lambda phase: f"{phase.fullest_block:,}"),
-                (">queue at its end", lambda phase: f"{phase.queue:,}"),
-                (">p50 ms", lambda phase: f"{phase.p50_ms:,}"),
-                (">p99 ms", lambda phase: f"{phase.p99_ms:,}"),
-            )
-        )
+        print(_surge_table(surge.phases))
         print(f"{surge.committed:,} of {surge.submitted:,} trades settled; the vote took {surge.vote_s:.1f} s")
     if surge.committed < surge.submitted:
         raise SystemExit(1)
+
+
+def _surge_table(phases: Sequence[SurgePhase]) -> str:
+    return listing(
+        phases,
+        ("phase", lambda phase: phase.what),
+        (">block bytes", lambda phase: f"{phase.block_bytes:,}"),
+        (">seconds", lambda phase: f"{phase.seconds:.1f}"),
+        (">trades/s", lambda phase: f"{phase.trades_per_s:,.0f}"),
+        (">most in a block", lambda phase: f"{phase.fullest_block:,}"),
+        (">queue at its end", lambda phase: f"{phase.queue:,}"),
+        (">p50 ms", lambda phase: f"{phase.p50_ms:,}"),
+        (">p99 ms", lambda phase: f"{phase.p99_ms:,}"),
+    )
 
 
 @app.command("confidential")
@@ -810,9 +825,8 @@ def bench_confidential(
     from p2pledger.lab.bench.network_plan import link_file
 
     local = read_plan(start, network, validators)
-    warn_if_busy()
-    with link_file(local.links) as links:
-        measure_local = partial(measure, overrides=local.parameters, network=links)
+    with keeping("\n".join) as lines, link_file(local.links) as links:
+        measure_local = partial(measure, overrides=local.parameters, network=links, keep=lines.append)
         run = trio.run(measure_local, rate, seconds, local.validators, proofs, say)
     if as_json:
         emit("p2pledger.bench.confidential/1", asdict(run))
@@ -867,9 +881,10 @@ def bench_links(
     from p2pledger.lab.bench import links
 
     topology = Topology.parse(links.MANIFEST) if network is None else load_manifest(network)
-    warn_if_busy()
-    report = trio.run(partial(links.measure, topology, samples=samples, tell=say))
-    beside = links.kernel_figures() if kernel else ()
+    reports: list[Report]
+    with keeping(lambda kept: _links_text(kept[-1])) as reports:
+        report = trio.run(partial(links.measure, topology, samples=samples, tell=say, keep=reports.append))
+        beside = links.kernel_figures() if kernel else ()
     if as_json:
         emit(
             "p2pledger.bench.links/1",
@@ -883,23 +898,29 @@ def bench_links(
             },
         )
     else:
-        print(f"a session that is not shaped: {report.bare_ms:.2f} ms one way\n")
-        delays = [
-            (row.source, row.target, f"{row.manifest_ms:.1f}", f"{row.measured_ms:.1f}", f"{row.lowest_ms:.1f}",
-             f"{row.highest_ms:.1f}", f"{row.deviation:+.1%}", "ok" if row.is_right else "WRONG")
-            for row in report.delays
-        ]  # fmt: skip
-        numbers: tuple[str, ...] = ("manifest ms", "median ms", "least", "most", "off by")
-        print(table(("from", "to", *numbers, ""), delays, right=numbers))
-        rates = [
-            (row.source, ", ".join(row.targets), f"{row.manifest_mbit:.1f}", f"{row.measured_mbit:.1f}",
-             f"{row.deviation:+.1%}", ("ok" if row.is_right else "WRONG") if row.is_judged else "not checked: loss")
-            for row in report.rates
-        ]  # fmt: skip
-        numbers = ("manifest Mbit/s", "Mbit/s", "off by")
-        print("\n" + table(("from", "to", *numbers, ""), rates, right=numbers))
+        print(_links_text(report))
         for row in beside:
             figures = f"{row.kernel:.1f} there, {row.ours:.1f} here" if not row.skipped else f"skipped: {row.skipped}"
             print(wrap(f"\nbeside the kernel, {row.what}, {row.asked:g} {row.unit}: {figures}"))
     if not report.is_right:
         raise SystemExit(1)
+
+
+def _links_text(report: Report) -> str:
+    parts = [f"a session that is not shaped: {report.bare_ms:.2f} ms one way"]
+    delays = [
+        (row.source, row.target, f"{row.manifest_ms:.1f}", f"{row.measured_ms:.1f}", f"{row.lowest_ms:.1f}",
+         f"{row.highest_ms:.1f}", f"{row.deviation:+.1%}", "ok" if row.is_right else "WRONG")
+        for row in report.delays
+    ]  # fmt: skip
+    numbers: tuple[str, ...] = ("manifest ms", "median ms", "least", "most", "off by")
+    parts.append(table(("from", "to", *numbers, ""), delays, right=numbers))
+    rates = [
+        (row.source, ", ".join(row.targets), f"{row.manifest_mbit:.1f}", f"{row.measured_mbit:.1f}",
+         f"{row.deviation:+.1%}", ("ok" if row.is_right else "WRONG") if row.is_judged else "not checked: loss")
+        for row in report.rates
+    ]  # fmt: skip
+    numbers = ("manifest Mbit/s", "Mbit/s", "off by")
+    if rates:
+        parts.append(table(("from", "to", *numbers, ""), rates, right=numbers))
+    return "\n\n".join(parts)

@@ -35,6 +35,7 @@ _TITLES = {
     "kinds": "Latency by kind",
     "broadcast": "Broadcast latency, from the maker until each node has validated",
 }
+_PARTIAL = "\nPartial results, without the final checks:"
 _Item = TypeVar("_Item")
 FromOption = Annotated[
     Path | None,
@@ -144,7 +145,7 @@ def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> R
         if isinstance(root_cause(error), KeyboardInterrupt):
             with suppress(InvalidInput):  # The folder may not exist yet.
                 if (results := Results.open(folder)).rows:
-                    say(_rows_text(results.rows))
+                    say(f"{_PARTIAL}\n{_rows_text(results.rows)}")
                 if results.rows or any(results.runs()):
                     say(f"the runs so far are in {folder}")
                     write_report(results)
@@ -166,18 +167,18 @@ def keeping(format_items: Callable[[Sequence[_Item]], str]) -> Iterator[list[_It
         yield items
     except BaseException as error:
         if items and isinstance(root_cause(error), KeyboardInterrupt):
-            say(format_items(items))
+            say(f"{_PARTIAL}\n{format_items(items)}")
         raise
 
 
 class Watched:
     """Shows progress: a bar with the remaining time on a terminal, or else one line for each step.
 
-    Before the first step, it warns of a busy machine.
+    Before the first step, it warns of a busy machine, unless the caller ``has_warned``.
     """
 
-    def __init__(self) -> None:
-        self.warning: str | None = None
+    def __init__(self, *, has_warned: bool = False) -> None:
+        self.warning = "" if has_warned else None
         self._bar: Bar | None = None
         self._task: Any = None
 

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.cli.measurement.bench_options import (
-    warn_if_busy,
-)
+from p2pledger.cli.measurement.bench_options import FromOption, NetworkOption, keeping, read_plan
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import ExitCode, command, emit, say
-from p2pledger.cli.shared.fitting import table
+from p2pledger.cli.shared.fitting import table, wrap
+from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.lab.bench.costs.comparison import Cell, Comparison
+    from p2pledger.lab.bench.costs.comparison import Cell, Comparison, Figure
 
 _TITLES: Final = ("registrar (measured)", "consortium (measured)", "T+1 (modelled)")
 
@@ -24,9 +24,16 @@ _TITLES: Final = ("registrar (measured)", "consortium (measured)", "T+1 (modelle
 def costs(
     trades: Annotated[int, typer.Option("--trades", min=20, max=200_000, help="The number of sales.")] = 15_000,
     rate: Annotated[int, typer.Option("--rate", min=10, max=10_000, help="Paced trades a second.")] = 100,
-    validators: Annotated[int, typer.Option("--validators", min=4, max=16, help="The size of the consortium.")] = 4,
+    validators: Annotated[
+        int | None,
+        typer.Option(
+            "--validators", min=4, max=16, help="The size of the consortium; by default 4, or that of --from."
+        ),
+    ] = None,
     seed: Annotated[int, typer.Option("--seed", min=0, help="The random seed for trades and keys.")] = 1,
     as_json: JsonOption = False,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Compare a consortium with a single registrar and with two registers at T+1.
 
@@ -42,16 +49,23 @@ def costs(
 
     from p2pledger.lab.bench.costs.comparison import METHOD, compare
     from p2pledger.lab.bench.costs.registers import ASSUMPTIONS
+    from p2pledger.lab.bench.network_plan import link_file
     from p2pledger.primitives.text.display import to_json_value
 
-    warn_if_busy()
-    found = trio.run(partial(compare, trades, seed=seed, validators=validators, rate_per_s=rate, say=say))
+    local = read_plan(start, network, validators)
+    if not 4 <= local.validators <= 16:
+        raise InvalidInput("the consortium needs 4 to 16 validators", hint="Add --validators 4", code="usage")
+    run = partial(compare, trades, seed=seed, validators=local.validators, rate_per_s=rate, say=say)
+    with keeping(_registrar_table) as figures, link_file(local.links) as links:
+        found = trio.run(partial(run, overrides=local.parameters, network=links, keep=figures.extend))
     problems = found.problems
     if as_json:
         report = {
             "trades": trades,
             "rate_per_s": rate,
-            "validators": validators,
+            "validators": local.validators,
+            "network": local.links,
+            "parameters": local.parameters,
             "seed": seed,
             "problems": problems,
             "figures": () if problems else found.figures,
@@ -64,9 +78,9 @@ def costs(
     elif not problems:
         _print(found)
         for title, lines in (("Method", METHOD), ("Assumptions of the T+1 model", ASSUMPTIONS)):
-            print(f"\n{title}:", *lines, sep="\n- ")
+            print(f"\n{title}:", *(wrap(f"- {line}") for line in lines), sep="\n")
     for problem in problems:
-        say(problem)
+        say(wrap(problem))
     if problems:
         raise SystemExit(ExitCode.FAILED)
 
@@ -77,6 +91,11 @@ def _cell(cell: Cell | None, key: str) -> str:
     if key.endswith("_ms"):
         return f"{cell.value / 3_600_000:.1f} hours" if cell.value >= 3_600_000 else f"{cell.value:,.1f}"
     return f"{cell.value:,.0f}" + ("" if cell.out_of is None else f" of {cell.out_of:,}")
+
+
+def _registrar_table(figures: Sequence[Figure]) -> str:
+    rows = [(each.cost, each.title, _cell(each.cells["registrar"], each.key)) for each in figures]
+    return table(("cost", "figure", _TITLES[0]), rows, _TITLES)
 
 
 def _print(found: Comparison) -> None:

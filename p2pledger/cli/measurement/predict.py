@@ -10,6 +10,7 @@ from p2pledger.cli.measurement.bench_options import (
     FromOption,
     NetworkOption,
     Watched,
+    keeping,
     read_network,
     read_plan,
 )
@@ -85,7 +86,8 @@ def predict(
         validators, overrides = validators or [local.validators], local.parameters | overrides
         if local.links and regions is None:
             topology = Topology.parse(local.links)
-    with Watched() as watched:
+    reports: list[Report]
+    with keeping(lambda kept: report_text(kept[-1], rate, objective)) as reports, Watched(has_warned=True) as watched:
         report = prediction.predict(
             validators or (30,),
             topology=topology,
@@ -97,6 +99,7 @@ def predict(
             check=check,
             runs=runs,
             progress=watched,
+            keep=reports.append,
         )
     if as_json:
         asked = {"rate": rate, "objective_ms": objective, "network": topology.to_manifest(), "parameters": overrides}
@@ -112,18 +115,21 @@ def report_text(report: Report, rate: int, objective_ms: int) -> str:
         f"Measured here: socket read or write {costs.socket_us:,.0f} us, cold caches x {costs.cold_factor:.1f},",
         f"durable write {costs.commit_us:,.0f} us and {sync_us:,.0f} us of waiting,",
         f"{units.trade_us:,.0f} us per trade at each validator.",
-        f"\nPredicted with a machine each: latency at {rate:,} trades/s, capacity at p99 <= {objective_ms:,} ms",
-        listing(
-            report.predictions,
-            (">validators", lambda row: str(row.validators)),
-            (">p50 ms", lambda row: _ms(row.p50_ms)),
-            (">p99 ms", lambda row: _ms(row.p99_ms)),
-            (">blocks/s", lambda row: f"{row.blocks_per_s:.1f}"),
-            (">busy", lambda row: f"{100 * row.busy_share:.0f} %"),
-            (">capacity/s", lambda row: _rate(row.capacity.trades_per_s)),
-            ("limited by", lambda row: row.capacity.limited_by),
-        ),
     ]
+    if report.predictions:
+        lines += [
+            f"\nPredicted with a machine each: latency at {rate:,} trades/s, capacity at p99 <= {objective_ms:,} ms",
+            listing(
+                report.predictions,
+                (">validators", lambda row: str(row.validators)),
+                (">p50 ms", lambda row: _ms(row.p50_ms)),
+                (">p99 ms", lambda row: _ms(row.p99_ms)),
+                (">blocks/s", lambda row: f"{row.blocks_per_s:.1f}"),
+                (">busy", lambda row: f"{100 * row.busy_share:.0f} %"),
+                (">capacity/s", lambda row: _rate(row.capacity.trades_per_s)),
+                ("limited by", lambda row: row.capacity.limited_by),
+            ),
+        ]
     if any(row.p99_ms is None for row in report.predictions):
         lines.append("Trades did not settle within 10 s: the offered rate is beyond the capacity. Lower --rate.")
     elif not all(row.capacity.trades_per_s for row in report.predictions):

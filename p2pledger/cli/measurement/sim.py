@@ -16,7 +16,7 @@ from p2pledger.cli.measurement.bench_options import (
 from p2pledger.cli.measurement.predict import predict
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import ExitCode, command, counted, emit, say
-from p2pledger.cli.shared.fitting import table
+from p2pledger.cli.shared.fitting import table, wrap
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -127,7 +127,7 @@ def run(
             )
             outcomes.append(outcome)
             for line in _lines(outcome):
-                say(line)
+                say(wrap(line))
     violations = [violation for outcome in outcomes for violation in outcome.violations]
     if as_json:
         emit(
@@ -208,7 +208,7 @@ def model(
         f"4 validators, {faulty} faulty; views 1 to {views}, led by validator v mod 4; blocks in a view: 1 of an "
         "honest leader, 2 of a faulty one, each on any parent that it may have; votes late or lost at will"
     )
-    say(bounds)
+    say(wrap(bounds))
     began_s = time.monotonic()
     surveys: list[Survey] = []
     for culprits in choices(4, faulty):
@@ -224,9 +224,11 @@ def model(
         names = ", ".join(f"node-{node}" for node in culprits) or "nobody"
         broken = ", ".join(f"{finding.property} after {finding.votes}" for finding in found.findings)
         say(
-            f"faulty {names}: {found.states:,} states, {found.moves:,} moves, up to {found.depth} honest votes, "
-            + (f"broken: {broken}" if broken else "nothing broken")
-            + ("" if found.complete else "; the search ended there")
+            wrap(
+                f"faulty {names}: {found.states:,} states, {found.moves:,} moves, up to {found.depth} honest votes, "
+                + (f"broken: {broken}" if broken else "nothing broken")
+                + ("" if found.complete else "; the search ended there")
+            )
         )
     elapsed_s = time.monotonic() - began_s
     first = {
@@ -273,10 +275,10 @@ def model(
         if worst is not None:
             print(f"Agreement is broken. A shortest run, {worst.votes} honest votes:")
             for line in worst.trace:
-                print(f"  {line}")
+                print(wrap(f"  {line}"))
         for name, finding in first.items():
             print(f"{name + ':':<14}{'holds' if finding is None else f'broken after {finding.votes} honest votes'}")
-        print(f"bounds:       {bounds}")
+        print(wrap(f"bounds:       {bounds}"))
         print(f"states:       {sum(found.states for found in surveys):,}, merged under symmetry, in {elapsed_s:.1f} s")
     if any(first.values()):
         raise SystemExit(1)
@@ -342,7 +344,9 @@ def campaign(
         )
     else:
         worlds, violations = counted(report.done, "world"), counted(len(report.violations), "violation")
-        print(f"{engine}: {worlds}, {violations}, {progress.seeds_per_s:,.1f} seeds/s, {hours:,.1f} simulated hours")
+        print(
+            wrap(f"{engine}: {worlds}, {violations}, {progress.seeds_per_s:,.1f} seeds/s, {hours:,.1f} simulated hours")
+        )
     if report.interrupted:
         raise SystemExit(ExitCode.INTERRUPTED)
     if report.violations:
@@ -410,10 +414,8 @@ def views(
     print(
         f"  messages               {found.messages_per_view:,.0f} a view, {found.bytes_per_view / 1000:,.1f} kB in all"
     )
-    print(
-        f"  certificate            {found.certificate_batch_us:,.0f} us to check {found.quorum} signatures at once, "
-        f"{found.certificate_single_us:,.0f} us one by one"
-    )
+    print(f"  certificate            {found.certificate_batch_us:,.0f} us to check {found.quorum} signatures at once,")
+    print(f"                         {found.certificate_single_us:,.0f} us one by one")
 
 
 @app.command()
@@ -441,11 +443,13 @@ def engines(
         found = run_engine(engine, seed, trades)
         runs.append(found)
         say(
-            f"{engine + ':':<8} {found.settled:,} of {counted(trades, 'trade')} settled at height "
-            f"{found.final_height:,}, {found.simulated_s:,.1f} simulated seconds in {found.seconds:,.1f} s"
+            wrap(
+                f"{engine + ':':<8} {found.settled:,} of {counted(trades, 'trade')} settled at height "
+                f"{found.final_height:,}, {found.simulated_s:,.1f} simulated seconds in {found.seconds:,.1f} s"
+            )
         )
         for violation in found.violations:
-            say(f"  VIOLATION {violation.checker}: {violation.detail}")
+            say(wrap(f"  VIOLATION {violation.checker}: {violation.detail}"))
     roots = {found.engine: found.root for found in runs}
     holdings_equal = all(found.holdings == expected for found in runs)
     roots_equal = len(set(roots.values())) == 1 and "" not in roots.values()
@@ -544,15 +548,17 @@ def baseline(
         print(table(titles, rows, right=titles[1:]))
         print(f"median:      {found.times_sooner:,.0f} times sooner on one ledger")
         print(
-            f"in transit:  with T+1, up to {before.most_in_transit:,} units stood in neither register, for up to "
-            f"{_duration(before.longest_in_transit_s)}; on the ledger none ever did"
+            wrap(
+                f"in transit:  with T+1, up to {before.most_in_transit:,} units stood in neither register, for up to "
+                f"{_duration(before.longest_in_transit_s)}; on the ledger none ever did"
+            )
         )
         print(f"books:       {'everybody holds the same in the end' if found.same_holdings else 'HOLDINGS DIFFER'}")
         for finding in ledger.findings:
             print(f"             {finding}")
         print("What is modelled:")
         for sentence in MODELLED:
-            print(f"  {sentence}")
+            print(wrap(f"  {sentence}"))
     if ledger.findings or not found.same_holdings:
         raise SystemExit(1)
 

@@ -16,7 +16,7 @@ from p2pledger.cli.measurement.bench_options import (
 )
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, say
-from p2pledger.cli.shared.fitting import listing
+from p2pledger.cli.shared.fitting import listing, wrap
 
 if TYPE_CHECKING:
     from p2pledger.lab.bench.two_ledgers.speed import Phase
@@ -58,7 +58,7 @@ def speed(
     else:
         print(_phases_table(phases))
     for finding in (finding for phase in phases for finding in phase.findings):
-        say(f"FINDING  {finding}")
+        say(wrap(f"FINDING  {finding}"))
     if any(phase.findings or phase.ratio > MAX_RATIO for phase in phases):
         raise SystemExit(1)
 
@@ -83,6 +83,8 @@ def faults(
     trades: Annotated[int, typer.Option("--trades", min=12, max=20_000, help="The number of trades.")] = 1_000,
     seed: _Seed = 1,
     as_json: JsonOption = False,
+    network: NetworkOption = None,
+    start: FromOption = None,
 ) -> None:
     """Trade across two clusters while processes are killed, validators change and one ledger halts for a day.
 
@@ -96,9 +98,13 @@ def faults(
 
     import trio
 
-    from p2pledger.lab.bench.two_ledgers.faults import run_faults
+    from p2pledger.lab.bench.network_plan import link_file
+    from p2pledger.lab.bench.two_ledgers.faults import VALIDATORS, run_faults
 
-    report = trio.run(partial(run_faults, trades, seed=seed, tell=say))
+    local = read_plan(start, network, VALIDATORS)
+    run = partial(run_faults, trades, seed=seed, tell=say, overrides=local.parameters)
+    with keeping("\n".join) as lines, link_file(local.links) as links:
+        report = trio.run(partial(run, network=links, keep=lines.append))
     if as_json:
         emit("p2pledger.bench.link_faults/1", asdict(report))
     else:
@@ -108,7 +114,7 @@ def faults(
         print(f"killed: {', '.join(f'{kind} {count} times' for kind, count in report.kills.items())}")
         print(f"{report.epochs_relayed} epochs relayed; {report.held_over_halt} earmarks held through a day's halt")
         for finding in report.findings:
-            print(f"FINDING  {finding}")
+            print(wrap(f"FINDING  {finding}"))
         print(f"VERDICT: {'RED' if report.findings else 'GREEN'}")
     if report.findings:
         raise SystemExit(1)

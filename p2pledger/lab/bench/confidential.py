@@ -195,8 +195,12 @@ async def measure(
     *,
     overrides: Mapping[str, int] | None = None,
     network: Path | None = None,
+    keep: Callable[[str], None] = lambda line: None,
 ) -> ConfidentialRun:
-    """Offer ``rate`` trades a second to a new cluster. ``proofs`` keeps the prepared legs for later runs."""
+    """Offer ``rate`` trades a second to a new cluster. ``proofs`` keeps the prepared legs for later runs.
+
+    ``keep`` gets a summary of the settled trades, even if the load is interrupted.
+    """
     trades, prover = max(1, round(rate * seconds)), _Prover()
     legs = _prepare(prover, 2 * trades, proofs, say)
     say(f"starting {validators} validators")
@@ -220,9 +224,15 @@ async def measure(
         say(f"settling {trades:,} trades")
         await load.sign_ahead()
         before_s = await market.cpu_s()
-        await load.run()
+        try:
+            await load.run()
+        finally:
+            latencies_s = sorted(load.latencies_s.values())
+            p50_ms, p99_ms = (round(1_000 * percentile(latencies_s, share), 1) for share in (0.5, 0.99))
+            if latencies_s:
+                keep(f"{load.sent:,} of {trades:,} trades sent, {len(latencies_s):,} settled so far")
+                keep(f"those were final after {p50_ms:,.1f} ms (p50), {p99_ms:,.1f} ms (p99)")
         cpu_ms, result = 1_000 * (await market.cpu_s() - before_s) / trades, load.result()
         await market.recount(trades, result.committed)
-    p50_ms, p99_ms = (round(1_000 * percentile(sorted(result.latencies_s), share), 1) for share in (0.5, 0.99))
     per_s = round(result.committed / max(result.last_final_s, result.window_s), 1)
     return ConfidentialRun(trades, result.committed, per_s, p50_ms, p99_ms, round(cpu_ms, 2), len(orders[0].data))

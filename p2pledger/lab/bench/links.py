@@ -275,9 +275,13 @@ def _floods(topology: Topology, names: Sequence[str]) -> list[tuple[str, tuple[s
 
 
 async def measure(
-    topology: Topology, *, samples: int = _SAMPLES, tell: Callable[[str], None] = lambda line: None
+    topology: Topology,
+    *,
+    samples: int = _SAMPLES,
+    tell: Callable[[str], None] = lambda line: None,
+    keep: Callable[[Report], None] = lambda report: None,
 ) -> Report:
-    """Measure all one-way delays, and the rate of every limited link.
+    """Measure all one-way delays, and the rate of every limited link. ``keep`` gets the report after each step.
 
     Raises InvalidInput for too few or too many nodes.
     """
@@ -295,13 +299,15 @@ async def measure(
             delays.append(
                 DelayFigure(source, target, manifest_ms, statistics.median(found), min(found), max(found), len(found))
             )
+        keep(report := Report(bare, tuple(delays), ()))
         rates = []
         by_name = {place.name: place for place in places}
         for source, targets, rate_mbit, is_judged in _floods(topology, names):
             tell(f"rate: {source} to {', '.join(targets)}")
             measured = await _rate_mbit(places, by_name[source], targets, rate_mbit)
             rates.append(RateFigure(source, targets, rate_mbit, measured, is_judged))
-    return Report(bare, tuple(delays), tuple(rates))
+            keep(report := Report(bare, report.delays, tuple(rates)))
+    return report
 
 
 # --- beside the kernel ----------------------------------------------------------------------------------------------

@@ -6,7 +6,7 @@ budget exactly, so a block's time is scaled from the gas that it has used.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
@@ -103,8 +103,13 @@ class _Ledger(Chain):
         return used, seconds
 
 
-def measure(only: str, rounds: int, gas: int) -> list[SlowBlock]:
-    """Run ``rounds`` blocks of about ``gas`` for each program whose name contains ``only``. The slowest comes first."""
+def measure(
+    only: str, rounds: int, gas: int, keep: Callable[[SlowBlock], None] = lambda block: None
+) -> list[SlowBlock]:
+    """Run ``rounds`` blocks of about ``gas`` for each program whose name contains ``only``. The slowest comes first.
+
+    ``keep`` gets a program's figures so far after each of its timed blocks.
+    """
     if gas > BUDGET_GAS:
         raise InvalidInput(f"a block has at most {BUDGET_GAS:,} gas", code="usage")
     plain, permissioned, blocks = _Ledger(), _Ledger(), {}
@@ -128,15 +133,13 @@ def measure(only: str, rounds: int, gas: int) -> list[SlowBlock]:
         names = [case[1] for case in cases] + [name for name, _, _ in deployments]
         hint = f"The programs are: {'; '.join(names)}"
         raise InvalidInput(f"no program's name contains {only!r}", hint=hint, code="usage")
-    calls, times = {}, {name: list[float]() for name in blocks}
+    found, times = {}, {name: list[float]() for name in blocks}
     for number in range(rounds + 1):
         for name, run_block in blocks.items():
             used, seconds = run_block()
-            calls[name] = len(used)
             if number:  # The first round fills the storage, whose slots are cheaper to change than to add.
                 times[name].append(1e9 * seconds / sum(used))
-    found = [
-        SlowBlock(name, calls[name], median(ns), median(ns) * BUDGET_GAS / 1e6, max(ns) * BUDGET_GAS / 1e6)
-        for name, ns in times.items()
-    ]
-    return sorted(found, key=lambda each: -each.gas_ns)
+                ns, longest_ns = median(times[name]), max(times[name])
+                found[name] = SlowBlock(name, len(used), ns, ns * BUDGET_GAS / 1e6, longest_ns * BUDGET_GAS / 1e6)
+                keep(found[name])
+    return sorted(found.values(), key=lambda each: -each.gas_ns)

@@ -6,6 +6,7 @@ moment a trade was due, and a trade belongs to the phase in which it became fina
 
 from __future__ import annotations
 
+import sys
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -77,8 +78,12 @@ async def measure(
     *,
     overrides: Mapping[str, int] | None = None,
     network: Path | None = None,
+    keep: Callable[[tuple[Phase, ...]], None] = lambda phases: None,
 ) -> Surge:
-    """Run a surge on a new cluster. Phases for which the load ended too early are left out."""
+    """Run a surge on a new cluster. Phases for which the load ended too early are left out.
+
+    ``keep`` gets the phases even if the load is interrupted.
+    """
     if not 1 <= seconds <= 600:
         raise InvalidInput("a surge must last from 1 to 600 seconds", code="usage")
     rate = _OVERLOAD * block_bytes / _TRADE_BYTES * 1_000 / _INTERVAL_MS
@@ -112,13 +117,16 @@ async def measure(
         )  # fmt: skip
         await load.sign_ahead()
         say(f"{rate:,.0f} trades a second for {seconds:g} s")
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(load.run)
-            await load.opened.wait()
-            await trio.sleep_until(load.started_s + vote_at * seconds)
-            say(f"voting for blocks of {_FACTOR * block_bytes:,} bytes")
-            height = await vote(cluster, {"block_bytes": _FACTOR * block_bytes})
-    phases = _phases(load, height, block_bytes, seconds)
+        height = sys.maxsize
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(load.run)
+                await load.opened.wait()
+                await trio.sleep_until(load.started_s + vote_at * seconds)
+                say(f"voting for blocks of {_FACTOR * block_bytes:,} bytes")
+                height = await vote(cluster, {"block_bytes": _FACTOR * block_bytes})
+        finally:
+            keep(phases := _phases(load, height, block_bytes, seconds))
     return Surge(rate, load.count, load.result().committed, phases[0].seconds - vote_at * seconds, phases)
 
 
@@ -127,11 +135,11 @@ def _phases(load: Load, last_old: int, block_bytes: int, seconds: float) -> tupl
     until the load ends.
     """
     blocks: dict[int, list[int]] = {}
-    for number in sorted(load.latencies_s, key=load.heights.__getitem__):
+    for number in sorted(load.latencies_s.keys() & load.heights, key=load.heights.__getitem__):
         blocks.setdefault(load.heights[number], []).append(number)
     final_s = {height: max(load.moments[at] + load.latencies_s[at] for at in each) for height, each in blocks.items()}
     half = _FACTOR * block_bytes // _TRADE_BYTES // 2
-    drained = next((height - 1 for height in blocks if height > last_old and len(blocks[height]) < half), max(blocks))
+    drained = next((height - 1 for height in blocks if height > last_old and len(blocks[height]) < half), sys.maxsize)
     phases, begun_s, done = [], 0.0, 0
     for what, factor, heights in (
         ("before", 1, [height for height in blocks if height <= last_old]),

@@ -1,5 +1,7 @@
 """A short run of ``bench confidential``."""
 
+from functools import partial
+
 import pytest
 import trio
 
@@ -11,8 +13,9 @@ from p2pledger.primitives.errors import InvalidInput
 def test_trades_settle_from_a_file_of_proofs_that_grows(tmp_path):
     proofs, said = tmp_path / "legs.txt", []
     for trades in (1, 3):
-        run = trio.run(measure, 10.0, trades / 10, 1, proofs, said.append)
+        run = trio.run(partial(measure, keep=said.append), 10.0, trades / 10, 1, proofs, said.append)
         assert run.settled == run.submitted == trades
+        assert f"{trades} of {trades} trades sent, {trades} settled so far" in said
     assert [each for each in said if each.startswith("proving")] == ["proving 2 legs", "proving 4 legs"]
 
 

@@ -8,7 +8,9 @@ from p2pledger.primitives.errors import InvalidInput
 
 @pytest.mark.slow
 def test_every_slow_program_runs_to_its_end() -> None:
-    found = {each.name: each for each in measure("", 1, 500_000)}
+    kept = []
+    found = {each.name: each for each in measure("", 1, 500_000, kept.append)}
+    assert set(kept) == set(found.values())
     assert len(found) == 42
     assert (found["empty calls"].calls, found["jumps"].calls) == (33, 1)
     assert found["empty calls, 256 permissions"].calls == 500_000 // (15_000 + 9 * (2_000 + 200 * 256))

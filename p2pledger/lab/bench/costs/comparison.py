@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from p2pledger.lab.bench.costs.findings import Findings, Phase
@@ -17,8 +18,9 @@ REGISTERS: Final = "two_registers"
 METHOD: Final = (
     "The registrar is this software with one validator. A database without signatures and proofs would cost less.",
     (
-        "Nodes and load share this machine's cores, with no network delay. Paced: a tenth of each day's trades, "
-        "at a fixed rate. Burst: the rest at once. CPU and bytes are sums over all nodes, without the clients."
+        "Nodes and load share this machine's cores. There is no network delay, except on links from --network or "
+        "--from, which apply between the consortium's nodes. Paced: a tenth of each day's trades, at a fixed rate. "
+        "Burst: the rest at once. CPU and bytes are sums over all nodes, without the clients."
     ),
     (
         "Every node executes every sale. A sale across registers runs in Python, so it is far slower than the trades "
@@ -88,13 +90,26 @@ class Comparison:
 
 
 async def compare(
-    trades: int, *, seed: int, validators: int, rate_per_s: float, say: Callable[[str], None] = lambda text: None
+    trades: int,
+    *,
+    seed: int,
+    validators: int,
+    rate_per_s: float,
+    say: Callable[[str], None] = lambda text: None,
+    overrides: Mapping[str, int] | None = None,
+    network: Path | None = None,
+    keep: Callable[[tuple[Figure, ...]], None] = lambda figures: None,
 ) -> Comparison:
-    """Settle the same seeded sales between two depositories on a single registrar, on a consortium and at T+1."""
+    """Settle the same seeded sales between two depositories on a single registrar, on a consortium and at T+1.
+
+    ``keep`` gets the registrar's figures before the consortium starts.
+    """
     workload, ways = sales(seed, trades), {}
-    for way, count in ((REGISTRAR, 1), (CONSORTIUM, validators)):
+    for way, count, links in ((REGISTRAR, 1, None), (CONSORTIUM, validators, network)):
         say(f"settling {trades:,} trades on the {way}")
-        ways[way] = await settle_on_ledger(workload, count, seed, rate_per_s)
+        ways[way] = await settle_on_ledger(workload, count, seed, rate_per_s, overrides, links)
+        if way == REGISTRAR and not ways[way].unsettled:
+            keep(tuple(_figures(ways)))
     return Comparison(trades, {**ways, REGISTERS: settle_by_custody_transfer(workload)})
 
 
@@ -110,7 +125,7 @@ def _figures(ways: Mapping[str, Findings]) -> Iterator[Figure]:
             value, out_of = found if isinstance(found, tuple) else (found, None)
             basis = "measured" if findings.is_measured else "modelled"
             cells[way] = None if value is None else Cell(round(value, 3), basis, out_of)
-        one, many, winner = cells[REGISTRAR], cells[CONSORTIUM], ""
+        one, many, winner = cells[REGISTRAR], cells.get(CONSORTIUM), ""
         margin = _NOISE if cost == "performance" else 0
         if one and many and abs(one.value - many.value) > margin * max(one.value, many.value):
             winner = REGISTRAR if sign * (one.value - many.value) > 0 else CONSORTIUM

@@ -6,10 +6,11 @@ rest arrives at once, and gives the throughput. After each day the books of ever
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from itertools import groupby
 from math import ceil
+from pathlib import Path
 from typing import Final
 
 from p2pledger.cluster.local import Cluster
@@ -42,8 +43,18 @@ _WORLD: Final = World(
 )
 
 
-async def settle_on_ledger(trades: Sequence[Sale], validators: int, seed: int, rate_per_s: float) -> Findings:
-    async with Cluster(validators, seed=seed, brokers=len(BROKERS), opening=False, overrides=_ONE_EPOCH) as cluster:
+async def settle_on_ledger(
+    trades: Sequence[Sale],
+    validators: int,
+    seed: int,
+    rate_per_s: float,
+    overrides: Mapping[str, int] | None = None,
+    network: Path | None = None,
+) -> Findings:
+    overrides = {**(overrides or {}), **_ONE_EPOCH}
+    async with Cluster(
+        validators, seed=seed, brokers=len(BROKERS), opening=False, overrides=overrides, network=network
+    ) as cluster:
         await open_world(cluster, _WORLD, timeout_s=_PATIENCE_S)
         desk, paced, burst = OrderDesk(cluster.consortium, seed), Phase(), Phase()
         latencies_s: list[float] = []

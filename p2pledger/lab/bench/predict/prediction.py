@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from math import inf
 from typing import Final
@@ -111,12 +111,13 @@ def predict(
     check: bool = False,
     runs: int = 1,
     progress: Progress | None = None,
+    keep: Callable[[Report], None] = lambda report: None,
 ) -> Report:
     """Predict the latency at ``rate`` trades a second, and the highest rate with a p99 within ``objective_ms``.
 
     There is one prediction for each number of ``validators``, from so many simulated ``seconds``. ``check`` adds
     ``runs`` real runs of each of the ``CHECKED_SIZES``. Raise InvalidInput or BadConfiguration before anything runs,
-    and P2PLedgerError if a network makes no progress.
+    and P2PLedgerError if a network makes no progress. ``keep`` gets the report so far after each step.
     """
     given = [("rate", rate), ("seconds", seconds), ("objective", objective_ms), ("runs", runs)]
     for name, value in (*(("validators", count) for count in validators), *given):
@@ -141,14 +142,17 @@ def predict(
         at_size = measure_batch_cost(trial, sample, units) if is_met else units
         return sample, capacity_of(sized, sample, at_size, objective_ms)
 
-    cluster_checks: tuple[ClusterCheck, ...] = ()
-    capacity_check = None
+    keep(report := Report(costs, units, (), load_average=load_average))
     if check:  # The real runs come soon after the calibration, because the machine's speed drifts.
-        sizes = (replace(setup, validators=count) for count in CHECKED_SIZES)
-        cluster_checks = tuple(check_cluster(sized, costs, rate, runs, watcher) for sized in sizes)
+        for count in CHECKED_SIZES:
+            checked = check_cluster(replace(setup, validators=count), costs, rate, runs, watcher)
+            keep(report := replace(report, cluster_checks=(*report.cluster_checks, checked)))
         capacity_check = check_capacity(setup, costs, *simulate(setup.validators), watcher)
-    predictions = tuple(_prediction(count, costs, *simulate(count)) for count in validators)
-    return Report(costs, units, predictions, cluster_checks, capacity_check, load_average)
+        keep(report := replace(report, capacity_check=capacity_check))
+    for count in validators:
+        predicted = _prediction(count, costs, *simulate(count))
+        keep(report := replace(report, predictions=(*report.predictions, predicted)))
+    return report
 
 
 def _prediction(validators: int, costs: Costs, sample: Sample, capacity: Capacity) -> Prediction:

@@ -11,11 +11,12 @@ and all balances must equal books that are kept here.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from datetime import timedelta
 from itertools import cycle
+from pathlib import Path
 from random import Random
 from typing import Final, TypeVar
 
@@ -26,6 +27,7 @@ from p2pledger.engine.rpc.staleness import StaleAnswer
 from p2pledger.lab.bench.two_ledgers.sales import balances, discrepancies, sale
 from p2pledger.lab.bench.two_ledgers.worker import EARMARK, NOTHING, REFUSE, RELAY, Order, Worker, write_orders
 from p2pledger.oversight.verification.stores import audit_directory
+from p2pledger.primitives.chain.parameters import RETENTION_PARAMETERS
 from p2pledger.primitives.market.changes import UnseatValidator
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import genesis_account_id
@@ -33,7 +35,7 @@ from p2pledger.services.relay.clusters import CASH, SECURITIES, LinkedClusters, 
 from p2pledger.services.relay.views import votes_on
 
 _T = TypeVar("_T")
-_VALIDATORS: Final = 5
+VALIDATORS: Final = 5
 """The validators of each network. With five, one may be down both before and after another is voted out."""
 _EPOCH_BLOCKS: Final = 16
 _ROUND_TRADES: Final = 40
@@ -68,20 +70,35 @@ class Report:
     findings: tuple[str, ...]
 
 
-async def run_faults(trades: int, *, seed: int, processes: bool = True, tell: Callable[[str], None]) -> Report:
+async def run_faults(
+    trades: int,
+    *,
+    seed: int,
+    processes: bool = True,
+    tell: Callable[[str], None],
+    overrides: Mapping[str, int] | None = None,
+    network: Path | None = None,
+    keep: Callable[[str], None] = lambda text: None,
+) -> Report:
     """Run the trades under faults.
 
-    ``processes`` is passed to ``Cluster``; relayers and parties always have their own processes.
+    ``processes`` is passed to ``Cluster``; relayers and parties always have their own processes. ``keep`` gets a
+    summary of the faults so far, even if the run is interrupted.
     """
-    tell(f"starting two networks of {_VALIDATORS} validators, two relayers and two parties")
-    overrides = {"epoch_blocks": _EPOCH_BLOCKS}
-    opening = linked_clusters(seed=seed, relay=False, validators=_VALIDATORS, processes=processes, overrides=overrides)
+    tell(f"starting two networks of {VALIDATORS} validators, two relayers and two parties")
+    # The final check reads each trade's record a day later, so none may retire.
+    overrides = {**(overrides or {}), **dict.fromkeys(RETENTION_PARAMETERS, 0), "epoch_blocks": _EPOCH_BLOCKS}
+    opening = linked_clusters(
+        seed=seed, relay=False, validators=VALIDATORS, processes=processes, overrides=overrides, network=network
+    )
     async with opening as pair, AsyncExitStack() as stack:
         workers = [Worker(pair.directory, role) for role in (RELAY, SECURITIES, CASH, RELAY)]
         for worker in workers:
             await worker.start()
             stack.push_async_callback(worker.kill)
-        return await _Campaign(pair, workers, Random(seed), tell).run(trades)
+        campaign = _Campaign(pair, workers, Random(seed), tell)
+        stack.callback(lambda: keep(campaign.summary()))
+        return await campaign.run(trades)
 
 
 class _Campaign:
@@ -94,6 +111,11 @@ class _Campaign:
         self._kills: Counter[str] = Counter()
         self._findings: list[str] = []
         self._returned = 0
+
+    def summary(self) -> str:
+        kills = ", ".join(f"{kind} {count} times" for kind, count in self._kills.items())
+        lines = f"{len(self._orders):,} trades ordered", f"killed: {kills or 'nothing'}"
+        return "\n".join((*lines, *(f"FINDING  {each}" for each in self._findings)))
 
     async def run(self, trades: int) -> Report:
         opening, rounds = await balances(self._linked), max(_MIN_ROUNDS, trades // _ROUND_TRADES)
@@ -196,7 +218,7 @@ class _Campaign:
 
     async def _has_new_validators(self) -> bool:
         [link] = await self._linked.links(CASH)
-        if len(link.validators) < _VALIDATORS:
+        if len(link.validators) < VALIDATORS:
             return True
         for _ in range(_EPOCH_BLOCKS // 2):  # The change takes effect two epochs later, and an idle ledger has none.
             await self._make_block()
