@@ -153,10 +153,12 @@ def test_ctrl_c_keeps_the_findings_so_far(size, network, monkeypatch):
         return {}
 
     monkeypatch.setattr("signal.signal", lambda *_: None)  # The command would ignore SIGINT from then on.
+    monkeypatch.setattr("p2pledger.lab.bench.machine.busy_cores", lambda: 1_000.0)
     network.change = interrupt
     assert size("--out out").code == 130
     page = Path("out/report.html").read_text(encoding="utf-8")
     assert ("<b>partial</b>" in page, "within 220 ms" in page, "--set" in page) == (True, True, False)
+    assert "other programs used" in page
 
 
 def test_an_incorrect_run_gives_no_answer(size, network):
@@ -233,6 +235,16 @@ def test_a_goal_that_only_short_runs_meet_is_missed(size, network):
     network.change = lambda plan: slow if plan.seconds > 30 else {}
     found = size("--rate 5900 --json").values
     assert (found["objective"], round(found["latency"]["p99_ms"], -2)) == ("missed", 3_500)
+
+
+@pytest.mark.parametrize(("slow_from", "within_goal"), [(7_000, 6_000), (4_000, 3_000), (2_000, 1_000), (500, 200)])
+def test_the_rate_within_the_goal_comes_from_a_long_run(size, network, slow_from, within_goal):
+    slow = {"latencies": Histogram.of(10_000_000, [3_500_000] * 100)}
+    network.change = lambda plan: slow if plan.seconds > 30 and rate_of(plan) >= slow_from else {}
+    found = size("--json").values
+    assert (found["within_goal"]["offered_per_s"], found["within_goal"]["seconds"]) == (within_goal, 60)
+    assert ("Rate within the goal" in found["findings"]) == (within_goal < 6_000)
+    assert ("block size", 2**22) in [(row["phase"], row["block_bytes"]) for row in found["rows"]]
 
 
 def test_the_requested_rate_is_held_if_no_higher_one_lasts(size, network):

@@ -138,8 +138,15 @@ def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> R
     from p2pledger.lab.bench.report import write_report
     from p2pledger.lab.bench.results import Results
 
+    def with_warning(results: Results) -> Results:
+        if watched.warning and "other programs" not in results.note:
+            results.note += f"; {watched.warning}"
+            results.save()
+        return results
+
+    watched = Watched()
     try:
-        with Watched() as watched:
+        with watched:
             results = measure(folder, watched)
     except BaseException as error:
         if isinstance(root_cause(error), KeyboardInterrupt):
@@ -148,14 +155,11 @@ def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> R
                     say(f"{_PARTIAL}\n{_rows_text(results.rows)}")
                 if results.rows or any(results.runs()):
                     say(f"the runs so far are in {folder}")
-                    write_report(results)
+                    write_report(with_warning(results))
                 else:
                     results.discard_if_empty()
         raise
-    if watched.warning and "other programs" not in results.note:
-        results.note += f"; {watched.warning}"
-        results.save()
-    return results
+    return with_warning(results)
 
 
 @contextmanager

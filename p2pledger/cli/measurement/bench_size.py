@@ -22,7 +22,7 @@ from p2pledger.cli.measurement.bench_options import (
     tell,
 )
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, command
+from p2pledger.cli.output import ExitCode, command, say
 from p2pledger.cli.shared.fitting import terminal_width, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.primitives.errors import InvalidInput
@@ -66,7 +66,7 @@ def size(
     out: OutOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Find a network's latency, sustained rate, block size, bottleneck and settings, in about five minutes.
+    """Find a network's latency, sustained rate, block size, bottleneck and settings, in five to eight minutes.
 
     It runs temporary local clusters, and writes a page with the conclusion and plots. With --from it also reads a
     running network's round trips, but sends it no load. --set fixes a parameter. Exit code 1 unless the goal is met.
@@ -147,6 +147,7 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
             words = f"at the network's own round trips (up to {max(trips_us.values()) / 1000:,.0f} ms"
             estimated = len(topology.overrides) - len(trips_us)
             words += f"; {estimated} of {len(topology.overrides)} are estimated)" if estimated else ")"
+            say(wrap(f"sizing {words}. Busy nodes report longer ones; --network replaces them"))
         proposer = Institution.load(start).card.name if is_institution(start) else names[0]
         options = ("--by", proposer, *(("--directory", str(start)) if start.is_dir() else ()))
         heavy = tuple(name for name in names if 3 * plan.weights[name] >= sum(plan.weights.values()))

@@ -133,7 +133,7 @@ def interval_text(row: Mapping[str, Any], name: str) -> str:
     """Format the confidence interval of a figure, such as ``4.86 to 6.76``; empty if it has none."""
     stem = name.removesuffix("_ms")
     low, high = row.get(f"{stem}_low_ms"), row.get(f"{stem}_high_ms")
-    return "" if low is None or high is None else f"{_number(low, 3)} to {_number(high, 3)}"
+    return "" if low is None or high is None or low == high else f"{_number(low, 3)} to {_number(high, 3)}"
 
 
 def cell_text(row: Mapping[str, Any], name: str) -> str:

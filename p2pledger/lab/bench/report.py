@@ -52,6 +52,7 @@ td table td, td table th { border: none; padding: 0 .8rem 0 0; }
 pre { margin: 0; white-space: pre-wrap; }
 dt { font-weight: 600; margin-top: .6rem; } dd { margin: 0; } dd pre { padding: .5rem; background: var(--faint); }
 .wide { overflow-x: auto; }
+@media screen { figure { overflow-x: auto; } figure svg { min-width: 36rem; } }
 @media print { body { margin: 0; max-width: none; font-size: 11px; } table { font-size: 9px; }
   th, td { padding: .15rem .25rem; } figure, tr { break-inside: avoid; } }
 figure { margin: 2rem 0; } figcaption { font-weight: 600; } svg { width: 100%; height: auto; }
@@ -100,6 +101,9 @@ def page(results: Results) -> str:
     if results.kind == "year":
         clock = "Blocks, views, reports and the comparison are measured in processor time."
     opening = size_sections(results) if results.kind == "size" else f"<p>{escape(results.note)}. {clock}</p>{summary}"
+    arguments = _facts(results.arguments)
+    if results.kind == "size":
+        arguments = f"<details><summary>For bench rerun, with the local cluster's names</summary>{arguments}</details>"
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width">'
@@ -107,7 +111,7 @@ def page(results: Results) -> str:
         f"<h1>{title}</h1>{partial}{opening}"
         f"<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}{comparison}"
         f"<h2>Machine</h2>{_facts(asdict(results.machine))}"
-        f"<h2>Arguments</h2>{_facts(results.arguments)}</body></html>\n"
+        f"<h2>Arguments</h2>{arguments}</body></html>\n"
     )
 
 

@@ -18,7 +18,7 @@ class Row:
     """One run, or one point of the model. ``basis`` is measured or predicted.
 
     A percentile is None if too many trades did not settle. ``why`` is empty if the network kept up.
-    ``saturated`` means that the generator's lag is a large part of the latency.
+    ``saturated`` means that the generator's lag is a large part of the latency. ``seconds`` excludes the warm-up.
     """
 
     phase: str
@@ -33,11 +33,16 @@ class Row:
     correct: bool = True
     why: str = ""
     saturated: bool = False
+    seconds: float | None = None
 
 
 @dataclass(slots=True)
 class Answer:
-    """The findings so far. ``before`` has the latency with the starting parameters, if others are recommended."""
+    """The findings so far.
+
+    ``before`` has the latency with the starting parameters, if others are recommended. ``within_goal`` is the highest
+    rate tried that lasts and also meets the goal.
+    """
 
     point: Point
     rows: list[Row] = field(default_factory=list)
@@ -47,6 +52,7 @@ class Answer:
     refused_shares: dict[str, float] = field(default_factory=dict)
     peak_per_s: int | None = None
     sustained: Row | None = None
+    within_goal: Row | None = None
     bottleneck: str | None = None
     evidence: str = ""
     useful_block_bytes: int | None = None

@@ -79,16 +79,17 @@ def _findings(question: Question, answer: Answer, basis: str, is_complete: bool)
         else:
             how = f"(measured for {question.hold_s:,} s; the peak of a few seconds is {answer.peak_per_s:,})"
         late = "" if question.is_in_time(row) else ", which misses the goal"
-        lower = (each for each in answer.rows if each.phase == "load" and each.offered_per_s < row.offered_per_s)
-        if late and (rates := [each.offered_per_s for each in lower if question.is_in_time(each)]):
-            late += f"; {'the model meets' if question.is_predicted else 'a short run met'} it at {max(rates):,}"
         yield "Sustained rate", f"{row.offered_per_s:,} trades a second {how}. There, {_latency_text(row)}{late}."
+        if late and (row := answer.within_goal):
+            how = "predicted" if question.is_predicted else f"measured for {question.hold_s:,} s"
+            yield "Rate within the goal", f"{row.offered_per_s:,} trades a second ({how}). There, {_latency_text(row)}."
     elif is_complete and (tried := [row for row in answer.rows if row.phase == "hold"]):
         yield "Sustained rate", f"None was found. At {tried[-1].offered_per_s:,} a second, {tried[-1].why} ({basis})."
     if is_complete and (size := answer.useful_block_bytes):
-        block = f"{size >> 20} MiB" if size >> 20 else f"{size >> 10} KiB"
-        block += f", about {round_rate(size / answer.trade_bytes):,} trades ({basis})"
-        yield "Largest useful block", f"{block}. At the sustained rate, a higher limit only adds room for bursts."
+        block = f"{_size_text(size)}, about {round_rate(size / answer.trade_bytes):,} trades ({basis})."
+        limit = answer.point.block_bytes
+        higher = f"the recommended limit of {_size_text(limit)}" if limit > size else "a higher limit"
+        yield "Largest useful block", f"{block} At the sustained rate, {higher} only adds room for bursts."
     elif question.is_elastic:
         yield "Largest useful block", "Under elastic capacity, the validators choose the block size."
     elif is_complete and any(row.phase == "block size" for row in answer.rows):
@@ -98,12 +99,17 @@ def _findings(question: Question, answer: Answer, basis: str, is_complete: bool)
         title = name if "_" in name else name.capitalize()
         yield "Bottleneck", f"{title}: under the highest load, {answer.evidence} ({basis}).{remedy}"
     if row := answer.outage:
-        without = f"Without {answer.lost_validator}, at {row.offered_per_s:,} trades a second"
-        yield "One validator lost", f"{without}, {_latency_text(row)} ({basis})."
+        without = f"Without the validator {answer.lost_validator}, at {row.offered_per_s:,} trades a second"
+        shared = "" if question.is_predicted else " On one machine, its loss frees processor time for the others."
+        yield "One validator lost", f"{without}, {_latency_text(row)} ({basis}).{shared}"
     elif question.validators < MIN_FAULT_TOLERANT:
         yield "One validator lost", "The network halts (by the quorum rule). It takes four validators to lose one."
     elif names := " or ".join(question.indispensable):
         yield "One validator lost", f"The network halts without {names}: the others' weight is no quorum."
+
+
+def _size_text(size_bytes: int) -> str:
+    return f"{size_bytes / 2**20:.4g} MiB" if size_bytes >> 20 else f"{size_bytes / 2**10:.4g} KiB"
 
 
 def _point_text(answer: Answer) -> str:
@@ -115,6 +121,8 @@ def _settings_text(question: Question, answer: Answer) -> str:
     start = "the given parameters" if question.fixed else "the network's own" if question.origin else "the defaults"
     text = f"Keep {start}: {values}." if answer.point == question.first_point else f"Use {values}."
     text += " The figures above are for these settings."
+    if answer.point[1:] == question.first_point[1:] and any(row.phase == "settings" for row in answer.rows):
+        text += " Other intervals and delays were not clearly faster."
     if answer.point.block_bytes > question.first_point.block_bytes:
         text += f" Blocks of {question.first_point.block_bytes:,} bytes fill up under load."
     if row := answer.before:

@@ -25,18 +25,18 @@ RoundTrips = Mapping[frozenset[str], int]
 
 def in_local_order(names: Sequence[str]) -> tuple[str, ...]:
     """Order a network's validators like the local ones that ``plan_network`` puts in their places."""
-    local = _local_names(len(names))
+    local = local_names(len(names))
     others = (name for name in names if name not in local)
     return tuple(name if name in names else next(others) for name in local)
 
 
-def _local_names(count: int) -> tuple[str, ...]:
+def local_names(count: int) -> tuple[str, ...]:
     return validator_names(count) if count <= MAX_VALIDATORS else names_of(count)
 
 
 def with_all_nodes(topology: Topology, count: int) -> Topology:
     """Name the validators that a manifest leaves at the default links, or ``placed`` would move them elsewhere."""
-    unnamed = tuple(name for name in _local_names(count) if not topology.region_of(name))
+    unnamed = tuple(name for name in local_names(count) if not topology.region_of(name))
     if not unnamed or not topology.nodes:
         return topology
     return replace(topology, regions=(*topology.regions, Region("default-links", unnamed)))
@@ -47,7 +47,7 @@ def typical_seed(topology: Topology, count: int, first: int) -> int:
 
     Validators lead in the order of their keys. Between continents, a lucky order cuts the latency by a fifth.
     """
-    names = _local_names(count)
+    names = local_names(count)
     links = placed(topology, names)
 
     def round_us(seed: int) -> int:
@@ -85,7 +85,7 @@ def with_round_trips(topology: Topology, names: Sequence[str], trips_us: RoundTr
     An institution knows only its own round trips. Two peers at a and b are between |a - b| and a + b apart, and get
     the middle, max(a, b). A validator that nobody reaches gets the longest round trip.
     """
-    local, links = _local_names(len(names)), []
+    local, links = local_names(len(names)), []
     farthest_us = [max([us for pair, us in trips_us.items() if name in pair] or trips_us.values()) for name in names]
     for a, b in combinations(range(len(names)), 2):
         trip_us = trips_us.get(frozenset((names[a], names[b])), max(farthest_us[a], farthest_us[b]))

@@ -110,11 +110,12 @@ class Measurement:
             answer.lost_validator = (question.names or local)[local.index(lost)]
         yield "sustained rate", 1.6 * question.hold_s
         held = self._hold(peak * (_SUSTAINED_LINK_SHARE if top.bottleneck == "bandwidth" else SUSTAINED_SHARE))
-        is_late = held is not None and not question.is_in_time(held.row)
-        if held and is_late and question.is_in_time(answer.latency) and rate <= held.row.offered_per_s < 2 * rate:
-            # So near a rate that misses the goal in a long run, a short run proves nothing.
-            answer.latency = self._run("hold", self._plan(answer.point, rate, question.hold_s), rate).row
-        yield "block size", 55
+        yield "rate within the goal", 1.3 * question.hold_s
+        if held and question.is_in_time(held.row):
+            answer.within_goal = held.row
+        elif held and question.is_in_time(answer.latency):
+            self._hold_within_goal(held.row.offered_per_s, rate)
+        yield "block size", 70
         if held is not None and not question.is_elastic:
             self._shrink_blocks(held)
 
@@ -197,11 +198,27 @@ class Measurement:
             rate *= 2 / 3
         return None
 
+    def _hold_within_goal(self, sustained: int, stated: int) -> None:
+        """Hold lower rates until one meets the goal. A long run at the ``stated`` rate replaces its short one."""
+        question, answer = self._question, self._answer
+        rates = [round_rate(sustained / 2), round_rate(sustained / 6)]
+        if stated <= sustained:
+            rates = [*(rate for rate in rates if rate > stated), stated]
+        for rate in rates:
+            row = self._run("hold", self._plan(answer.point, rate, question.hold_s), rate).row
+            if rate == stated:
+                answer.latency = row
+            if question.is_in_time(row):
+                answer.within_goal = row
+                return
+
     def _shrink_blocks(self, held: _Run) -> None:
         """Halve the block size at the sustained rate until the latency suffers, beginning well above a mean block."""
         answer, rate = self._answer, held.row.offered_per_s
         mean_bytes = rate * answer.trade_bytes / (costs_of(held.values)["blocks_per_s"] or 1)
         best_p50_ms = best_p99_ms = inf
+        if answer.point.block_bytes > round_size(3 * mean_bytes):  # The plot also shows the recommended limit.
+            self._run("block size", self._plan(answer.point, rate), rate)
         for size in dict.fromkeys(round_size(3 * mean_bytes / 2**step) for step in range(_MAX_SIZES)):
             plan = self._plan(answer.point, rate)
             if size < plan.cluster_parameters().max_batch_bytes:
@@ -236,7 +253,8 @@ class Measurement:
 
     def _run(self, phase: str, plan: Plan, rate: int) -> _Run:
         values, point = self._runner(phase, plan), Point(*(plan.parameters[name] for name in Point._fields))
-        row, latencies = Row(phase, "measured", *point, rate), histogram_of(values)
+        row = Row(phase, "measured", *point, rate, seconds=round(plan.seconds - plan.warmup_s, 1))
+        latencies = histogram_of(values)
         if faults := "; ".join(values["faults"]):
             self._answer.rows.append(replace(row, correct=False, why=faults))
             raise P2PLedgerError("a run failed its correctness checks", why=faults, code="run_failed")

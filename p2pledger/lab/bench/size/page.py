@@ -11,10 +11,15 @@ from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.stages import STAGES
 
 COMMANDS: Final = {
-    "genesis_options": "For a new network, add to 'network genesis draft' or 'cluster up':",
+    "genesis_options": "As options of 'network genesis draft' or 'cluster up':",
     "proposal": "For the running network:",
 }
 _PERCENTILES: Final = {"p50": "median", "p99": "99th percentile"}
+_ABOUT_RUNS: Final = (
+    "<p>The table lists every run. Compare only runs of equal length: the long ones (<i>hold</i>) are slower, since "
+    "the state grows and is saved. Short runs vary, so a setting counts as faster only if it twice cuts the median by "
+    "a fifth.</p>"
+)
 
 
 def size_sections(results: Results) -> str:
@@ -28,7 +33,8 @@ def size_sections(results: Results) -> str:
         if summary.get(name)
     )
     conclusion = f"<h2>{escape(summary['verdict'])}</h2><p>{escape(results.note)}.</p><dl>{findings}</dl>"
-    return conclusion + load_plot(results) + _block_plot(results) + _stages_plot(results)
+    plots = load_plot(results) + _block_plot(results) + _stages_plot(results)
+    return conclusion + plots + _ABOUT_RUNS * (summary["basis"] == "measured")
 
 
 def load_plot(results: Results) -> str:
@@ -39,7 +45,7 @@ def load_plot(results: Results) -> str:
     held = summary["sustained"] and summary["sustained"]["offered_per_s"]
     lines = _lines(rows, "offered_per_s")
     if held and summary["basis"] == "measured":  # A long run is slower, and does not belong on the same curve.
-        lines += _lines([summary["sustained"]], "offered_per_s")
+        lines += _lines((row for row in results.rows if row["phase"] == "hold" and not row["why"]), "offered_per_s")
         lengths = ["short runs"] * 2 + [f"{results.arguments['hold_s']} s"] * 2
         lines = [Line(f"{line.name}, {length}", line.points) for line, length in zip(lines, lengths, strict=True)]
     return plot(
@@ -58,7 +64,7 @@ def _block_plot(results: Results) -> str:
     rows = [row for row in results.rows if row["phase"] == "block size"]
     if not rows:
         return ""
-    load, x_name = f"at {rows[0]['offered_per_s']:,} trades a second", "block size limit in KiB"
+    load, x_name = f"in short runs at {rows[0]['offered_per_s']:,} trades a second", "block size limit in KiB"
     if results.arguments["is_predicted"]:
         load, x_name = "as the load rises", "mean block size in KiB"
     useful = (results.summary["useful_block_bytes"] or 0) // 1024

@@ -11,9 +11,10 @@ from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.outage import most_central
 from p2pledger.lab.bench.predict import capacity
 from p2pledger.lab.bench.predict.calibration import measure_costs
-from p2pledger.lab.bench.predict.placement import names_of
+from p2pledger.lab.bench.predict.placement import names_of, placed
 from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
 from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate, round_size
+from p2pledger.lab.bench.size.links import local_names
 from p2pledger.lab.bench.size.measured import Measurement
 from p2pledger.lab.bench.size.question import Question
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
@@ -87,6 +88,8 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
     answer.latency, answer.sustained = row_at("latency", rate, requested), row_at("hold", sustained)
     rates = sorted({round_rate(peak * share) for share in (0.03, 0.1, 0.2, 0.4, 0.8)})
     answer.rows += [answer.latency, answer.sustained, *(row_at("load", each) for each in rates)]
+    in_time = (row for row in answer.rows if row.offered_per_s <= sustained and question.is_in_time(row))
+    answer.within_goal = max(in_time, key=lambda row: row.offered_per_s, default=None)
     answer.rows += [replace(row_at("block size", each), block_bytes=mean_block_bytes(each)) for each in rates]
 
     yield "lost validator", 5 + count / 2
@@ -95,7 +98,9 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
         lost = names.index(most_central(names, setup.links()))
         trial.network.validators[lost].set_fault("dead")
         del trial.network.clients[lost]
-        answer.lost_validator = (question.names or names)[lost]
+        local = local_names(count)  # The simulation may give the same place another name.
+        lost = local.index(most_central(local, placed(Topology.parse(question.network), local)))
+        answer.lost_validator = (question.names or local)[lost]
         answer.outage = row_at("outage", rate, trial.offer(simulated, _SECONDS, _WARMUP_S))
         answer.rows.append(answer.outage)
     yield "stages of a trade", 15

@@ -36,17 +36,19 @@ def size_network(question: Question, folder: Path, progress: Progress) -> Result
     with TemporaryDirectory() as beside_the_nodes:
         machine = describe_machine(Path(beside_the_nodes))
     note = f"{question.validators} validator{'s' * (question.validators > 1)} {question.links}"
-    note += f", with the workload {question.workload}" + f" and {question.origin}" * bool(question.origin)
+    note += f", with the workload {question.workload}" + " (delivery versus payment)" * (question.workload == "dvp")
+    note += f" and {question.origin}" * bool(question.origin)
     if question.is_predicted:
         note += f". Predicted for a machine each, with one core like this machine's ({machine.cpu})"
     else:
         note += f". Measured on one machine, where all processes share {machine.cores} cores ({machine.cpu})"
+    note += f", on {time.strftime('%Y-%m-%d')}"
     results = Results.create(folder, "size", asdict(question), machine, note)
     question = replace(
         question, seed=typical_seed(Topology.parse(question.network), question.validators, question.seed)
     )
     answer = Answer(question.first_point)
-    expected_s = 50 + 1.5 * question.validators if question.is_predicted else 200 + 1.6 * question.hold_s
+    expected_s = 50 + 1.5 * question.validators if question.is_predicted else 215 + 2.9 * question.hold_s
     bar = _Bar(progress, expected_s, answer)
 
     def save() -> None:
