@@ -343,3 +343,10 @@ def test_a_member_without_a_seat_is_not_told_to_propose(size, p2pledger, monkeyp
     plan = NetworkPlan(4, "", {"block_interval_ms": 200}, "the genesis", tuple("ABCD"), dict.fromkeys("ABCD", 1))
     monkeypatch.setattr("p2pledger.lab.bench.network_plan.plan_network", lambda *_: plan)
     assert size("--from broker --json").values["proposal"].endswith("--by A")
+
+
+def test_a_long_run_that_missed_the_goal_gets_no_second_try(size, network):
+    slow = iter([{"latencies": Histogram.of(10_000_000, [3_500_000] * 100)}])
+    network.change = lambda plan: next(slow, {}) if plan.seconds > 30 else {}
+    found = size("--rate 6000 --json").values
+    assert (found["sustained"]["offered_per_s"], found["objective"], found["within_goal"]) == (6_000, "missed", None)

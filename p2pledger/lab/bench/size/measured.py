@@ -114,7 +114,7 @@ class Measurement:
         if held and question.is_in_time(held.row):
             answer.within_goal = held.row
         elif held and question.is_in_time(answer.latency):
-            self._hold_within_goal(held.row.offered_per_s, rate)
+            self._hold_within_goal(held.row, rate)
         yield "block size", 70
         if held is not None and not question.is_elastic:
             self._shrink_blocks(held)
@@ -198,14 +198,15 @@ class Measurement:
             rate *= 2 / 3
         return None
 
-    def _hold_within_goal(self, sustained: int, stated: int) -> None:
+    def _hold_within_goal(self, held: Row, stated: int) -> None:
         """Hold lower rates until one meets the goal. A long run at the ``stated`` rate replaces its short one."""
-        question, answer = self._question, self._answer
+        question, answer, sustained = self._question, self._answer, held.offered_per_s
         rates = [round_rate(sustained / 2), round_rate(sustained / 6)]
         if stated <= sustained:
             rates = [*(rate for rate in rates if rate > stated), stated]
         for rate in rates:
-            row = self._run("hold", self._plan(answer.point, rate, question.hold_s), rate).row
+            plan = self._plan(answer.point, rate, question.hold_s)
+            row = held if rate == sustained else self._run("hold", plan, rate).row
             if rate == stated:
                 answer.latency = row
             if question.is_in_time(row):
