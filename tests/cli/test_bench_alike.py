@@ -173,3 +173,13 @@ def test_gossip_follows_a_link_file(p2pledger):
 def test_the_help_leads_with_the_main_commands(p2pledger):
     main, more = p2pledger("bench", "--help").data.split("More commands:")
     assert ("\n  load " in main, "\n  core " in main, "\n  core " in more) == (True, False, True)
+
+
+def test_each_day_is_printed_as_it_ends(p2pledger, monkeypatch):
+    def measure(*_, **__):
+        yield "16 members"
+        raise SystemExit(1)
+
+    monkeypatch.setattr("p2pledger.lab.bench.day.measure", measure)
+    monkeypatch.setattr("p2pledger.cli.shared.liquidity_table.day_text", str)
+    assert p2pledger("bench", "day", "--trades", ".").data == "16 members\n"

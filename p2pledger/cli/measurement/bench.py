@@ -205,11 +205,12 @@ def bench_day(
 
     counts, most = members or (16, 100), limit or sys.maxsize
     with keeping(_days_text) as days:
-        days.extend(measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, say=say))
+        for day in measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, say=say):
+            days.append(day)
+            if not as_json:
+                print(_days_text([day]), flush=True)
     if as_json:
         emit("p2pledger.bench.day/1", {"assignment": "uniform", "seed": seed, "days": [asdict(day) for day in days]})
-    else:
-        print(_days_text(days))
 
 
 def _days_text(days: Sequence[Day]) -> str:

@@ -414,8 +414,8 @@ def views(
     print(
         f"  messages               {found.messages_per_view:,.0f} a view, {found.bytes_per_view / 1000:,.1f} kB in all"
     )
-    print(f"  certificate            {found.certificate_batch_us:,.0f} us to check {found.quorum} signatures at once,")
-    print(f"                         {found.certificate_single_us:,.0f} us one by one")
+    at_once = f"{found.certificate_batch_us:,.0f} us to check {found.quorum} signatures at once"
+    print(wrap(f"  certificate            {at_once}, {found.certificate_single_us:,.0f} us one by one"))
 
 
 @app.command()
