@@ -74,6 +74,9 @@ SETTINGS: Final[dict[str, dict[str, str]]] = {
 }
 _END_WITHIN_S: Final = 10.0
 
+Launch = tuple[list[str | Path], dict[str, str]]
+"""A command, and its additions to the environment."""
+
 
 class Steps:
     """Progress of our runs: a line for each step."""
@@ -110,7 +113,7 @@ def _told(*command: str | Path) -> str:
     return subprocess.run(command, cwd=PACKAGE, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
-def _free_ports(count: int) -> list[int]:
+def free_ports(count: int) -> list[int]:
     with ExitStack() as stack:
         sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
         for each in sockets:
@@ -121,16 +124,16 @@ def _free_ports(count: int) -> list[int]:
 @contextmanager
 def validators(count: int, settings: Mapping[str, str], programs: Path) -> Iterator[tuple[list[int], list[str]]]:
     """Process ids of a new network, and where its nodes listen for clients."""
-    with tempfile.TemporaryDirectory(prefix="p2pledger-peer-") as folder, ExitStack() as stack:
+    with tempfile.TemporaryDirectory(prefix="p2pledger-peer-") as folder:
         program = programs / "cometbft"
         _told(program, "testnet", "--v", str(count), "--o", folder, "--populate-persistent-peers=false")
         homes = [Path(folder) / f"node{number}" for number in range(count)]
-        ports = _free_ports(2 * count)
+        ports = free_ports(2 * count)
         peers = [
             f"{_told(program, 'show-node-id', '--home', home)}@127.0.0.1:{port}"
             for home, port in zip(homes, ports[:count], strict=True)
         ]
-        processes = []
+        nodes: dict[Path, Launch] = {}
         for number, home in enumerate(homes):
             options = {
                 "proxy_app": "persistent_kvstore",
@@ -140,20 +143,25 @@ def validators(count: int, settings: Mapping[str, str], programs: Path) -> Itera
                 **settings,
             }
             environment = {f"CMT_{name.upper().replace('.', '_')}": value for name, value in options.items()}
+            nodes[home] = [program, "node", "--home", home], environment
+        with start_nodes(nodes) as pids:
+            yield pids, [f"127.0.0.1:{port}" for port in ports[count:]]
+
+
+@contextmanager
+def start_nodes(nodes: Mapping[Path, Launch]) -> Iterator[list[int]]:
+    """Run one process for each folder, and yield their ids. If the client fails, show the logs of ended nodes."""
+    with ExitStack() as stack:
+        processes = []
+        for home, (command, environment) in nodes.items():
             log = stack.enter_context((home / "log").open("wb"))
-            process = subprocess.Popen(
-                [program, "node", "--home", home],
-                env={**os.environ, **environment},
-                stdout=log,
-                stderr=log,
-                preexec_fn=_tied,
-            )
+            process = subprocess.Popen(command, env=os.environ | environment, stdout=log, stderr=log, preexec_fn=_tied)
             stack.callback(_end, process)
             processes.append(process)
         try:
-            yield [process.pid for process in processes], [f"127.0.0.1:{port}" for port in ports[count:]]
+            yield [process.pid for process in processes]
         except subprocess.CalledProcessError:
-            for home, process in zip(homes, processes, strict=True):
+            for home, process in zip(nodes, processes, strict=True):
                 if process.poll() is not None:
                     say(f"{home.name} ended: {(home / 'log').read_text(errors='replace')[-500:]}")
             raise
@@ -182,10 +190,16 @@ def _tied_and_ahead() -> None:
 
 def cometbft_run(settings: Mapping[str, str], plan: Plan, size_bytes: int, programs: Path) -> dict[str, Any]:
     """One run, with the values that ``p2pledger bench finality`` makes its rows from."""
+    with validators(plan.validators, settings, programs) as (pids, addresses):
+        return run_client(programs / "peer_cometbft", plan, size_bytes, pids, addresses)
+
+
+def run_client(program: Path, plan: Plan, size_bytes: int, pids: list[int], addresses: list[str]) -> dict[str, Any]:
+    """Load running nodes through a client with the interface of ``peers/cometbft/main.go``, and return the run."""
     moments = plan.moments()
-    with validators(plan.validators, settings, programs) as (pids, addresses), ExitStack() as stack:
+    with ExitStack() as stack:
         work = {"nodes": addresses, "moments_s": moments, "size_bytes": size_bytes, "limit_s": plan.limit_s}
-        command, pipe = [programs / "peer_cometbft"], subprocess.PIPE
+        command, pipe = [program], subprocess.PIPE
         client = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, preexec_fn=_tied_and_ahead)
         stack.callback(_end, client)
         assert client.stdin is not None
@@ -289,12 +303,24 @@ def table(rows: Sequence[Mapping[str, Any]]) -> str:
     )
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description="The load of p2pledger bench finality on CometBFT, beside ours.")
-    parser.add_argument("--arrivals", nargs="+", default=["100", "500"], metavar="HOW", help="a rate, poisson:R, ...")
+def add_plan_options(parser: argparse.ArgumentParser, arrivals: list[str]) -> None:
+    parser.add_argument("--arrivals", nargs="+", default=arrivals, metavar="HOW", help="a rate, poisson:R, ...")
     parser.add_argument("--seconds", type=float, default=15.0, help="of each run, warm-up included")
     parser.add_argument("--warmup", type=float, default=3.0, help="seconds at its beginning that do not count")
     parser.add_argument("--rounds", type=int, default=3, help="runs of each system with each arrivals")
+
+
+def plans_of(options: argparse.Namespace) -> list[Plan]:
+    return [
+        Plan(arrivals=arrivals, seconds=options.seconds, warmup_s=options.warmup, seed=1 + turn).check()
+        for turn in range(options.rounds)
+        for arrivals in options.arrivals
+    ]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description="The load of p2pledger bench finality on CometBFT, beside ours.")
+    add_plan_options(parser, ["100", "500"])
     parser.add_argument("--tuned-only", action="store_true", help="skip CometBFT's two slower settings")
     parser.add_argument("--store", action="store_true", help="compare key-value stores; CometBFT is tuned")
     parser.add_argument("--programs", default="", metavar="DIR", help="use the programs there, and build nothing")
@@ -304,11 +330,7 @@ def main() -> int:
     peers = {TUNED: SETTINGS[TUNED]} if options.tuned_only or options.store else SETTINGS
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        plans = [
-            Plan(arrivals=arrivals, seconds=options.seconds, warmup_s=options.warmup, seed=1 + turn).check()
-            for turn in range(options.rounds)
-            for arrivals in options.arrivals
-        ]
+        plans = plans_of(options)
         programs, version = programs_in(options.programs)
         rows = measure_stores(plans, programs) if options.store else measure(plans, peers, programs)
     except (P2PLedgerError, subprocess.CalledProcessError) as error:
