@@ -342,7 +342,9 @@ def test_a_member_without_a_seat_is_not_told_to_propose(size, p2pledger, monkeyp
     p2pledger("node", "init", "Broker", "--kind", "client", "-d", "broker")
     plan = NetworkPlan(4, "", {"block_interval_ms": 200}, "the genesis", tuple("ABCD"), dict.fromkeys("ABCD", 1))
     monkeypatch.setattr("p2pledger.lab.bench.network_plan.plan_network", lambda *_: plan)
-    assert size("--from broker --json").values["proposal"].endswith("--by A")
+    done = size("--from broker --json")
+    assert done.values["proposal"].endswith("--by A")
+    assert "no node in broker reports round trips" in done.talk
 
 
 def test_a_long_run_that_missed_the_goal_gets_no_second_try(size, network):

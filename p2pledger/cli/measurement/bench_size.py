@@ -148,6 +148,8 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
             estimated = len(topology.overrides) - len(trips_us)
             words += f"; {estimated} of {len(topology.overrides)} are estimated)" if estimated else ")"
             say(wrap(f"sizing {words}. Busy nodes report longer ones; --network replaces them"))
+        elif start.is_dir() and len(names) > 1 and not links.has_latency(topology):
+            say(wrap(f"warning: no node in {start} reports round trips, so the links get no latency; see --network"))
         proposer = Institution.load(start).card.name if is_institution(start) else names[0]
         options = ("--by", proposer, *(("--directory", str(start)) if start.is_dir() else ()))
         heavy = tuple(name for name in names if 3 * plan.weights[name] >= sum(plan.weights.values()))
