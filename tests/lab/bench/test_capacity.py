@@ -112,9 +112,9 @@ class SmallNetwork:
             raise P2PLedgerError("a run took longer than it may", code="overdue")
         self.now_s += taken_s
         most_bytes = plan.parameters["block_bytes"]
-        size_bytes = 0.0
+        size_bytes, order_bytes = 0.0, 263.0 if plan.workload == "transfers" else 460.0
         for _ in range(200):  # to the size at which a block carries what comes in its time
-            size_bytes = min(most_bytes, 640 + 460 * float(rate) * self.interval_s(plan, size_bytes))
+            size_bytes = min(most_bytes, 640 + order_bytes * float(rate) * self.interval_s(plan, size_bytes))
         interval_s = self.interval_s(plan, size_bytes)
         late_ms = 3_000 if size_bytes == most_bytes else 100
         made_s = [plan.warmup_s + interval_s * i for i in range(int((plan.seconds - plan.warmup_s) / interval_s))]
@@ -126,7 +126,7 @@ class SmallNetwork:
             "offered_per_s": float(rate),
             **self.changes,
         }
-        return probe(plan=asdict(plan), block_times=times, transaction_bytes=460.0, **changes)
+        return probe(plan=asdict(plan), block_times=times, transaction_bytes=order_bytes, **changes)
 
 
 def measured(
@@ -472,3 +472,11 @@ def test_a_run_that_is_not_correct_gives_no_figure() -> None:
     row = luck_of([won_by_luck(10.0, THREE), won_by_luck(None, faults=("the nodes do not agree",))], 100_000, 0)
     assert row == {"passed": False, "why": "the nodes do not agree"}
     assert luck_of([won_by_luck(None)], 100_000, 0)["why"] == "the machine could not fill blocks of this size"
+
+
+@pytest.mark.parametrize(("transfers_s", "gain", "binds"), [(0.1, 0, "nothing alone"), (0.08, 0.25, "verification")])
+def test_the_smaller_size_of_transfers_is_no_gain(transfers_s, gain, binds):
+    network = SmallNetwork(0.1)
+    network.interval_s = lambda plan, _: transfers_s if plan.workload == "transfers" else 0.1
+    _, summary = measured(network, (40_000, 100_000), quick=True)
+    assert (summary["relaxed"]["verification"], summary["binds"]) == (pytest.approx(gain, abs=0.01), binds)

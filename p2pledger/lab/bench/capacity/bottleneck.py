@@ -18,6 +18,8 @@ _LESS_BINDS: Final = 1.5
 """The speed-up that is assumed when a constraint is removed, to choose the load and length of the next run."""
 _BINDING_GAIN: Final = 0.10
 """The smallest gain for which a constraint counts as the bottleneck."""
+_TRANSFER_BYTES: Final = 263
+"""The size of an order of the workload transfers."""
 
 
 def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tuple[str | None, dict[str, float | None]]:
@@ -44,11 +46,14 @@ def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tup
         return ("generator" if at.paced_ms else None), gains
     guess_s = at.interval_s / _LESS_BINDS
     window_s = sum(saturating_s(settings, guess_s))
+    # More transfers fit into a block, which would count as a gain. So their blocks hold the same number of orders.
+    smaller_bytes = at.size_bytes - round(at.orders_per_block * max(0, at.order_bytes - _TRANSFER_BYTES))
     with what_is_overdue_ends_it():
         for name, changed in relaxed.items():
             if not left.allows(window_s, END_S, saturating_rate(at.size_bytes, guess_s)):
                 break
-            found = saturate(settings, at.size_bytes, guess_s, run, changed, again=lambda: False)
+            size = max(4_096, smaller_bytes) if name == "verification" else at.size_bytes
+            found = saturate(settings, size, guess_s * size / at.size_bytes, run, changed, again=lambda: False)
             # Of all blocks: what was offered may not fill them any more, and then is the least that is gained.
             if not found.faults and found.carried_per_s:
                 gains[name] = round(found.carried_per_s / before - 1, 3)
