@@ -247,6 +247,18 @@ def test_the_rate_within_the_goal_comes_from_a_long_run(size, network, slow_from
     assert ("block size", 2**22) in [(row["phase"], row["block_bytes"]) for row in found["rows"]]
 
 
+@pytest.mark.parametrize("medians_ms", [(900, 100, 300), (300, 100, 900)])
+def test_neither_tracing_nor_one_slow_minute_sets_the_latency(size, network, medians_ms):
+    left = list(medians_ms)
+
+    def change(plan):
+        is_plain = rate_of(plan) == 200 and not (plan.trace or plan.stages)
+        return {"latencies": Histogram.of(10_000_000, [1_000 * left.pop(0)] * 100)} if is_plain else {}
+
+    network.change = change
+    assert round(size("-n 3 --json").values["latency"]["p50_ms"], -1) == 300
+
+
 def test_the_requested_rate_is_held_if_no_higher_one_lasts(size, network):
     network.lasting = 1_000
     found = size("--json").values

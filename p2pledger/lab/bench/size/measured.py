@@ -31,7 +31,7 @@ Runner = Callable[[str, Plan], dict[str, Any]]
 """Runs a plan for the named phase, and returns ``Run.values``."""
 
 _PROBE_S: Final = 4.0
-_LATENCY_S: Final = 10.0
+_LATENCY_S: Final = 6.0
 _MIN_TRADES: Final = 50
 _FIRST_RATE: Final = 200
 _PACES_MS: Final = ((5, 10), (20, 30), (80, 100))
@@ -95,9 +95,10 @@ class Measurement:
         top = max(runs, key=lambda run: run.row.offered_per_s)
         peak = max(min(run.carried_per_s, run.row.offered_per_s) for run in runs)
         answer.peak_per_s, answer.bottleneck, answer.evidence = round_rate(peak), top.bottleneck, top.sentence
-        yield "latency", 15
+        yield "latency", 30
         rate = rate if is_carried else round_rate(peak / 2)
-        answer.latency = self.measure_stages("latency", rate)
+        self.measure_stages(rate)
+        self._measure_latency(rate)
         if answer.point != question.first_point:
             at_start = (row for row in answer.rows if _point_of(row) == question.first_point)
             answer.before = next((row for row in at_start if row.offered_per_s == rate), None)
@@ -110,21 +111,29 @@ class Measurement:
             answer.lost_validator = (question.names or local)[local.index(lost)]
         yield "sustained rate", 1.6 * question.hold_s
         held = self._hold(peak * (_SUSTAINED_LINK_SHARE if top.bottleneck == "bandwidth" else SUSTAINED_SHARE))
+        yield "block size", 95
+        self._measure_latency(rate)
+        if held is not None and not question.is_elastic:
+            self._shrink_blocks(held)
+        latency = self._measure_latency(rate)
         yield "rate within the goal", 1.3 * question.hold_s
         if held and question.is_in_time(held.row):
             answer.within_goal = held.row
-        elif held and question.is_in_time(answer.latency):
+        elif held and question.is_in_time(latency):
             self._hold_within_goal(held.row, rate)
-        yield "block size", 70
-        if held is not None and not question.is_elastic:
-            self._shrink_blocks(held)
 
-    def measure_stages(self, phase: str, rate: int) -> Row:
-        run = self._run(phase, replace(self._plan(self._answer.point, rate, _LATENCY_S), stages=True), rate)
+    def _measure_latency(self, rate: int) -> Row:
+        """Add a run without tracing, and state the middle one so far, since a machine's speed drifts within minutes."""
+        self._run("latency", self._plan(self._answer.point, rate, _LATENCY_S), rate)
+        runs = sorted((_Run(row) for row in self._answer.rows if row.phase == "latency"), key=lambda run: run.median_ms)
+        self._answer.latency = middle = runs[len(runs) // 2].row
+        return middle
+
+    def measure_stages(self, rate: int) -> None:
+        run = self._run("stages", replace(self._plan(self._answer.point, rate), stages=True), rate)
         self._answer.stages, self._answer.trade_bytes = run.values["stages"], run.values["transaction_bytes"]
         submitted, refused = run.values["submitted"], run.values["rejected"]
         self._answer.refused_shares = {reason: round(count / submitted, 4) for reason, count in refused.items()}
-        return run.row
 
     def _probe(self, rate: int) -> _Run:
         """Make a short run at a rate. If the block size holds it back, repeat it with larger blocks.

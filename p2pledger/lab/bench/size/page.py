@@ -38,9 +38,10 @@ def size_sections(results: Results) -> str:
 
 
 def load_plot(results: Results) -> str:
-    """Plot the runs with the chosen interval and delay. At each rate, the last run counts."""
+    """Plot the runs with the chosen interval and delay. At each rate, the stated or else the last run counts."""
     summary, goal_ms = results.summary, results.arguments["objective_ms"]
     rows = [row for row in results.rows if row["phase"] in ("load", "latency")]
+    rows.sort(key=lambda row: row == summary["latency"])
     rows = [row for row in rows if all(row[name] == rows[-1][name] for name in ("block_interval_ms", "batch_delay_ms"))]
     held = summary["sustained"] and summary["sustained"]["offered_per_s"]
     lines = _lines(rows, "offered_per_s")
@@ -81,7 +82,7 @@ def _block_plot(results: Results) -> str:
 def _stages_plot(results: Results) -> str:
     if not (stages := results.summary["stages"]):
         return ""
-    rate = [row for row in results.rows if row["phase"] in ("latency", "stages")][-1]["offered_per_s"]
+    rate = [row for row in results.rows if row["phase"] == "stages"][-1]["offered_per_s"]
     stand_in = f" on {min(4, results.arguments['validators'])} local validators" * results.arguments["is_predicted"]
     lengths = [(_PERCENTILES[group], [means[f"{name}_ms"] for name in STAGES]) for group, means in stages.items()]
     return bars(
@@ -89,7 +90,7 @@ def _stages_plot(results: Results) -> str:
     ) + (
         "<p>A client <i>sends</i> the trade, and its node puts it into a <i>batch</i>. A leader <i>proposes</i> a "
         "block, and a quorum <i>votes</i>. The node <i>executes</i> the block, <i>finalises</i> it after a second "
-        "round of votes, and <i>notifies</i> the client.</p>"
+        "round of votes, and <i>notifies</i> the client. Tracing these stages adds to the latency.</p>"
     )
 
 

@@ -104,4 +104,4 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
         answer.outage = row_at("outage", rate, trial.offer(simulated, _SECONDS, _WARMUP_S))
         answer.rows.append(answer.outage)
     yield "stages of a trade", 15
-    stand_in.measure_stages("stages", simulated)
+    stand_in.measure_stages(simulated)

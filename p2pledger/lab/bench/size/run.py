@@ -48,7 +48,7 @@ def size_network(question: Question, folder: Path, progress: Progress) -> Result
         question, seed=typical_seed(Topology.parse(question.network), question.validators, question.seed)
     )
     answer = Answer(question.first_point)
-    expected_s = 50 + 1.5 * question.validators if question.is_predicted else 215 + 2.9 * question.hold_s
+    expected_s = 50 + 1.5 * question.validators if question.is_predicted else 255 + 2.9 * question.hold_s
     bar = _Bar(progress, expected_s, answer)
 
     def save() -> None:
