@@ -882,8 +882,11 @@ def bench_links(
     from p2pledger.lab.bench import links
 
     topology = Topology.parse(links.MANIFEST) if network is None else load_manifest(network)
-    reports: list[Report]
-    with keeping(lambda kept: _links_text(kept[-1])) as reports:
+
+    def latest_text(reports: Sequence[Report]) -> str:
+        return _links_text(reports[-1])
+
+    with keeping(latest_text) as reports:
         report = trio.run(partial(links.measure, topology, samples=samples, tell=say, keep=reports.append))
         beside = links.kernel_figures() if kernel else ()
     if as_json:

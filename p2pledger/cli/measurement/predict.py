@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -86,8 +87,11 @@ def predict(
         validators, overrides = validators or [local.validators], local.parameters | overrides
         if local.links and regions is None:
             topology = Topology.parse(local.links)
-    reports: list[Report]
-    with keeping(lambda kept: report_text(kept[-1], rate, objective)) as reports, Watched(has_warned=True) as watched:
+
+    def latest_text(reports: Sequence[Report]) -> str:
+        return report_text(reports[-1], rate, objective)
+
+    with keeping(latest_text) as reports, Watched(has_warned=True) as watched:
         report = prediction.predict(
             validators or (30,),
             topology=topology,

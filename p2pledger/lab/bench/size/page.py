@@ -34,7 +34,7 @@ def size_sections(results: Results) -> str:
     )
     conclusion = f"<h2>{escape(summary['verdict'])}</h2><p>{escape(results.note)}.</p><dl>{findings}</dl>"
     plots = load_plot(results) + _block_plot(results) + _stages_plot(results)
-    return conclusion + plots + _ABOUT_RUNS * (summary["basis"] == "measured")
+    return conclusion + plots + (_ABOUT_RUNS if summary["basis"] == "measured" else "")
 
 
 def load_plot(results: Results) -> str:
