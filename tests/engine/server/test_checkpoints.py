@@ -28,7 +28,6 @@ from tests.engine.server.aged_network import (
     started,
     store_of,
     trade,
-    until,
 )
 from tests.engine.server.small_node import BANK, CASH, connect, make_directory, open_books, running, signed
 
@@ -107,9 +106,11 @@ async def test_only_an_intact_snapshot_above_the_checkpoint_is_preferred(tmp_pat
     """An earlier release leaves the folder as it was."""
     config = grown(tmp_path, has_checkpoint=True)
     old = shutil.copytree(config.directory / "state", tmp_path / "old")
+    height = StateStore(old, GENESIS.network_id).read_checkpoint().height
     async with started(config) as server:
-        await trade(server, 12)
-        await until(lambda: events(config, "snapshot"))
+        # The first snapshot may be due at the start, at the checkpoint's own height.
+        while not any(line["height"] > height for line in events(config, "snapshot")):
+            await trade(server, 3)
     shutil.rmtree(config.directory / "state")
     old.rename(config.directory / "state")
     for path in () if is_intact else config.directory.glob("snapshots/*"):
