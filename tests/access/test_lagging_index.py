@@ -13,18 +13,9 @@ from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.market.index.past import Past
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.services.web.guard import Reach
+from tests.access.stalled_index import STALLS
 from tests.cluster.institutions.market import CASH, KEEPER, eventually, issue_cash, market_in, pay
 from tests.services.web.conftest import bearer, served
-
-STALLS = """
-import os, sys, time
-if "p2pledger.market.index" in " ".join(sys.orig_argv):
-    from p2pledger.market.index.follower import Follower
-    from p2pledger.market.index import service
-    service._PATIENCE_S = 0.2
-    advance = Follower.advance
-    Follower.advance = lambda self: time.sleep(0.2) or set() if os.path.exists(__file__ + ".on") else advance(self)
-"""
 
 
 @pytest.mark.slow

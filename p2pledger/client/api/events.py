@@ -30,7 +30,7 @@ from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.network.transport import CannotConnect
-from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused
+from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed
 from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
 from p2pledger.engine.rpc.staleness import StaleAnswer, is_stale_allowed
 from p2pledger.primitives.chain.transactions import operation_with_code
@@ -262,7 +262,14 @@ class Stream(Generic[_EventT]):
         self._set_staleness(mark)
         wait_ms = _LONG_POLL_MS if self._until is None else _SHORT_POLL_MS
         with trio.move_on_after(wait_ms / 1_000 + 2 * FAILOVER_TIMEOUT_S):
-            return await self._fetch(index, account, asset, wait_ms)
+            try:
+                return await self._fetch(index, account, asset, wait_ms)
+            except RequestFailed as refusal:
+                if refusal.code != "stranger":
+                    raise
+                # The session's key was withdrawn. The client may have its successor, or be about to get it.
+                logging.getLogger("p2pledger").warning("events wait for a valid key: %s", refusal)
+                raise ConnectionLost(refusal.what) from None
         raise ConnectionLost(f"the index of node {index.node.name} does not answer")
 
     def _set_staleness(self, mark: Staleness | None) -> None:

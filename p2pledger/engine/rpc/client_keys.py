@@ -1,10 +1,21 @@
-"""The keys that take over in a client when one of its keys is replaced on the ledger."""
+"""The keys that take over in a client when one of its keys is replaced on the ledger.
+
+A node or an index that is behind refuses a rotation's new key, and still admits the old one. Such a refusal must not
+move the client back to a key that is about to be withdrawn.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from math import inf
+from typing import Final
+
+import trio
 
 from p2pledger.primitives.keys import Keypair
+
+_CATCH_UP_S: Final = 60.0
+"""How long after a rotation a refusal of the new key is taken for lag."""
 
 
 class KeyReplacements:
@@ -16,6 +27,30 @@ class KeyReplacements:
         """The newest key of each rotated key file, by each of its earlier public keys."""
         self.for_sessions: dict[bytes, Keypair] = {}
         """The key that opens sessions, by the public key that the client was given."""
+        self.trusted_until_s: dict[bytes, float] = {}
+        """For each new key, the time until which no spare key stands in for it."""
+
+    def session_key(self, given: Keypair) -> Keypair:
+        """Return the key that opens sessions in place of the given one."""
+        return self.for_sessions.get(given.public_key, given)
+
+    def move_sessions(self, given: Iterable[bytes], new: Keypair) -> None:
+        """Open further sessions with a rotation's new key, in place of the given public keys."""
+        self.for_sessions |= dict.fromkeys(given, new)
+        self.trusted_until_s[new.public_key] = trio.current_time() + _CATCH_UP_S
+
+    def spares_for(self, given: Keypair, refused: Keypair) -> list[Keypair]:
+        """Return the keys to try in place of the given one, after a node has refused its session key."""
+        if trio.current_time() < self.trusted_until_s.get(refused.public_key, -inf):
+            return []
+        successor = [self.successors[given.public_key]] if given.public_key in self.successors else []
+        spares = {each.public_key: each for each in (*successor, *self.spare_keys())}
+        return [each for key, each in spares.items() if key != refused.public_key]
+
+    def adopt_spare(self, given: Keypair, spare: Keypair) -> None:
+        """Open further sessions with a spare key that a node has admitted, unless a rotation has replaced it."""
+        if spare.public_key not in self.successors:
+            self.for_sessions[given.public_key] = spare
 
     def with_successors(self, keypairs: Sequence[Keypair]) -> Sequence[Keypair]:
         """Add the successors of rotated keys. The old ones stay, since some account may not have been rotated."""

@@ -320,6 +320,7 @@ class Connection:
         self.times_restored += 1
         self._submission_session = None
         self.seen_height = min(self.seen_height, height)
+        self.key_replacements.trusted_until_s.clear()
 
     async def open_secondary(self, kind: type[_ConnectionT], place: Endpoint) -> _ConnectionT:
         """Open a second session with the same identity, which ends with this client.
@@ -449,19 +450,24 @@ def session_end_error(session: Session) -> ConnectionLost:
 async def _open_with_valid_key(
     endpoint: Endpoint, genesis: Genesis, local: LocalIdentity, keys: KeyReplacements
 ) -> Session:
-    """Open a session with the given key or its replacement, or else with a spare key, which then replaces it."""
+    """Open a session with the given key or its replacement, or else with a spare key."""
     given = endpoint.keypair or local.keypair
-    keypair = keys.for_sessions.get(given.public_key, given)
+    keypair = keys.session_key(given)
     try:
-        return await _open_session(endpoint if keypair is given else replace(endpoint, keypair=keypair), genesis, local)
+        session = await _open_session(
+            endpoint if keypair is given else replace(endpoint, keypair=keypair), genesis, local
+        )
     except NodeRefused as refusal:
-        for spare in keys.spare_keys() if refusal.code == "stranger" else ():
-            if spare.public_key != keypair.public_key:
-                with suppress(P2PLedgerError):
-                    session = await _open_session(replace(endpoint, keypair=spare), genesis, local)
-                    keys.for_sessions[given.public_key] = spare
-                    return session
+        for spare in keys.spares_for(given, keypair) if refusal.code == "stranger" else ():
+            with suppress(P2PLedgerError):
+                session = await _open_session(replace(endpoint, keypair=spare), genesis, local)
+                keys.adopt_spare(given, spare)
+                return session
         raise
+    if keys.session_key(given).public_key == keypair.public_key:
+        return session
+    session.close()  # The key was replaced during the handshake.
+    return await _open_with_valid_key(endpoint, genesis, local, keys)
 
 
 async def _open_session(endpoint: Endpoint, genesis: Genesis, local: LocalIdentity) -> Session:

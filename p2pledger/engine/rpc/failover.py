@@ -227,10 +227,10 @@ class Failover(Connection):
         """Sign with ``new`` wherever the key ``old`` is given, and move its sessions to it, as in a failover."""
         keys = self.key_replacements
         given = [self._local_end and self._local_end.keypair, *(each.keypair for each in self.failover_endpoints())]
-        used = {each.public_key: keys.for_sessions.get(each.public_key, each).public_key for each in given if each}
+        used = {each.public_key: keys.session_key(each).public_key for each in given if each}
         if moved := [first for first, present in used.items() if present == old]:
             await trio.to_thread.run_sync(new.unlock, abandon_on_cancel=True)
-            keys.for_sessions |= dict.fromkeys(moved, new)
+            keys.move_sessions(moved, new)
             self._failover_count += 1
             self.suspend_session()
             for connection in self._secondary_connections:
