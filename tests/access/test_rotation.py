@@ -14,6 +14,7 @@ from p2pledger import Cluster, KeyFile, Keypair, P2PLedgerError, connect, linked
 from p2pledger.client.api.client import Client
 from p2pledger.cluster import key_rotation
 from p2pledger.cluster.readers import decision
+from p2pledger.engine.rpc import client_keys
 from p2pledger.engine.rpc.staleness import StaleAnswer, accept_stale
 from p2pledger.engine.signers.passphrases import PASSPHRASE_FILE_VARIABLE
 from p2pledger.primitives.policies import Policy
@@ -187,13 +188,15 @@ def read_with(market, key):
         return ledger.holdings("B")
 
 
-async def test_a_fix_tenant_with_a_clerks_key_does_not_read_with_its_institutions(market, tmp_path):
+async def test_a_fix_tenant_with_a_clerks_key_does_not_read_with_its_institutions(market, tmp_path, monkeypatch):
+    monkeypatch.setattr(client_keys, "_CATCH_UP_S", 0)
     directory, clerk, own = market.home / "B", Keypair.from_seed(os.urandom(32)), key_of(market, "B")
     tenant = {"party": "B", "comp_id": "B", "sessions": [session("DESK", {"own": "B"})]}
     async with connect(directory) as ledger:
         (await ledger.do("set_policy", account="B", policy=f"1 of {own}, {clerk.public_key.hex()}")).check()
         async with _connected(load_config(write_config(tmp_path, directory, tenant)).ledger, "B", clerk) as client:
             await client.assets()
+            own = (await rotate(directory, "B", client, ledger.client)).new_key.hex()
             (await ledger.do("set_policy", account="B", policy=f"1 of {own}")).check()
             with trio.fail_after(60):
                 while await client.try_reconnect():  # noqa: ASYNC110

@@ -7,6 +7,8 @@ import trio
 
 from p2pledger import Cluster, KeyFile, Keypair, connect
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.events import Events
+from p2pledger.cluster.readers import decision
 from p2pledger.engine.rpc import client_keys, connection
 from p2pledger.engine.rpc.connection import Endpoint, NodeRefused
 from tests.access.stalled_index import STALLS
@@ -53,25 +55,28 @@ async def test_a_stream_outlasts_a_rotation_that_its_index_sees_late(tmp_path, m
             assert ledger.client.key_replacements.session_key(old) is new
 
 
-async def test_a_stream_waits_for_a_new_key_that_comes_after_the_withdrawal():
+async def test_a_stream_waits_for_a_new_key_that_comes_after_the_withdrawal(caplog, monkeypatch):
+    async def replace_key_and_pause(stream, refusal):
+        await ledger.client.replace_key(old.public_key, new)
+        await wait_for_key(stream, refusal)
+
+    wait_for_key = Events._wait_for_key
+    monkeypatch.setattr(Events, "_wait_for_key", replace_key_and_pause)
     async with Cluster(1, seed=7, index=True, processes=False) as cluster:
-        old, new = key_of(cluster), Keypair.generate()
-        async with connect_with(cluster, old) as ledger, trio.open_nursery() as nursery:
-
-            async def replace_key_later():
-                while events.stale is None:  # noqa: ASYNC110
-                    await trio.sleep(0.05)
-                await ledger.client.replace_key(old.public_key, new)
-                (await ledger.transfer(MEMBER, "broker-2", BOND, 2)).check()
-
+        old, new, admin = key_of(cluster), Keypair.generate(), await cluster.ledger("CSDC")
+        closing = await decision(admin.client, [*map(cluster.consortium.account, ("CCDC", "CSDC"))], closed=True)
+        (await admin.client.transact(closing, *await admin.signing(closing))).check()
+        async with connect_with(cluster, old) as ledger:
             first = (await ledger.transfer(MEMBER, "broker-2", BOND, 1)).check()
             events = ledger.events(MEMBER, asset=BOND, after=first.height - 1)
             assert (await anext(events)).change == -1
             await set_keys(ledger, new)
-            nursery.start_soon(replace_key_later)
+            (await admin.transfer("broker-2", MEMBER, BOND, 2)).check()
             with trio.fail_after(60):
-                assert (await anext(events)).change == -2
+                assert (await anext(events)).change == 2
             assert events.stale is None
+            assert caplog.text.count("events wait for a valid key: this key belongs to no member") == 1
+            assert (await ledger.holdings(MEMBER))[BOND] > 0
 
 
 @pytest.mark.parametrize("is_recent", [True, False])
@@ -90,6 +95,17 @@ async def test_a_node_that_is_cut_off_does_not_bring_the_old_key_back(monkeypatc
                     await opening
             else:
                 await opening
+            assert ledger.client.key_replacements.session_key(old) is new
+
+
+async def test_a_spare_key_gives_way_to_the_clients_own_new_key():
+    async with Cluster(1, seed=7, processes=False) as cluster:
+        old, new, spare = key_of(cluster), Keypair.generate(), key_of(cluster, "broker-2")
+        async with connect_with(cluster, old, spare) as ledger:
+            await set_keys(ledger, new)
+            await ledger.client.open_secondary(Client, Endpoint(*cluster.address(cluster.nodes[0])))
+            assert ledger.client.key_replacements.used_spares == {spare.public_key}
+            await ledger.client.replace_key(old.public_key, new)
             assert ledger.client.key_replacements.session_key(old) is new
 
 

@@ -36,7 +36,7 @@ from p2pledger.engine.rpc.staleness import StaleAnswer, is_stale_allowed
 from p2pledger.primitives.chain.transactions import operation_with_code
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names, parse_scalar
@@ -66,6 +66,8 @@ The wait is short, because the stream must poll to notice that the end height wa
 """
 _PAUSE_S: Final = 0.1
 """The pause before reconnecting to a lost node."""
+_KEY_PAUSE_S: Final = 2.0
+"""The pause after a refused key. It is longer than a client needs to notice a rotated key file."""
 _NODE_RETURN_TIMEOUT_S: Final = 30.0
 """How long a new stream waits for an unreachable node that may have an index.
 
@@ -203,6 +205,7 @@ class Stream(Generic[_EventT]):
         self._assets: dict[bytes, tuple[str, int]] = {}
         """The name and decimals of each asset."""
         self._buffered_events: list[_EventT] = []
+        self._is_key_refused = False
         self.stale: Staleness | None = None
         """Set while the stream has no current node. An absence of events then proves nothing."""
 
@@ -232,13 +235,19 @@ class Stream(Generic[_EventT]):
                     self._until = await self._client.final_height()
                 answer = await self._request_page(account, asset)
                 events = [event for block in answer.blocks for event in await self._events_of(account, block, answer)]
-            except (ConnectionLost, CannotConnect, NodeRefused, StaleAnswer) as error:
+            except (ConnectionLost, CannotConnect, NodeRefused, StaleAnswer, RequestFailed) as error:
+                if error.code == "stranger":
+                    await self._wait_for_key(error)
+                    continue
+                if isinstance(error, RequestFailed):
+                    raise
                 if isinstance(error, StaleAnswer):
                     if not self._has_names:
                         raise
                     self._set_staleness(error.mark)
                 await self._on_connection_lost()
                 continue
+            self._is_key_refused = False
             is_stuck, self._position = answer.next == self._position, answer.next
             if isinstance(self._until, int):
                 events = [event for event in events if event.height <= self._until]
@@ -262,14 +271,7 @@ class Stream(Generic[_EventT]):
         self._set_staleness(mark)
         wait_ms = _LONG_POLL_MS if self._until is None else _SHORT_POLL_MS
         with trio.move_on_after(wait_ms / 1_000 + 2 * FAILOVER_TIMEOUT_S):
-            try:
-                return await self._fetch(index, account, asset, wait_ms)
-            except RequestFailed as refusal:
-                if refusal.code != "stranger":
-                    raise
-                # The session's key was withdrawn. The client may have its successor, or be about to get it.
-                logging.getLogger("p2pledger").warning("events wait for a valid key: %s", refusal)
-                raise ConnectionLost(refusal.what) from None
+            return await self._fetch(index, account, asset, wait_ms)
         raise ConnectionLost(f"the index of node {index.node.name} does not answer")
 
     def _set_staleness(self, mark: Staleness | None) -> None:
@@ -317,6 +319,14 @@ class Stream(Generic[_EventT]):
             self._set_staleness(Staleness(self._index.node.name, "unreachable", self._position.height))
         self.close()
         await trio.sleep(_PAUSE_S)
+
+    async def _wait_for_key(self, refusal: P2PLedgerError) -> None:
+        """Pause after a refusal of the client's key, which a rotation may be about to replace."""
+        if not self._is_key_refused:
+            logging.getLogger("p2pledger").warning("events wait for a valid key: %s", refusal.what)
+        self._is_key_refused = True
+        await self._on_connection_lost()
+        await trio.sleep(_KEY_PAUSE_S)
 
     async def _ensure_names(self, accounts: Sequence[bytes], assets: Sequence[bytes]) -> None:
         """Fetch the names of those accounts and assets that are unknown."""

@@ -1,7 +1,8 @@
 """The keys that take over in a client when one of its keys is replaced on the ledger.
 
 A node or an index that is behind refuses a rotation's new key, and still admits the old one. Such a refusal must not
-move the client back to a key that is about to be withdrawn.
+move the client back to a key that is about to be withdrawn, or to another party's. So a spare key opens one session,
+and the next session tries the client's own key again.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ class KeyReplacements:
         """The newest key of each rotated key file, by each of its earlier public keys."""
         self.for_sessions: dict[bytes, Keypair] = {}
         """The key that opens sessions, by the public key that the client was given."""
+        self.used_spares: set[bytes] = set()
+        """The spare keys that have opened sessions."""
         self.trusted_until_s: dict[bytes, float] = {}
         """For each new key, the time until which no spare key stands in for it."""
 
@@ -39,18 +42,14 @@ class KeyReplacements:
         self.for_sessions |= dict.fromkeys(given, new)
         self.trusted_until_s[new.public_key] = trio.current_time() + _CATCH_UP_S
 
-    def spares_for(self, given: Keypair, refused: Keypair) -> list[Keypair]:
-        """Return the keys to try in place of the given one, after a node has refused its session key."""
+    def spares_for(self, refused: Keypair) -> list[Keypair]:
+        """Return the keys to try after a node has refused the session key. Successors come first."""
         if trio.current_time() < self.trusted_until_s.get(refused.public_key, -inf):
             return []
-        successor = [self.successors[given.public_key]] if given.public_key in self.successors else []
-        spares = {each.public_key: each for each in (*successor, *self.spare_keys())}
-        return [each for key, each in spares.items() if key != refused.public_key]
-
-    def adopt_spare(self, given: Keypair, spare: Keypair) -> None:
-        """Open further sessions with a spare key that a node has admitted, unless a rotation has replaced it."""
-        if spare.public_key not in self.successors:
-            self.for_sessions[given.public_key] = spare
+        spares = [*self.spare_keys()]
+        newer = [self.successors[each.public_key] for each in spares if each.public_key in self.successors]
+        found = {each.public_key: each for each in (*newer, *spares)}
+        return [each for key, each in found.items() if key != refused.public_key]
 
     def with_successors(self, keypairs: Sequence[Keypair]) -> Sequence[Keypair]:
         """Add the successors of rotated keys. The old ones stay, since some account may not have been rotated."""

@@ -458,12 +458,13 @@ async def _open_with_valid_key(
             endpoint if keypair is given else replace(endpoint, keypair=keypair), genesis, local
         )
     except NodeRefused as refusal:
-        for spare in keys.spares_for(given, keypair) if refusal.code == "stranger" else ():
+        for spare in keys.spares_for(keypair) if refusal.code == "stranger" else ():
             with suppress(P2PLedgerError):
                 session = await _open_session(replace(endpoint, keypair=spare), genesis, local)
-                keys.adopt_spare(given, spare)
-                return session
-        raise
+                keys.used_spares.add(spare.public_key)
+                break
+        else:
+            raise
     if keys.session_key(given).public_key == keypair.public_key:
         return session
     session.close()  # The key was replaced during the handshake.

@@ -228,8 +228,10 @@ class Failover(Connection):
         keys = self.key_replacements
         given = [self._local_end and self._local_end.keypair, *(each.keypair for each in self.failover_endpoints())]
         used = {each.public_key: keys.session_key(each).public_key for each in given if each}
-        if moved := [first for first, present in used.items() if present == old]:
+        moved = [first for first, present in used.items() if present == old]
+        if moved or old in keys.used_spares:
             await trio.to_thread.run_sync(new.unlock, abandon_on_cancel=True)
+            keys.used_spares.discard(old)
             keys.move_sessions(moved, new)
             self._failover_count += 1
             self.suspend_session()
