@@ -141,6 +141,7 @@ def test_poor_parameters_are_improved_unless_they_are_fixed(size, network):
     assert found["proposal"].endswith("--by A")
     assert all(each in found["proposal"] for each in ("block_bytes=4194304", "block_interval_ms=5"))
     assert (found["lost_validator"], round(found["before"]["p50_ms"])) == ("D", 400)
+    assert found["before"]["phase"] == "before"
     assert all(found["recommended"].items() <= found[name].items() for name in ("latency", "sustained", "outage"))
     found = size("--from genesis.bin --set block_bytes=70000 --set block_interval_ms=200 --json").values
     assert (found["proposal"], found["bottleneck"]) == (None, "block size")
@@ -257,6 +258,20 @@ def test_neither_tracing_nor_one_slow_minute_sets_the_latency(size, network, med
 
     network.change = change
     assert round(size("-n 3 --json").values["latency"]["p50_ms"], -1) == 300
+
+
+@pytest.mark.parametrize(("p99s_ms", "objective"), [((5_000, 200, 5_000), "missed"), ((200, 5_000, 200), "met")])
+def test_the_goal_follows_the_majority_of_the_three_runs(size, network, p99s_ms, objective):
+    left = list(zip((100, 105, 110), p99s_ms, strict=True))
+
+    def change(plan):
+        if rate_of(plan) != 200 or plan.trace or plan.stages or not left:
+            return {}
+        p50_ms, p99_ms = left.pop(0)
+        return {"latencies": Histogram.of(10_000_000, [1_000 * p50_ms] * 95 + [1_000 * p99_ms] * 5)}
+
+    network.change = change
+    assert size("-n 3 --json --objective 1000").values["objective"] == objective
 
 
 def test_the_requested_rate_is_held_if_no_higher_one_lasts(size, network):

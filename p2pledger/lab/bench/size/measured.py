@@ -102,6 +102,8 @@ class Measurement:
         if answer.point != question.first_point:
             at_start = (row for row in answer.rows if _point_of(row) == question.first_point)
             answer.before = next((row for row in at_start if row.offered_per_s == rate), None)
+            if answer.before and not answer.before.why:  # That run was traced, which would overstate the gain.
+                answer.before = self._run("before", self._plan(question.first_point, rate, _LATENCY_S), rate).row
         yield "lost validator", 20
         if question.can_lose_one:
             plan = self._plan(answer.point, rate, _LATENCY_S)
@@ -125,7 +127,9 @@ class Measurement:
     def _measure_latency(self, rate: int) -> Row:
         """Add a run without tracing, and state the middle one so far, since a machine's speed drifts within minutes."""
         self._run("latency", self._plan(self._answer.point, rate, _LATENCY_S), rate)
-        runs = sorted((_Run(row) for row in self._answer.rows if row.phase == "latency"), key=lambda run: run.median_ms)
+        runs = [_Run(row) for row in self._answer.rows if row.phase == "latency"]
+        # With the late runs last, the middle one meets the goal exactly if most of them do.
+        runs.sort(key=lambda run: (not self._question.is_in_time(run.row), run.median_ms))
         self._answer.latency = middle = runs[len(runs) // 2].row
         return middle
 
