@@ -261,7 +261,7 @@ def status(
 async def _wait_healthy(institution: Institution, wait_s: float) -> None:
     import trio
 
-    from p2pledger.client.api.client import CannotConnect, ConnectionLost, NodeRefused
+    from p2pledger.client.api.client import CannotConnect, ConnectionLost, NodeRefused, RequestFailed
     from p2pledger.cluster.status import status_of
 
     last = ""
@@ -274,6 +274,8 @@ async def _wait_healthy(institution: Institution, wait_s: float) -> None:
                 sentence = f"{health.state}: {health.sentence}"
             except (CannotConnect, ConnectionLost, NodeRefused) as error:
                 sentence = f"{error.what}: {error.why}"
+            except RequestFailed as error:  # A node that repairs its store at its start refuses the query.
+                sentence = error.what
             if sentence != last:
                 say(last := sentence)
             await trio.sleep(0.25)

@@ -19,7 +19,7 @@ from p2pledger.client.access.consortium import Consortium
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.access.rotated_keys import spare_keys
-from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
+from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused, RequestFailed
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.rpc.health import Health, PeerHealth, PeerPerformance, StageLatency
@@ -108,12 +108,18 @@ async def connect_institution(
 
         client = await connect_to_first(own, at_home, own + others)
         if client is not None:
-            health = await health_of(client)
+            try:
+                health = await health_of(client)
+            except RequestFailed as error:  # A node that repairs its store at its start refuses the query.
+                client = None
+                failures.append(CannotConnect(error.what, where=card.name))
+        if client is not None:
             if not health.takes_submissions:
                 _redirect_submissions(client, card.name, others if has_key else [], abroad)
             is_behind = health.state not in ("voting", "following", "observing") and bool(others)
         if client is None or is_behind:
-            other = await connect_to_first(others, abroad, others)
+            # The own node may recover, and may have the only index.
+            other = await connect_to_first(others, abroad, others + own)
             if (
                 other is None
                 and client is not None

@@ -269,7 +269,7 @@ async def open_index(client: Connection, kind: type[_IndexT], patience_s: float 
         answered, is_starting = 0, False
         of_index: Exception | None = None
         stale: list[tuple[Endpoint, Staleness]] = []
-        for place in client.failover_endpoints():
+        for place in (endpoints := client.failover_endpoints()):
             try:
                 index = await _connect_index_at(client, kind, place)
             except StaleAnswer as error:
@@ -293,7 +293,7 @@ async def open_index(client: Connection, kind: type[_IndexT], patience_s: float 
             place, mark = max(stale, key=lambda each: each[1].height)
             accept_stale(mark)
             return await _connect_index_at(client, kind, place, may_be_stale=True)
-        is_away = 0 < answered < len(client.genesis.validators)
+        is_away = 0 < answered < max(len(client.genesis.validators), len(endpoints))
         if isinstance(of_index, NodeRefused):
             refused_s = waited_s if refused_s is None else refused_s
             is_starting = is_starting or waited_s < refused_s + _CATCH_UP_TIMEOUT_S

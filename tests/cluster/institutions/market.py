@@ -138,3 +138,12 @@ def issue_cash(market: Market) -> None:
 
 def pay(market: Market, directory: str, giver: str, taker: str, amount: int) -> None:
     market.at(directory, "tx", "transfer", giver, taker, CASH, amount)
+
+
+def vote_in(market: Market, who: str, voters: str) -> None:
+    file = market.home / who / "admission.toml"
+    number = market.at(voters[0], "proposal", "make", file, "--by", voters[0])["number"]
+    for voter in voters:
+        eventually(lambda: market.tried(voter, "proposal", "show", number).code == 0)  # noqa: B023
+        market.at(voter, "proposal", "vote", number, "yes", "--by", voter)
+    market.at(voters[0], "proposal", "show", number, "--wait")

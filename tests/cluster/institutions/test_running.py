@@ -21,20 +21,21 @@ from p2pledger.engine.ledger.tables import Native, Table
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
-from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, Market, eventually, get, issue_cash, pay
+from tests.cluster.institutions.market import (
+    CASH,
+    KEEPER,
+    PATIENCE_S,
+    Market,
+    eventually,
+    get,
+    issue_cash,
+    pay,
+    vote_in,
+)
 
 pytestmark = pytest.mark.slow
 
 QUICK = ("--set", "epoch_blocks=4", "--set", "view_timeout_ms=500")
-
-
-def vote_in(market: Market, who: str, voters: str) -> None:
-    file = market.home / who / "admission.toml"
-    number = market.at(voters[0], "proposal", "make", file, "--by", voters[0])["number"]
-    for voter in voters:
-        eventually(lambda: market.tried(voter, "proposal", "show", number).code == 0)  # noqa: B023
-        market.at(voter, "proposal", "vote", number, "yes", "--by", voter)
-    market.at(voters[0], "proposal", "show", number, "--wait")
 
 
 def votes_of(market: Market, who: str) -> int:
