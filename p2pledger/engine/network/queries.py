@@ -135,6 +135,8 @@ def answer_or_fail(query: Query, work: Callable[[], Answer]) -> Answer:
         return work()
     except P2PLedgerError:
         raise
+    except core.StateUnreadable:
+        return Answer(query.request, FAILED_CODE, ("this node cannot read its state from its disk: ask another one",))
     except Exception as error:
         *_, (frame, line) = walk_tb(error.__traceback__)
         place = f"{frame.f_code.co_filename.rpartition('/')[2]}, line {line}"

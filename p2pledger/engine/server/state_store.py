@@ -241,11 +241,13 @@ class StateStore:
             with _reading():
                 raise
         except OSError as error:
+            is_full = error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+            hint = "Make room on the disk" if is_full else "Check that the folder is mounted and writable"
             raise SnapshotFailed(
                 "the pages of the state cannot be written",
                 where=str(self.directory),
                 why=error.strerror or str(error),
-                hint="Set TMPDIR to a disk with room for the state" if self._is_temporary else "Make room on the disk",
+                hint="Set TMPDIR to a disk with room for the state" if self._is_temporary else hint,
             ) from error
 
     def scrub(self, pause: Callable[[], None] = lambda: None) -> None:

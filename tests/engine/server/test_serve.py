@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from p2pledger import core
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.directory.restore_detection import has_later_vote
@@ -266,9 +267,13 @@ async def test_a_bug_is_not_hidden(tmp_path: Path) -> None:
     assert "a bug" in crash["traceback"]
 
 
-async def test_a_bug_in_a_query_fails_only_that_query(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [(ZeroDivisionError, "an internal error: ZeroDivisionError"), (core.StateUnreadable, "cannot read its state")],
+)
+async def test_a_bug_in_a_query_fails_only_that_query(tmp_path, monkeypatch, fault, message):
     def broken(*_: object, **__: object) -> None:
-        raise ZeroDivisionError
+        raise fault
 
     monkeypatch.setattr(views, "VIEWS", {"settled": (2, broken)})
     monkeypatch.setattr(queries, "simulate", broken)
@@ -276,7 +281,7 @@ async def test_a_bug_in_a_query_fails_only_that_query(tmp_path: Path, monkeypatc
     config = make_directory(tmp_path, genesis, 0)
     async with running(config) as [server], connect(server, genesis) as client:
         for ask in (partial(client.settled, 1), partial(client.simulate, signed(genesis, 1, Issue(CASH, BANK, 1))[1])):
-            with pytest.raises(RequestFailed, match="an internal error: ZeroDivisionError") as caught:
+            with pytest.raises(RequestFailed, match=message) as caught:
                 await ask()
             assert caught.value.code == "failed"
         assert (await client.status()).final_height == 0

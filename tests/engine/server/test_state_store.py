@@ -65,6 +65,12 @@ def test_only_a_full_disk_lets_a_failed_checkpoint_be_repeated(tmp_path, monkeyp
     assert reopen(tmp_path)[0].height == (2 if code == errno.ENOSPC else 1)
 
 
+def test_a_folder_that_is_not_mounted_is_not_taken_for_a_full_disk(tmp_path):
+    (tmp_path / "state").symlink_to(tmp_path / "absent")
+    with pytest.raises(SnapshotFailed, match="Check that the folder is mounted"):
+        StateStore(tmp_path / "state", NETWORK).adopt(with_rows(1))
+
+
 def test_an_incomplete_import_leaves_no_checkpoint_and_can_be_repeated(tmp_path):
     states, plain = StateStore(tmp_path, NETWORK, 0), with_rows(2_000)
     chunks = list(export_chunks(plain, chunk_bytes=9_000))
