@@ -1,6 +1,7 @@
 """A node or an index that lacks the block of a rotation does not move a client back to its old key."""
 
 import os
+import socket
 
 import pytest
 import trio
@@ -107,6 +108,27 @@ async def test_a_spare_key_gives_way_to_the_clients_own_new_key():
             assert ledger.client.key_replacements.used_spares == {spare.public_key}
             await ledger.client.replace_key(old.public_key, new)
             assert ledger.client.key_replacements.session_key(old) is new
+
+
+async def test_an_unreachable_node_does_not_hide_the_refusal_of_a_key(caplog):
+    async with Cluster(1, seed=7, processes=False) as cluster, connect_with(cluster, key_of(cluster)) as ledger:
+        with socket.socket() as unreachable, trio.fail_after(60):
+            unreachable.bind(("127.0.0.1", 0))
+            client, events = ledger.client, ledger.events(MEMBER)
+            endpoints = [*client.failover_endpoints(), Endpoint(*unreachable.getsockname(), bytes(32))]
+            client.failover_endpoints = lambda: endpoints
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(events.page)
+                while "no reachable node has an index" not in caplog.text:  # noqa: ASYNC110
+                    await trio.sleep(0.05)
+                await set_keys(ledger, Keypair.generate())
+                while events.stale is None:  # noqa: ASYNC110
+                    await trio.sleep(0.05)
+                nursery.cancel_scope.cancel()
+            client.end_node_session()
+            assert not await client.try_reconnect()
+            assert "belongs to no member" in client.unreachable_reason
+            assert "events wait for a valid key" in caplog.text
 
 
 async def test_a_key_that_is_replaced_during_a_handshake_opens_no_session(monkeypatch):

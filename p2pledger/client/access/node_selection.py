@@ -115,11 +115,13 @@ async def connect_institution(
                 failures.append(CannotConnect(error.what, where=card.name))
         if client is not None:
             if not health.takes_submissions:
-                _redirect_submissions(client, card.name, others if has_key else [], abroad)
+                _redirect_submissions(client, card.name, own, others if has_key else [], abroad)
             is_behind = health.state not in ("voting", "following", "observing") and bool(others)
         if client is None or is_behind:
             # The own node may recover, and may have the only index.
             other = await connect_to_first(others, abroad, others + own)
+            if other is not None and own and has_key and load_config(institution.node_folder).read_only:
+                _redirect_submissions(other, card.name, own, others, abroad)
             if (
                 other is None
                 and client is not None
@@ -139,13 +141,24 @@ async def connect_institution(
         yield client
 
 
-def _redirect_submissions(client: Client, name: str, endpoints: Sequence[Endpoint], keypair: Keypair) -> None:
+def _redirect_submissions(
+    client: Client, name: str, own: Sequence[Endpoint], others: Sequence[Endpoint], keypair: Keypair
+) -> None:
+    """Make the client leave its own node before each submission. It may still read there, and use the index."""
+    switching = trio.Lock()
+
     async def switch_node() -> None:
-        if not endpoints:
+        if not switching.locked() and client.node.node_key != own[0].node_key:
+            return
+        if not others:
             hint = "Send it as a member, to a validator"
             raise InvalidInput(f"node {name} does not accept transactions", hint=hint, code="read_only")
-        client.before_submit = None
-        await client.switch_endpoints(lambda: endpoints, keypair)
+        async with switching:
+            if client.node.node_key == own[0].node_key:
+                try:
+                    await client.switch_endpoints(lambda: others, keypair)
+                finally:
+                    client.failover_endpoints = lambda: [*others, *own]
 
     client.before_submit = switch_node
 

@@ -326,6 +326,7 @@ class Stream(Generic[_EventT]):
             logging.getLogger("p2pledger").warning("events wait for a valid key: %s", refusal.what)
         self._is_key_refused = True
         await self._on_connection_lost()
+        self._set_staleness(self.stale or Staleness(self._client.node.name, "unreachable", self._position.height))
         await trio.sleep(_KEY_PAUSE_S)
 
     async def _ensure_names(self, accounts: Sequence[bytes], assets: Sequence[bytes]) -> None:

@@ -6,6 +6,7 @@ its node is current, so the client also keeps a session with the node.
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -21,9 +22,10 @@ from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Endpoint, NodeRefused, RequestFailed
 from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S, SILENCE_TIMEOUT_S
 from p2pledger.engine.rpc.staleness import StaleAnswer, accept_stale, is_stale_allowed
+from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.executions import Bar, BookBars, BookTrades
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import (
@@ -263,10 +265,10 @@ async def connect_index(client: Connection, *, patience_s: float = 0.0) -> Index
 
 async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
     """Open a session with an index as ``connect_index`` does, but as an instance of the given class."""
-    began_s, refused_s = trio.current_time(), None
+    began_s, refused_s, away_s = trio.current_time(), None, 0.0
     while True:
-        refusal: Exception = CannotConnect("no node is running")
-        answered, is_starting = 0, False
+        refusal: P2PLedgerError = CannotConnect("no node is running")
+        answered, is_starting = set[bytes | None](), False
         of_index: Exception | None = None
         stale: list[tuple[Endpoint, Staleness]] = []
         for place in (endpoints := client.failover_endpoints()):
@@ -277,7 +279,7 @@ async def open_index(client: Connection, kind: type[_IndexT], patience_s: float 
             except RequestFailed as error:
                 if error.code not in ("no_index", "index_starting"):
                     raise
-                answered += 1
+                answered.add(place.node_key)
                 is_starting = is_starting or error.code == "index_starting"
                 refusal = error
             except (CannotConnect, NodeRefused, ConnectionLost) as error:
@@ -285,20 +287,24 @@ async def open_index(client: Connection, kind: type[_IndexT], patience_s: float 
                     raise
                 if error.hint == _CLOSED_PORT_HINT:
                     of_index = error
-                refusal = refusal if answered else error
+                refusal = refusal if answered or refusal.code == "stranger" else error
             else:
                 return index
         waited_s = trio.current_time() - began_s
-        if stale and (is_stale_allowed() or waited_s >= FAILOVER_TIMEOUT_S):
+        if stale and (is_stale_allowed() or waited_s >= away_s + FAILOVER_TIMEOUT_S):
             place, mark = max(stale, key=lambda each: each[1].height)
             accept_stale(mark)
             return await _connect_index_at(client, kind, place, may_be_stale=True)
-        is_away = 0 < answered < max(len(client.genesis.validators), len(endpoints))
+        node_count = max(len(client.genesis.validators), len({place.node_key for place in endpoints}))
         if isinstance(of_index, NodeRefused):
             refused_s = waited_s if refused_s is None else refused_s
             is_starting = is_starting or waited_s < refused_s + _CATCH_UP_TIMEOUT_S
-        if not (stale or is_starting or (is_away and waited_s < patience_s)):
-            raise of_index or refusal
+        if not (stale or is_starting):
+            if not (0 < len(answered) < node_count and waited_s < patience_s):
+                raise of_index or refusal
+            if not away_s:
+                logging.getLogger("p2pledger").warning("no reachable node has an index: waiting for the other nodes")
+            away_s = waited_s
         await trio.sleep(_STALE_PAUSE_S if stale else _PAUSE_S)
 
 
@@ -308,7 +314,7 @@ async def _connect_index_at(
     node = await client.open_secondary(Queries, endpoint)
     try:
         with trio.move_on_after(2 * SILENCE_TIMEOUT_S) as waiting:
-            port = await node.index_port()
+            port = await _index_port_of(node)
             mark = None if may_be_stale else (await node.standing()).mark
         if waiting.cancelled_caught:
             raise CannotConnect(f"node {node.node.name} does not answer")
@@ -324,6 +330,15 @@ async def _connect_index_at(
         raise
     index._source = client, node
     return index
+
+
+async def _index_port_of(node: Queries) -> int:
+    try:
+        return await node.index_port()
+    except RequestFailed as error:
+        if error.code != DamagedStore.code:
+            raise
+        raise CannotConnect(error.what, where=node.node.name) from None  # It repairs its store before it starts.
 
 
 add_released_names(__name__)

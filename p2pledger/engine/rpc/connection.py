@@ -188,7 +188,7 @@ class Connection:
                 try:
                     return await _open_with_valid_key(place, genesis, client._local_end or local, keys)
                 except (CannotConnect, NodeRefused) as error:
-                    failure = error
+                    failure = failure if failure and failure.code == "stranger" else error
             raise failure or CannotConnect("no node is running")
 
         client._session_factory, client._describe_faults, client._local_end = reopen_session, trouble, local
