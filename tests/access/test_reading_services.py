@@ -66,7 +66,10 @@ def market(tmp_path_factory):
 def test_a_reading_service_sees_no_key_that_transacts(market, file):
     seeds = [each.seed.hex() for each in Institution.load(market.home / "A").keypairs()]
     with unit(market, file, "-e", seeds[0], "-e", seeds[1], market.home / "A", command="grep -rl") as search:
-        assert (search.wait(PATIENCE_S), market.said(file)) == (1, "")
+        code, lines = search.wait(PATIENCE_S), market.said(file).splitlines()
+    # The running node may rename a temporary file between its listing and its search.
+    assert [line for line in lines if not re.fullmatch("grep: .*/nodes/A/.*: No such file or directory", line)] == []
+    assert code == (2 if lines else 1)
 
 
 def test_the_web_process_reaches_its_node_with_the_session_key(market):
