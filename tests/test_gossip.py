@@ -363,6 +363,7 @@ async def test_bad_arguments_are_refused():
         assert node.counters.published == 0
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_a_node_reports_that_it_calls_itself(caplog):
     with silent_address() as address:

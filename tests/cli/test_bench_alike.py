@@ -144,6 +144,7 @@ def test_link_faults_copies_a_network_without_its_epochs_and_retention(p2pledger
     assert started.items() >= {"batch_delay_ms": 9, "epoch_blocks": 16, "retention_days": 0, "placed": 5}.items()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["finality", "capacity", "storage"])
 def test_a_network_is_copied_with_its_links(p2pledger, monkeypatch, name):
     def first_plan(*options):

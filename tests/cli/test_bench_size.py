@@ -94,6 +94,7 @@ def test_a_rate_that_does_not_last_is_not_stated(size, network, lasting, stated)
     assert (held and held["offered_per_s"]) == stated
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "objective", "words"),
     [
@@ -238,6 +239,7 @@ def test_a_goal_that_only_short_runs_meet_is_missed(size, network):
     assert (found["objective"], round(found["latency"]["p99_ms"], -2)) == ("missed", 3_500)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("slow_from", "within_goal"), [(7_000, 6_000), (4_000, 3_000), (2_000, 1_000), (500, 200)])
 def test_the_rate_within_the_goal_comes_from_a_long_run(size, network, slow_from, within_goal):
     slow = {"latencies": Histogram.of(10_000_000, [3_500_000] * 100)}
@@ -355,6 +357,7 @@ def test_the_proposal_has_all_terms_of_elastic_capacity(size, network):
     assert "<b>.bin" not in Path("out/report.html").read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "halts"), [(5, True), (6, False)])
 def test_a_network_cannot_lose_a_third_of_its_weight(size, count, halts):
     genesis = Consortium.make(count, seed=1).genesis

@@ -32,6 +32,7 @@ def messages() -> Iterator[tuple[str, str]]:
                     yield f"{path.relative_to(REPOSITORY)}:{node.lineno}", node.value
 
 
+@pytest.mark.slow
 def test_help_and_hints_cite_pages_by_a_command_that_finds_them() -> None:
     """The references hold the help of all commands and operations."""
     pages = [*DOCS.glob("reference/commands/*.md"), *DOCS.glob("reference/operations/*.md")]
@@ -59,6 +60,7 @@ def test_a_refusal_cites_its_operation(p2pledger: Command, capsys, operation: st
     assert p2pledger("docs", page, *section.split()).data.splitlines()[0] == first_line
 
 
+@pytest.mark.slow
 def test_every_operation_is_found_by_its_name() -> None:
     index = find_page("operations")
     for name, kind in OPERATIONS_BY_NAME.items():
@@ -116,6 +118,7 @@ def test_an_unknown_or_ambiguous_name_is_refused(p2pledger: Command, typed: str,
     assert said in done.talk
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", ["protocol", "commands", "operations", "python", "local-cluster"])
 def test_a_printed_link_leads_to_its_own_page(p2pledger: Command, page: str) -> None:
     """The protocol's index links to netting.md, which is also the name of a guide."""

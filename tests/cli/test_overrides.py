@@ -18,6 +18,7 @@ from tests.cli.commands import Command
 from tests.cluster.nodes import sized_nodes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", ["demo", "cluster up --no-explorer", "bench finality", "bench capacity", "bench storage"]
 )

@@ -1,11 +1,14 @@
 """A repo by commands: agreed upon, listed, and cancelled before it starts."""
 
+import pytest
+
 from tests.cli.commands import Command
 from tests.cli.market import Place, after
 
 BOND = "CND100000017@CSDC"
 
 
+@pytest.mark.slow
 def test_a_repo_is_entered_shown_and_cancelled(p2pledger: Command, place: Place) -> None:
     agree = f"agree-repo-terms --by broker-5 --other broker-6 --money CNY@ICBC --eligible {BOND},2% --publishers CCDC"
     publish = f"publish-value --by CCDC --name {BOND} --day {after(-1)} --value 100"

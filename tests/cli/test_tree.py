@@ -35,6 +35,7 @@ def test_the_top_level_help_fits_one_screen() -> None:
     assert [line.split()[0] for line in lines if line.startswith("  ")] == [entry.name for entry in ROOT.members]
 
 
+@pytest.mark.slow
 def test_the_help_of_each_group_fits_one_screen_and_lists_no_former_spelling() -> None:
     for path, entry in entries_below():
         if entry.members is not None:

@@ -43,6 +43,7 @@ def output_of(script):
     return subprocess.run([sys.executable, "-c", start + script], capture_output=True, text=True, check=True).stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrapper", ["sync", "aio"])
 @pytest.mark.parametrize(("kind", "method"), [("Ledger", "holdings"), ("Cluster", "kill")])
 def test_a_wrapper_does_not_keep_a_patch_that_has_ended(wrapper, kind, method):

@@ -50,6 +50,7 @@ def answered(network: Network, source: str, target: str, count: int = 1, size_by
     return wait_until(f"{target} answers {source}", lambda: trips_ms(network, source, target, count, size_bytes))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "target", "expected_ms"), [("a", "b", 4.0), ("a", "c", 17.6), ("d", "a", 92.7), ("c", "e", 212.9)]
 )
@@ -63,6 +64,7 @@ def test_a_round_trip_takes_what_the_table_of_regions_says(
     assert found_ms > expected_ms - 2
 
 
+@pytest.mark.slow
 def test_jitter_comes_on_top_of_the_latency(network: Network) -> None:
     found_ms = [answered(network, "b", "d")[0] for _ in range(12)]
     assert min(found_ms) > 38
@@ -116,6 +118,7 @@ with hosts_of('regions.paris.nodes = ["a", "b"]', pathlib.Path(sys.argv[1])) as 
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["interrupted", "killed"])
 def test_nothing_outlives_a_test(tmp_path: Path, number: int) -> None:
     devices = socket.if_nameindex()

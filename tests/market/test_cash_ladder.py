@@ -154,12 +154,14 @@ def test_all_coupons_and_the_redemption_of_a_serviced_bond_follow_an_open_trade(
     assert list(paid["issuer"].values()) == [-200, -200, -20_200]
 
 
+@pytest.mark.slow
 def test_the_coupons_of_a_serviced_bond_return_to_the_seller_of_a_repo(world):
     world.do(bonds.bond(**{**MONTHLY, "maturityDate": "2026-12-03"}), "issuer", "csdc")
     repos.started(world, end_day=TODAY + 70)
     assert len(assert_paid_as_foreseen(world, 70, "alice", "bob")["alice"]) == 3
 
 
+@pytest.mark.slow
 def test_a_floating_bond_has_its_payments_until_the_next_fixing():
     market = servicing.market()
     market.do(bonds.bond(**bonds.FLOATING), "issuer", "csdc")

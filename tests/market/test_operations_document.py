@@ -30,12 +30,14 @@ def test_every_field_is_described_unless_its_name_and_type_say_it_all() -> None:
     assert not missing, "write a docstring below each of these fields"
 
 
+@pytest.mark.slow
 def test_every_reason_of_a_receipt_has_somebody_who_refuses_by_it() -> None:
     """`restricted` is kept for ledgers that have it in old receipts."""
     parts = re.findall(r"^## \d\d? (\w+)\n([^#]*)", reasons_page(), re.MULTILINE)
     assert [name for name, text in parts if "Refused by" not in text] == ["ok", "restricted"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", RULES, ids=operation_name)
 def test_what_a_rule_says_it_refuses_is_there(kind: type[Operation]) -> None:
     names = {name for _, name, _ in REASONS}

@@ -83,6 +83,7 @@ def test_invalid_isins_are_refused(text: str) -> None:
     assert not is_valid_isin(text)
 
 
+@pytest.mark.slow
 def test_all_isins_of_a_trading_day_are_valid(shared_data) -> None:
     isins = set()
     for tape in sorted((shared_data / "xetra_20170728").glob("*.csv.gz")):

@@ -143,6 +143,7 @@ async def test_an_outcome_beyond_the_replay_window_is_read_from_the_blocks(tmp_p
         assert await classify_refusal(client, replace(late, id=other.id), never) == replace(late, id=other.id)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("style", ["together", "concurrently", "one by one"])
 async def test_recovery_reads_each_block_once(tmp_path: Path, style: str) -> None:
     genesis = genesis_of(1, parameters=Parameters(replay_window=20))

@@ -138,6 +138,7 @@ async def test_each_entry_arrives_on_an_idle_network_at_any_place_in_an_epoch(tm
     assert len({entry.height % 7 for entry in replica.machine.entries}) > 2
 
 
+@pytest.mark.slow
 async def test_a_trusted_node_needs_no_certificate_and_gives_the_same_state(tmp_path):
     certificates = []
 

@@ -57,6 +57,7 @@ def test_a_replica_that_starts_from_a_stale_node_is_not_current(outage):
         assert "not up to date" in replica.status().reason
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pay", [None, Payment("broker-2", "CNY@ICBC", "1 units")])
 def test_closing_ends_the_calls_of_other_threads(outage, pay):
     *_, replica = outage

@@ -354,6 +354,7 @@ async def test_replicas_continue_after_a_restore_has_undone_a_change_of_validato
             assert saved.position == 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "code"),
     [

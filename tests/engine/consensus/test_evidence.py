@@ -153,6 +153,7 @@ def test_a_forged_vote_against_a_certificate_accuses_nobody() -> None:
     assert [offence.sender for offence in seat.offences] == [world.seats[2].key]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 3, 5, 7])
 def test_a_validator_that_runs_its_key_twice_is_eventually_convicted(seed: int) -> None:
     """Two well-behaved copies of one validator, each heard by half of the others, with work of their own."""

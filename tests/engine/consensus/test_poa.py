@@ -238,6 +238,7 @@ def test_slow_links_cause_forks_but_safety_holds(seed: int) -> None:
     assert min(seat.finals[-1].height for seat in world.seats) > 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crash_at", range(1, 20, 3))
 def test_a_crash_after_any_write_causes_no_equivocation(crash_at: int) -> None:
     world = ChainWorld("poa", 4, seed=crash_at, link=slow_lossy_link)

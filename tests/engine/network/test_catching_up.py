@@ -56,6 +56,7 @@ def test_an_unconnected_piece_does_not_block_sync_from_other_peers(trick: str) -
     assert not network.halted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_in_doubt", [True, False])
 def test_a_node_in_doubt_does_not_wait_long_for_withheld_batches(
     monkeypatch: pytest.MonkeyPatch, is_in_doubt: bool
@@ -107,6 +108,7 @@ def test_slow_execution_does_not_discredit_honest_peers() -> None:
     assert all(session.final_height for session in network.peers[LATE].nodes.values())
 
 
+@pytest.mark.slow
 def test_peers_that_did_not_answer_are_asked_again_when_they_announce_a_block(monkeypatch: pytest.MonkeyPatch) -> None:
     """An honest peer is silent while the node has used up its allowance."""
     # As if the gap were too long for one.

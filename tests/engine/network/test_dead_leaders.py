@@ -26,6 +26,7 @@ def latency_ms(network, number):
     pytest.fail("the transfer did not settle")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wire_version", [1, 3])
 def test_consecutive_hung_leaders_are_skipped_after_two_timeouts(wire_version):
     network = SmallNetwork(genesis_of(13), wire_versions=dict.fromkeys(range(13), wire_version))
@@ -44,6 +45,7 @@ def test_a_hung_leader_is_remembered_in_the_next_epoch():
     assert sum(slow) == 1
 
 
+@pytest.mark.slow
 def test_a_leader_reachable_only_through_relays_regains_its_full_timeout():
     ring = frozenset(map(frozenset, pairwise([*range(7), 0])))
     network = SmallNetwork(genesis_of(7), degree=2, edges=ring)

@@ -166,6 +166,7 @@ def test_pieces_go_to_observers_but_not_through_them_and_never_to_clients():
 # --- failures ---------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_withholding_relays_are_suspended_for_longer_each_time():
     network, faulty = network_of(), {2, 5, 8}
     drop_pieces(network, lambda sender, receiver: sender in faulty)
@@ -196,6 +197,7 @@ def test_a_third_of_the_validators_cannot_have_a_relay_suspended():
     assert len(set(network.heights())) == 1
 
 
+@pytest.mark.slow
 def test_trades_settle_although_no_relay_forwards():
     network = network_of()
     drop_pieces(network, lambda sender, receiver: sender != MAKER)
@@ -217,6 +219,7 @@ def test_a_whole_batch_does_not_overtake_one_in_pieces():
     assert_settled_in_order(network, transfers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay_ms", [0, 6])
 def test_nobody_waits_for_a_relay_without_a_session(delay_ms):
     """It crashes before the heads arrive, or after them."""
@@ -309,6 +312,7 @@ class GrowingNetwork(ChangingNetwork):
     size = 10
 
 
+@pytest.mark.slow
 def test_pieces_travel_while_makers_and_relays_change_seats():
     parameters = replace(PARAMETERS, epoch_blocks=4)
     network = GrowingNetwork(genesis_of(8, parameters), wire_versions=dict.fromkeys(range(10), 3), delay_ms=4)
@@ -383,6 +387,7 @@ def test_pieces_that_make_no_batch_are_blamed_on_the_maker():
 HEAD, PIECES = forge_pieces(b"x" * 3 * PART_BYTES, relay=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sender", "messages", "code"),
     [
@@ -431,6 +436,7 @@ def flood_behind_an_incomplete_batch(number):
     return [head, BatchMessage(b"\x92%060000d\xc4\x40" % number + bytes(64))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flood", "lanes"),
     [

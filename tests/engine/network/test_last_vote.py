@@ -90,6 +90,7 @@ def test_a_liar_cannot_silence_a_validator() -> None:
     assert network.silenced == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("validators", "starting"), [(1, 1), (4, 4), (4, 3)])
 def test_a_network_starts_from_cold(validators: int, starting: int) -> None:
     network = Asking(genesis_of(validators))

@@ -31,6 +31,7 @@ trio.run(main)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("machine", "own"), [("both", "::1"), ("no ::1", "127.0.0.1"), ("no IPv6", "127.0.0.1")])
 def test_the_wildcard_accepts_every_version_that_the_machine_has(machine: str, own: str) -> None:
     if not shutil.which("unshare") or subprocess.run(["unshare", "-rn", "true"], check=False).returncode:

@@ -16,6 +16,7 @@ from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork
 OWNER, IDLE = ACCOUNTS["A"], bytes(32)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rules", [1, 4])
 def test_nodes_agree_after_an_upgrade_a_withdrawal_and_an_outage(rules):
     stakes = [Stake(OWNER, 1_000, key.public_key) for key in NODE_KEYS[:3] for _ in range(20)]

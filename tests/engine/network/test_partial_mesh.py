@@ -37,6 +37,7 @@ def assert_agreed(network: SmallNetwork) -> None:
     assert len({peer.final_height for peer in network.peers}) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reach", [1, 2])
 def test_trades_are_final_at_all_of_seven_nodes_in_a_ring(reach: int) -> None:
     network = SmallNetwork(genesis_of(7), degree=2 * reach, edges=ring(7, reach))

@@ -160,6 +160,7 @@ def test_votes_do_not_go_to_a_collector_without_a_session(views, routing):
     assert latency_ms(network, maker) <= 6
 
 
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("views", [0, 1, 2])
 def test_a_validator_that_hangs_costs_its_timeouts_once(views, routing):

@@ -76,6 +76,7 @@ class FloodedNetwork(SmallNetwork):
         raise AssertionError("it is not final")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fee", [0, 1], ids=["unpaid", "paid"])
 @pytest.mark.parametrize("nodes", [[1], [0], [0, 1, 2, 3]], ids=["another node", "the same node", "all nodes"])
 def test_a_payment_overtakes_a_flood_of_work(nodes, fee):

@@ -13,6 +13,7 @@ from tests.engine.server.aged_network import FOUNDER, GENESIS, client_of, starte
 from tests.engine.server.small_node import TIMEOUT_S, make_directory, open_books
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "is_replaced", "state"),
     [

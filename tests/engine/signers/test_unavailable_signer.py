@@ -64,6 +64,7 @@ class FlakyNetwork(SmallNetwork):
         self.step(number, SignerAvailable())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("genesis", [genesis_of(1), genesis_of(4), chain_genesis("poa"), chain_genesis("pos")])
 @pytest.mark.parametrize("fails_in", [0, 1])
 def test_an_admitted_transaction_settles_once_the_signer_is_back(genesis, fails_in: int) -> None:
@@ -82,6 +83,7 @@ def test_an_admitted_transaction_settles_once_the_signer_is_back(genesis, fails_
     assert (list(network.settled().values()), network.halted) == ([bytes(4)], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(sized(2, full=20)))
 def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
     network, chance = FlakyNetwork(wire_versions=dict.fromkeys(range(4), 1 + seed % 2)), random.Random(seed)

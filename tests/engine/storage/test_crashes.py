@@ -149,6 +149,7 @@ def test_a_disk_that_forgets_syncs_is_detected(trace: list[Event], tmp_path: Pat
         assert check(store, disk.acknowledged) != []
 
 
+@pytest.mark.slow
 def test_a_power_cut_leaves_a_whole_snapshot(tmp_path: Path) -> None:
     trace = traced("snapshots", tmp_path / "snapshots", 6, tmp_path)
     disk = Disk()
@@ -259,6 +260,7 @@ def test_a_store_opens_beside_a_reader_and_drops_an_interrupted_write(killed: Pa
         assert (killed / "chain.db-wal").stat().st_size == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["chain.db", "votes.db"])
 def test_a_log_that_was_damaged_in_its_middle_is_refused(killed: Path, file: str) -> None:
     """SQLite would go back to before the damage without a word, and the node would forget what it voted."""

@@ -87,6 +87,7 @@ def test_damage_to_a_new_block_is_refused_at_start_with_a_remedy(tmp_path: Path)
         assert store.load().vote_count == 120
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sql", "sentence"),
     [

@@ -11,6 +11,7 @@ from tests.engine.storage.stores import history, rows, written
 from tests.engine.storage.workload import GENESIS, block_record, make_batch, make_block, open_store
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_grouping_changes_nothing(tmp_path: Path, seed: int) -> None:
     chance = random.Random(seed)

@@ -96,6 +96,7 @@ def flip(path: Path, offset: int) -> None:
 # While the node runs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_appending_and_committing_give_the_same_rows(tmp_path: Path, store: Store, seed: int) -> None:
     chance = random.Random(seed)

@@ -316,6 +316,7 @@ class Limited:
         return 0, 0.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("refusal", [Reason.BUSY, Reason.BLOCK_FULL])
 async def test_overload_wastes_a_bounded_number_of_attempts_and_passes(autojump_clock, refusal):
     """Twice the capacity for 30 s, and then half of it."""

@@ -20,6 +20,7 @@ class WithEntries(Mixture):
         return rng.sample(drawn, len(drawn))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rules_version", [6, 7])
 @pytest.mark.parametrize("block_work", [0, 250_000])
 def test_entries_among_daily_business(rules_version, block_work):

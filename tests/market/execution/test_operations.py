@@ -227,6 +227,7 @@ def books_without_memory(market: Market) -> dict[tuple[Table, bytes], bytes]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("implementation", implementations(), ids=lambda module: module.__name__)
 @pytest.mark.parametrize("refusal", REFUSALS, ids=lambda refusal: refusal.title)
 def test_each_rule_refuses_with_its_reason_and_changes_nothing(refusal: Refusal, implementation: ModuleType) -> None:

@@ -97,6 +97,7 @@ def plant(world, write):
         world.version = branch.commit()
 
 
+@pytest.mark.slow
 def test_daily_business_among_orders_and_debts(seen):
     for seed in range(sized(2, full=40)):
         mixture = Mixture(seed, funded(6))
@@ -105,6 +106,7 @@ def test_daily_business_among_orders_and_debts(seen):
     assert len(seen) == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Flow, TroubledFlow, HugeFlow])
 def test_order_flow(kind, seen):
     for seed in range(sized(2, full=40)):
@@ -115,6 +117,7 @@ def test_order_flow(kind, seen):
     assert seen[False, True] > seen[True, True]
 
 
+@pytest.mark.slow
 def test_instructions_with_unusual_terms(seen):
     rng, world, entered = random.Random(1), funded(6), []
     dave, sse = account("dave"), account("sse")
@@ -173,6 +176,7 @@ def test_a_search_that_compares_a_large_instruction(seen):
     assert seen == {(True, True): 1}
 
 
+@pytest.mark.slow
 def test_allocations_and_crossings(seen):
     rng, world, broker, csdc = random.Random(1), funded(6), account("broker"), account("csdc")
     registers = register_code("CSDC"), register_code("CCDC")

@@ -278,6 +278,7 @@ def test_a_search_beyond_its_effort_continues_as_a_task(monkeypatch):
     assert state(world, searching.id).pair == counterpart.id
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(sized(2, full=20)))
 def test_all_paths_agree_on_daily_business_while_budgets_run_out(seed):
     """Version 6 begins among the orders and debts of version 5."""
@@ -291,6 +292,7 @@ def test_all_paths_agree_on_daily_business_while_budgets_run_out(seed):
     assert min(seen["ok"], seen["block_full"]) > 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "rules_version"), [(0, 5), (1, 5), (0, 6), (1, 6)])
 def test_all_paths_agree_while_budgets_run_out(seed, rules_version):
     chance, world, seen, earlier = random.Random(seed), narrow_world(20_000), Counter(), []

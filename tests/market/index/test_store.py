@@ -290,6 +290,7 @@ def test_where_there_is_no_index_its_reader_says_what_to_do(tmp_path: Path) -> N
         IndexReader(tmp_path, b"another.")
 
 
+@pytest.mark.slow
 def test_a_full_disk_costs_no_index(chain: Chain, tmp_path: Path) -> None:
     index = Index(tmp_path, workload.NETWORK)
     index.write([chain.first])

@@ -34,6 +34,7 @@ def test_pages_have_each_entry_once(index, limit):
     assert found == PLACES
 
 
+@pytest.mark.slow
 def test_a_stream_is_read_backwards_from_any_place(index):
     for at, position in enumerate(PLACES):
         chunks = index.streamed_before(b"a1", *position)

@@ -173,6 +173,7 @@ store.Index(Path(sys.argv[1]), bytes([7]) * 8)
 """
 
 
+@pytest.mark.slow
 def test_a_pruned_index_survives_a_crash_in_its_migration(tmp_path: Path) -> None:
     turnover = Turnover()
     with closing(Index(tmp_path, NETWORK)) as index:
@@ -189,6 +190,7 @@ def test_a_pruned_index_survives_a_crash_in_its_migration(tmp_path: Path) -> Non
             assert content(index) == before
 
 
+@pytest.mark.slow
 def test_readers_are_not_disturbed_by_flushes_and_merges(tmp_path: Path, monkeypatch) -> None:
     small_runs(monkeypatch)
     monkeypatch.setattr(run_writer, "_SPARE_VERSIONS", 10**9)

@@ -95,6 +95,7 @@ def test_a_split_lapses_if_an_announced_payment_cannot_be_restated() -> None:
     assert carry_out(world, split).lapsed == f"the terms of action {call.id.hex()[:8]} would exceed 64 bits"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [Step.WAIT, Step.CHECK, Step.CONVERT_POSITIONS, Step.FOLLOW], ids=lambda x: x.name)
 def test_a_claim_and_a_call_of_version_5_follow_a_split_that_ends_under_version_6(step) -> None:
     world = with_outturns(founded(rules_version=5, due_per_block=1))

@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 
+import pytest
 import trio
 
 from p2pledger import linked_clusters
@@ -34,6 +35,7 @@ async def story():
         return before, after, await limits()
 
 
+@pytest.mark.slow
 def test_a_renewal_keeps_the_limits_that_it_does_not_name():
     before, after, changed = trio.run(story)
     assert before[1] == 5

@@ -126,6 +126,7 @@ def test_a_quarantine_after_the_commit_point_does_not_leave_it_half_done():
 # Rounding
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", PAYING)
 @pytest.mark.parametrize("due_per_block", [2, 1_000])
 def test_the_forecast_funds_the_positions_that_cancelling_merges(kind, due_per_block):

@@ -201,6 +201,7 @@ def in_auction_of_version_5(kind):
     return world, orders[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ended_ms", "goes_on"), [(at(TODAY, 15, 30), True), (at(TODAY, 17), False), (at(TODAY + 1, 10), False)]
 )

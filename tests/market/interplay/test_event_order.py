@@ -51,6 +51,7 @@ from tests.market.market_world import BOND, CASH, SHARE, founded
 from tests.market.trading import TODAY, at, salt
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", DELAYS)
 @pytest.mark.parametrize("due_per_block", [2, 1_024])
 def test_a_chain_of_events_in_three_securities(how, due_per_block):
@@ -97,6 +98,7 @@ def test_a_trade_in_a_merged_share_claims_the_successors_dividend(how):
     assert gains(world, before, "alice", "bob") == [4_500, 500]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", DELAYS)
 @pytest.mark.parametrize("kinds", ["split", "merger", "merger and split"])
 def test_a_repo_passes_on_income_that_has_waited_for_reorganisations(how, kinds):

@@ -157,6 +157,7 @@ def test_rights_that_are_not_passed_on_in_time_are_paid_for(claim) -> None:
     assert gains(world, before) == {debtor: -600 * 25, creditor: 600 * 25}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", DELAYS)
 @pytest.mark.parametrize("mode", NettingMode, ids=lambda mode: mode.name)
 @pytest.mark.parametrize("until_ms", [at(TODAY + 1, 21), at(TODAY + 2, 5)], ids=["evening", "next morning"])

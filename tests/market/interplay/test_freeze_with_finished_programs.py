@@ -16,6 +16,7 @@ from tests.market.market_world import CASH, account, founded
 BROKER = account("broker")
 
 
+@pytest.mark.slow
 def test_a_party_can_be_partly_frozen_after_256_finished_programs():
     world = founded()
     world.witnessed = world.checked = False

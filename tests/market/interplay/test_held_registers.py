@@ -121,6 +121,7 @@ def test_a_deferred_seizure_counts_the_units_that_a_tender_returns(monkeypatch, 
     assert (world.free("dave", SHARE), world.holding("dave", CASH).total - before) == (shares, cash)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", DELAYS)
 @pytest.mark.parametrize("is_held", [False, True])
 @pytest.mark.parametrize("first_byte", [0, 255])

@@ -51,6 +51,7 @@ def received(story):
     return world.free("bob", NEW_SHARE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "story",
     [restricted_outturns.sale, restricted_outturns.venues_trade, restricted_outturns.forward_purchase, later_repo],
@@ -137,6 +138,7 @@ PROMISES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bar", BARS)
 @pytest.mark.parametrize("promise", PROMISES)
 def test_a_promise_waits_until_the_successors_rules_allow_it(promise, bar) -> None:
@@ -153,6 +155,7 @@ def test_no_mode_of_netting_passes_the_successors_rules(mode) -> None:
     assert barred(PROMISES["venue's trade"], "eligibility", mode).free("bob", NEW_SHARE) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bar", BARS)
 def test_a_central_counterpartys_sides_end_in_cash_if_the_successor_stays_barred(bar) -> None:
     """Bob has bought 100 shares for 30.00, and their successors are worth 40.00. Alice keeps them."""

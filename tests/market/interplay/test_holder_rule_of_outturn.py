@@ -81,6 +81,7 @@ def test_a_repo_seller_that_has_the_money_is_not_in_default(has_rule) -> None:
     assert world.free("alice", SHARE) == 1_000
 
 
+@pytest.mark.slow
 @both
 def test_a_lender_can_still_enforce_its_pledge(has_rule) -> None:
     world = on_repo(RepoKind.PLEDGED_REPO)
@@ -129,6 +130,7 @@ def check_delivered(world, story, action):
     world.refuse("ineligible", Transfer(ALICE, BOB, NEW_SHARE, 1), "alice")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ACTIONS)
 @pytest.mark.parametrize("story", [title_transfer, collateral, escrow, debt])
 def test_every_claim_delivers_its_outturn(story, action) -> None:

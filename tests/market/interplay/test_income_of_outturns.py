@@ -52,6 +52,7 @@ def market(**terms):
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_outage", [False, True], ids=["in time", "outage"])
 @pytest.mark.parametrize("action", ACTIONS)
 @pytest.mark.parametrize("claim", [lent, borrowed])
@@ -67,6 +68,7 @@ def test_a_claim_on_100_shares_earns_the_later_dividend_of_their_outturns(claim,
     assert world.free(creditor, CASH) - before == 2 * (100 + own)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_outage", [False, True], ids=["in time", "outage"])
 @pytest.mark.parametrize("terms", [SPLIT, terms_of(Kind.MERGER, outturn(CASH, "0.01"))], ids=["split", "merger"])
 def test_the_other_collateral_of_a_repo_earns_its_dividend_once(terms, has_outage) -> None:
@@ -82,6 +84,7 @@ def test_the_other_collateral_of_a_repo_earns_its_dividend_once(terms, has_outag
     assert world.free("alice", CASH) - before == 2_000 + 900 * (terms is not SPLIT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "end", "can_repay", "income"),
     [(0, 2, True, 0), (0, 2, False, 100), (2, 9, True, 100), (3, 9, True, 0)],
@@ -103,6 +106,7 @@ def test_a_pledge_passes_on_the_income_of_its_agreed_term(has_outage, start, end
     assert world.free("bob", CASH) + 16_000 * (not can_repay) == 50_000 + income
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", ["none", "outage", "fail"])
 @pytest.mark.parametrize("action", ACTIONS)
 def test_a_forward_buyer_gets_the_dividends_since_the_delivery_was_due(action, delay) -> None:

@@ -52,6 +52,7 @@ def tasks(world, name="bob", party=BOB):
     return view(world, Tasks, "tasks", party, reader=name).lines
 
 
+@pytest.mark.slow
 @delays
 @pytest.mark.parametrize("expires_after", [1, 2])
 def test_options_that_expire_after_the_record_date_can_be_exercised(how, expires_after):
@@ -65,6 +66,7 @@ def test_options_that_expire_after_the_record_date_can_be_exercised(how, expires
     assert world.free("bob", NEW_SHARE) == 1_200
 
 
+@pytest.mark.slow
 @delays
 @pytest.mark.parametrize("exercised", [0, 600])
 def test_options_that_vest_after_the_record_date_get_nothing(how, exercised):
@@ -89,6 +91,7 @@ def test_options_that_expire_after_the_record_date_are_paid_out(how):
     assert world.free("bob", CASH) - before == 480_000
 
 
+@pytest.mark.slow
 @delays
 @pytest.mark.parametrize("is_assumed", [True, False], ids=["assumed", "split"])
 def test_options_that_expire_in_a_closed_register_get_another_day_without_vesting(how, is_assumed):

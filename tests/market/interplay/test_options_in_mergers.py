@@ -58,6 +58,7 @@ def test_a_cash_merger_pays_the_gain_of_the_vested_options_only():
     assert vesting(world).grant.outstanding == "0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("outturns", "gains"),
     [

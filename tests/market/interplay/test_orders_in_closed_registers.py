@@ -65,6 +65,7 @@ def finish(world):
 # Held record dates
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("earlier", EARLIER)
 @pytest.mark.parametrize("quantity", [400, 1_000])
 def test_income_and_votes_go_to_the_holder_on_their_own_record_date(earlier, quantity):
@@ -132,6 +133,7 @@ def with_held_pool():
     return world, pool
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("quantity", [425, 600])
 def test_omnibus_customers_keep_the_dividend_of_their_seized_shares(quantity):
     world, pool = with_held_pool()
@@ -185,6 +187,7 @@ def held_by(world, asset, *names):
     return [world.holding(each, asset).total for each in names]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [None, Step.CHECK, Step.CONVERT_POSITIONS, Step.FOLLOW])
 @pytest.mark.parametrize(
     ("terms", "taken"),
@@ -297,6 +300,7 @@ def usable(world):
     return [disposable(world.books, world.place, asset, ALICE) for asset in (NEW_SHARE, CASH)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", PAYING)
 @pytest.mark.parametrize("version", [5, 6])
 def test_a_freeze_of_all_holders_after_the_commit_point_holds_the_outturns(monkeypatch, kind, version):
@@ -343,6 +347,7 @@ def with_deferred_seizure(monkeypatch, earlier, order=lambda _: seizing(400)):
     return world, faults, made
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("earlier", ["split", "merger"])
 @pytest.mark.parametrize(("asset", "quantity"), [(SHARE, 400), (SHARE, 0), (b"", 0)])
 def test_a_deferred_seizure_counts_from_its_own_time(monkeypatch, earlier, asset, quantity):
@@ -392,6 +397,7 @@ def test_a_seizure_of_all_assets_that_meets_two_conversions_counts_from_its_own_
     assert [ballots.votes_of(world, each, "alice", "dave") for each in votes] == [[0, 3_000], [0, 100]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_cancelled", [False, True])
 @pytest.mark.parametrize("expires", [False, True])
 def test_record_dates_do_not_outwait_a_seizure_whose_task_has_faulted(monkeypatch, is_cancelled, expires):

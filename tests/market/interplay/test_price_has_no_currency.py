@@ -46,6 +46,7 @@ def test_a_repo_pays_no_more_than_its_collateral_is_worth(money, price):
     assert 1_000_000 - world.free("bob", money) == 1_000 * price
 
 
+@pytest.mark.slow
 @MONIES
 def test_a_default_gives_the_lender_collateral_worth_its_loan(money, price):
     world = priced()

@@ -30,6 +30,7 @@ def assert_all_end_alike(world, terms, found):
         assert positions_of(half_done) == positions_of(world), row
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", [pytest.param(each, marks=() if each in ("merger", "tender") else pytest.mark.slow) for each in KINDS]
 )

@@ -58,6 +58,7 @@ def cost_of_split(asset, settled):
     return cost
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asset", [SHARE, BOND], ids=["in the share", "in another security"])
 def test_settled_trades_do_not_prolong_a_split(asset) -> None:
     assert cost_of_split(asset, 10_000) <= 2 * cost_of_split(asset, 200)
@@ -169,6 +170,7 @@ ENDING = (trade, sell_offer, buy_offer, posting, escrow, repo, contract, draft, 
 OF_ONE_SECURITY = (*(each for each in ENDING if each is not draft), limit, committed_position, consent, link, book)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("business", ENDING)
 def test_a_split_reads_open_business_and_no_finished_business(monkeypatch, business):
     world = founded()
@@ -181,6 +183,7 @@ def test_a_split_reads_open_business_and_no_finished_business(monkeypatch, busin
     assert rows_read(monkeypatch, world) == sorted(idle + standing)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("business", OF_ONE_SECURITY)
 def test_a_split_reads_no_open_business_of_another_security(monkeypatch, business):
     world = founded()

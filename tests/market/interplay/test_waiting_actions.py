@@ -54,6 +54,7 @@ def usable(world, asset):
     return disposable(world.books, world.place, asset, ALICE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", STEPS, ids=lambda step: step.name)
 @pytest.mark.parametrize("version", [5, 6])
 def test_another_security_is_split_while_a_split_is_parked(monkeypatch, step, version):
@@ -75,6 +76,7 @@ def test_another_security_is_split_while_a_split_is_parked(monkeypatch, step, ve
     assert not any(world.books.rows(Postponed))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [Step.CHECK, Step.CONVERT_POSITIONS, Step.FOLLOW], ids=lambda step: step.name)
 @pytest.mark.parametrize("is_locked", [False, True])
 def test_two_conversions_that_share_a_trade_both_end(monkeypatch, step, is_locked):
@@ -186,6 +188,7 @@ ORDERS = {
 """The terms, and the old units that they hold and take."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ORDERS)
 @pytest.mark.parametrize(
     ("kind", "step"),

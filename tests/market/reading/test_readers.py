@@ -314,6 +314,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         assert len(told[name, "alice"]) > len(told[name, "carol"]), name
 
 
+@pytest.mark.slow
 def test_pages_end_in_time_and_name_no_trade_of_others(closed: World) -> None:
     """Of 15,000 trades Carol has part in one: she gets that one, in pages that end after 10,000 of others."""
     others, own = instruct("alice", dvp(quantity=5), "bob"), instruct("carol", [leg("carol", "bob", SHARE, 5)], "bob")

@@ -3,6 +3,8 @@
 import ast
 from pathlib import Path
 
+import pytest
+
 from p2pledger.market import features
 
 NO_TRADES = {
@@ -22,6 +24,7 @@ NO_TRADES = {
 }
 
 
+@pytest.mark.slow
 def test_a_feature_that_moves_units_checks_its_trades():
     unchecked = set()
     for folder in Path(features.__file__).parent.iterdir():

@@ -43,6 +43,7 @@ def test_a_random_seed_finds_a_known_fault_of_version_5(fault):
     assert sorted(deal.feature for deal in scenario.deals) == features
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", KNOWN_FAULTS)
 def test_the_newest_rules_pass_the_same_seed(fault):
     result = play(draw(KNOWN_FAULTS[fault][0]), NEWEST_RULES)
@@ -124,6 +125,7 @@ NEEDS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("difference", Legitimate)
 def test_each_legitimate_difference_occurs_and_is_counted(difference):
     delays = {
@@ -135,6 +137,7 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [200337, 200363, 302116, 303480, 303555, 401114, 401368, 511140, 520920, 521221, 530619, 542785, 562836]
 )

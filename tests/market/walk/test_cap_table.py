@@ -81,6 +81,7 @@ def walk_with_records(seed):
     return walker.tally.others
 
 
+@pytest.mark.slow
 def test_records_and_leavers_agree_with_the_books_through_reorganisations():
     counts = walk_with_records(0)
     assert (counts["reorganisations: split"], counts["reorganisations: merger"]) == (2, 1)

@@ -1,5 +1,7 @@
 """A short walk that dwells on trades across ledgers."""
 
+import pytest
+
 from p2pledger.primitives.market.cross_ledger import CROSS_LEDGER_OPERATIONS, Earmark, RelayVotes
 from p2pledger.primitives.schema.forms import operation_name
 from tests.market.market_world import DAY_MS
@@ -10,6 +12,7 @@ from tests.market.walk.walker import Walker
 OFTEN = (*CROSS_LEDGER_OPERATIONS, *(Earmark, RelayVotes) * 4)
 
 
+@pytest.mark.slow
 def test_the_walk_meets_all_of_trades_across_ledgers():
     walker = Walker.on("pos", SeededDice.of(3), Tally(), is_fast=True)
     for step in range(60):

@@ -47,6 +47,7 @@ def described(message, fault):
     return message.type, [*message.header.items()], [*message.items()], fault and (fault.reason, fault.tag)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [FIX44, FIXT11])
 def test_changed_values_and_tags_are_read_as_the_dictionary_reads_them(version):
     dictionary, generator = standard_dictionary(version), random.Random(7)

@@ -86,6 +86,7 @@ def test_a_drafted_mapping_leads_to_an_import(desk):
     assert day_text(line.settle_day) == str(friday + timedelta(4))
 
 
+@pytest.mark.slow
 def test_files_without_references_overlap_only_in_whole_days(desk):
     desk.run().check()
     first = [sale(1, 2), sale(1, 2), sale(2, 1)]
@@ -99,6 +100,7 @@ def test_files_without_references_overlap_only_in_whole_days(desk):
     assert desk.holdings(BO)[0] == 11
 
 
+@pytest.mark.slow
 def test_a_changed_or_missing_row_is_a_break_until_it_is_corrected(desk):
     desk.run().check()
     load(desk, WHOLE_DAYS, [sale(1, 2), sale(2, 1), sale(3)]).check()
@@ -193,6 +195,7 @@ def test_an_open_order_is_not_a_trade(tmp_path, headers, other, lists_orders):
     assert (len(decided), problems(decided)) == (2, [])
 
 
+@pytest.mark.slow
 def test_a_changed_row_does_not_leave_two_drafts(desk):
     desk.run().check()
     (desk.cluster.directory / "keys" / "broker-2.json").unlink()
@@ -204,6 +207,7 @@ def test_a_changed_row_does_not_leave_two_drafts(desk):
     assert list(load(desk, format, [sale(2)]).check().drafts) == [other] != [draft]
 
 
+@pytest.mark.slow
 def test_face_amounts_need_a_face_value_and_the_ledger_overrules_the_settings(desk):
     desk.run().check()
 
@@ -229,6 +233,7 @@ def test_face_amounts_need_a_face_value_and_the_ledger_overrules_the_settings(de
         assert ledger.holdings(BO)["XS9900000027@CCDC"] == 5
 
 
+@pytest.mark.slow
 def test_a_face_amount_without_a_price_is_not_taken_for_units(desk):
     desk.run().check()
     load(desk, Format(), [f"{BOND};CCDC;Bond;20"], header="instrument;register;name;face_value").check()

@@ -154,6 +154,7 @@ def test_an_export_validates(export, validate):
     validate(export[1])
 
 
+@pytest.mark.slow
 def test_importing_an_export_gives_the_same_cap_table_on_every_day(export):
     world, folder = export
     today, again = table(world), Imported(folder, world.now_ms // DAY_MS)

@@ -111,6 +111,7 @@ REPURCHASED = transaction("STOCK_REPURCHASE", "2024-09-01", "R", quantity="500",
 PREFERRED = {**OPTION, "stock_class_id": "preferred"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("default", "transactions", "changes"),
     [
@@ -173,6 +174,7 @@ CONVERTED = transaction("CONVERTIBLE_CONVERSION", "2024-09-01", "S", trigger_id=
 REPRICED = transaction(f"{OPTIONS}_REPRICING", "2024-09-01", "G", new_exercise_price=yuan("1"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("message", "transactions"),
     [

@@ -9,6 +9,7 @@ from p2pledger.services.rscoin.protocol import LogEntry, Tally, decoded, note_of
 from tests.services.rscoin.mint import Mint
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_one_cheat_in_each_shard_causes_no_double_spend_and_loses_no_receipt(seed):
     rng, shards = random.Random(seed), 1 + seed % 3

@@ -36,6 +36,7 @@ from tests.market.features.corporate_actions.reorganising import (
 from tests.market.market_world import SHARE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MANDATORY)
 def test_certificates_agree_with_holdings_after_every_reorganisation(name):
     world = with_options()

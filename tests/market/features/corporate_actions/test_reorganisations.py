@@ -75,6 +75,7 @@ def dividend(world, days, kind=ActionKind.DIVIDEND, money=CASH, amount=3):
     return terms
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
@@ -96,6 +97,7 @@ def test_each_holder_gets_its_outturns(name, expected, due_per_block):
     assert held(world, "issuer")[1:] == (1_000_000 - 2 * expected[1], 10_100_000 - 2 * expected[2])
 
 
+@pytest.mark.slow
 def test_the_bookings_of_brokers_are_reproduced(shared_data):
     with (shared_data / "corporate_actions" / "bookings.csv").open() as file:
         rows = list(csv.DictReader(file))

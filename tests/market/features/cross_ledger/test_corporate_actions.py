@@ -56,6 +56,7 @@ def has(world, who):
     return +Counter({asset: world.books.holding(asset, who).free for asset in ASSETS})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ACTIONS)
 def test_cell(action):
     a, b, terms = earmarked()

@@ -63,6 +63,7 @@ def watch_unlisted_rows(monkeypatch):
     return unlisted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["split", "merger"])
 def test_no_row_that_an_index_leaves_out_has_to_follow(monkeypatch, action):
     world, _ = encumbered()

@@ -120,6 +120,7 @@ def test_a_note_below_the_least_coupon_is_funded_above_par(world):
     assert [each.paid for each in results(world, made).values()] == ["50.63", "50.63"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "terms",
     [

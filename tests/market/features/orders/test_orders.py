@@ -539,6 +539,7 @@ def test_rows_are_written_and_read_back_alike() -> None:
     assert (over.takes, [(item.amount, item.reserved) for item in over.attached]) == (1_000, [(300, 300)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_freezes_come_and_go_in_any_sequence_as_if_those_that_went_had_never_been(seed: int) -> None:
     chance = random.Random(seed)

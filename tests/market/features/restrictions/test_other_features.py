@@ -176,6 +176,7 @@ def test_shares_that_a_merger_has_left_pledged_are_dragged_into_the_pledge():
 # A closed register
 
 
+@pytest.mark.slow
 def test_investors_waive_nothing_while_the_register_is_closed():
     """Under rules version 5, unfunded rights keep the split waiting for a day, which is all that investors have."""
     world = unrestricted()

@@ -154,6 +154,7 @@ def test_a_mirror_keeps_its_open_break_and_no_retired_day_is_stated_again(world)
     assert [day - TODAY for _, day, _ in statements_of(world.version)] == [0]
 
 
+@pytest.mark.slow
 def test_a_large_cycle_leaves_whole_to_its_readers_and_in_parts_from_the_state(world):
     world.do([calendar("NET"), SetNetting(OPERATOR, "NET", NettingMode.BOTH, money=CASH)], "operator")
     for _ in range(3):

@@ -78,6 +78,7 @@ def is_clean(world):
     return not any(any(world.books.rows(kind)) for kind in (InstructionRow, Cancellation, Sighting))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rules_version", "grows"), [(6, True), (7, False)])
 def test_the_cost_does_not_grow_with_rows_that_are_not_due(rules_version, grows):
     costs = []

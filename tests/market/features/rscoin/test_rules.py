@@ -109,6 +109,7 @@ def test_only_the_bank_reads_the_entries_of_a_closed_network():
         asked(world, RscoinEntries, "rscoin_entries", BASE_CASH, 0, by="carol")
 
 
+@pytest.mark.slow
 def test_holders_have_a_year_to_redeem_before_a_scheme_ends():
     world, end = issued(retention_days=1), EndRscoin(BANK, BASE_CASH)
     world.refuse("not_permitted", EndRscoin(ICBC, BASE_CASH), "icbc")

@@ -243,6 +243,7 @@ def test_a_repeat_under_another_salt_is_refused_only_with_equal_terms():
     assert len({fit_own_reference(letter + "x" * 35) for letter in "ab"}) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_outdated_task_lists_affirm_no_trade_twice(seed):
     """Each of twelve trades has two unlike sides, with own references at neither firm, one or both."""

@@ -224,6 +224,7 @@ def test_penalties_count_the_units_and_prices_of_their_own_days():
 # While the conversion is half done
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["reverse_split", "merger"])
 def test_no_operation_or_task_sees_a_mix(action):
     world = market(due_per_block=1)
@@ -273,6 +274,7 @@ def test_no_operation_or_task_sees_a_mix(action):
 # Netting
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [Step.WAIT, Step.CONVERT_POSITIONS, Step.FOLLOW])
 def test_a_cycle_that_meets_a_conversion_settles_in_one_kind_of_units(step):
     """In the calendar EAST, the record date ends at 10:00 UTC, just as the cycle closes."""
@@ -327,6 +329,7 @@ def test_a_default_during_a_conversion_closes_out_the_new_units_from_the_outturn
 # Books and links
 
 
+@pytest.mark.slow
 def test_an_unfinished_auction_ends_and_trading_goes_on_at_the_new_prices():
     world = market(due_per_block=1)
     world.do(replace(BOOK, reference_price=30 * FEN, price_limit=read_rate("10%")), "sse")

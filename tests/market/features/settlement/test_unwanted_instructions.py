@@ -22,6 +22,7 @@ def unwanted(count=1, days=26_000, **terms):
     return [instruct("dave", dvp("dave", "bob", 1 + n), "bob", settle_day=TODAY + days, **terms) for n in range(count)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("days", [2, 26_000], ids=["T+2", "in 71 years"])
 @pytest.mark.parametrize("rejects", [True, False])
 def test_unmatched_instructions_end_and_leave_the_state(days, rejects):
