@@ -49,10 +49,3 @@ async def await_until(probe, predicate=bool, *, timeout_s=TIMEOUT_S, interval_s=
 def _timeout_error(timeout_s, value):
     detail = "the probe never returned" if value is _NO_VALUE else f"last value: {value!r}"
     return AssertionError(f"condition not met within {timeout_s} s; {detail}")
-
-
-def until(condition):
-    deadline = time.monotonic() + 50
-    while not condition() and time.monotonic() < deadline:
-        time.sleep(0.1)
-    assert condition()

@@ -19,6 +19,7 @@ import pytest
 from p2pledger import Keypair, SignerFailed, gossip
 from p2pledger.engine.gossip import streams, transport
 from p2pledger.primitives.errors import InvalidInput
+from tests.polling import await_until
 
 KEYPAIR = Keypair.from_seed(bytes(32))
 MIB = 1_048_576
@@ -51,11 +52,6 @@ async def chain(count, **options):
 
 async def take(subscription, count):
     return [await subscription.receive() for _ in range(count)]
-
-
-async def until(condition):
-    while not condition():  # noqa: ASYNC110 (counters have no event)
-        await anyio.sleep(0.005)
 
 
 @contextmanager
@@ -149,7 +145,7 @@ async def test_messages_published_without_a_peer_are_reported_and_sent_later(cap
         await subscription.receive()
         origin.leave(receiver.address)
         await origin.publish("t", b"later")
-        await until(lambda: origin.counters.unsent == 1 and not receiver.peers)
+        await await_until(lambda: origin.counters.unsent == 1 and not receiver.peers)
         await origin.join(receiver.address)
         assert (await subscription.receive()).data == b"later"
         assert receiver.counters.missing == origin.counters.unsent == 0
@@ -266,7 +262,7 @@ async def test_a_message_published_before_leave_reaches_the_peer():
     async with chain(2) as (receiver, origin):
         await origin.publish("t", b"goodbye")
         origin.leave(receiver.address)
-        await until(lambda: not receiver.peers)
+        await await_until(lambda: not receiver.peers)
         assert (receiver.counters.received, origin.counters.unsent) == (1, 0)
 
 
@@ -371,7 +367,7 @@ async def test_a_node_reports_that_it_calls_itself(caplog):
     async with gossip.listen(address, peers=[alias]) as node:
         with pytest.raises(gossip.CannotConnect) as refusal:
             await node.join(address)
-        await until(lambda: "leads to this node itself" in caplog.text)
+        await await_until(lambda: caplog.text, lambda text: "leads to this node itself" in text)
     assert (refusal.value.code, caplog.text.count(alias)) == ("own_key", 1)
 
 
@@ -406,7 +402,7 @@ async def test_a_program_sees_discovered_peers_and_disconnects_one():
             calls.clear()
             node.disconnect(other.key)
             assert await events.receive() == gossip.PeerEvent(other.key, False)
-            await until(lambda: other.key in calls)
+            await await_until(lambda: calls, lambda found: other.key in found)
             assert node.peers == {seed.key}
 
 
@@ -431,7 +427,7 @@ async def test_all_nodes_of_a_ring_publish_at_full_speed_without_loss(caplog):
         await nodes[0].join(nodes[-1].address)
         for node in nodes:
             tasks.start_soon(publish, node)
-        await until(lambda: all(node.counters.received == 3 * 3_101 for node in nodes))
+        await await_until(lambda: all(node.counters.received == 3 * 3_101 for node in nodes))
     assert caplog.text == ""
 
 
@@ -522,9 +518,9 @@ async def test_a_frozen_peer_is_left_behind_and_fetches_what_the_window_holds(sl
     async with chain(2, slow_peers=slow_peers) as (origin, middle), frozen_receiver(middle.address) as process:
         for _ in range(count):
             await origin.publish("t", bytes(100_000))
-            await until(lambda: middle.counters.received > origin.counters.published - 20)
+            await await_until(lambda: middle.counters.received, lambda count: count > origin.counters.published - 20)
         await origin.publish("t", b"end")
-        await until(lambda: middle.counters.received > count)
+        await await_until(lambda: middle.counters.received, lambda found: found > count)
         assert middle.counters.dropped_frames > 0
         assert ("has read nothing" in caplog.text) == (slow_peers == "wait")
         assert "is full" in caplog.text
@@ -556,7 +552,7 @@ async def test_frames_queued_for_a_peer_that_dies_are_reported(caplog):
         await node.publish("t", bytes(4 * MIB))
         await anyio.sleep(0.2)
         process.kill()
-        await until(lambda: node.counters.dropped_frames)
+        await await_until(lambda: node.counters.dropped_frames)
     assert node.counters.dropped_frames < 70
     assert caplog.text.count("frames unsent") == 1
 

@@ -11,7 +11,7 @@ from contextlib import ExitStack
 import pytest
 
 from p2pledger import Keypair, gossip
-from tests.polling import until
+from tests.polling import wait_until
 from tests.released.history import environment_of, program_of
 from tests.sizes import sized
 
@@ -83,7 +83,9 @@ def test_survivors_of_kills_a_suspension_and_a_split_get_each_message_once(spawn
     seed, published, kills = spawn(MEMBER), {}, sized(1, full=5)
     address = request(seed)["address"]
     suspended, *others = [spawn(MEMBER, address) for _ in range(sized(8, full=29))]
-    until(lambda: all(request(process)["peers"] >= 4 for process in [suspended, *others]))
+    wait_until(
+        lambda: all(request(process)["peers"] >= 4 for process in [suspended, *others]), timeout_s=50, interval_s=0.1
+    )
     survivors = others[kills:]
     publish(1)
     suspended.send_signal(signal.SIGSTOP)
@@ -98,10 +100,10 @@ def test_survivors_of_kills_a_suspension_and_a_split_get_each_message_once(spawn
     assert not any(map(has_everything, survivors))
     for process in survivors:
         request(process, refuse=[])
-    until(lambda: all(map(has_everything, survivors)))
+    wait_until(lambda: all(map(has_everything, survivors)), timeout_s=50, interval_s=0.1)
     suspended.send_signal(signal.SIGCONT)
     publish(1)
-    until(lambda: all(map(has_everything, [suspended, *survivors])))
+    wait_until(lambda: all(map(has_everything, [suspended, *survivors])), timeout_s=50, interval_s=0.1)
 
 
 def test_a_node_of_the_last_release_relays_for_new_ones(spawn, caplog):
@@ -123,4 +125,6 @@ def test_a_node_of_the_last_release_relays_for_new_ones(spawn, caplog):
             assert len(questions.receive(timeout_s=30).data) == size
             assert answers.receive(timeout_s=30).data == b"%d 0" % size
         with gossip.start(keypair=keypair, peers=[address]):
-            until(lambda: "another session with this key" in caplog.text)
+            wait_until(
+                lambda: caplog.text, lambda text: "another session with this key" in text, timeout_s=50, interval_s=0.1
+            )

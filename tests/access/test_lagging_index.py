@@ -14,7 +14,8 @@ from p2pledger.market.index.past import Past
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.services.web.guard import Reach
 from tests.access.stalled_index import STALLS
-from tests.cluster.institutions.market import CASH, KEEPER, eventually, issue_cash, market_in, pay
+from tests.cluster.institutions.market import CASH, KEEPER, issue_cash, market_in, pay
+from tests.polling import wait_until
 from tests.services.web.conftest import bearer, served
 
 
@@ -58,7 +59,7 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
 
         def stall_at(height):
             (switch := Path(f"{hook}/sitecustomize.py.on")).unlink(missing_ok=True)
-            eventually(lambda: past.index.height >= height)
+            wait_until(lambda: past.index.height, lambda found: found >= height)
             switch.touch()
 
         async def stream_resumes():
@@ -75,26 +76,28 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
         pay(market, "A", "A", "B", 3)
         with closing(Past.wait_beside(folder, 60)) as past, served(folder, reach=Reach(members_only=True)) as web:
             stall_at(set_policy(own, clerk))
-            eventually(lambda: results(clerk) == ("ok", 200, 200))
+            wait_until(lambda: results(clerk), lambda found: found == ("ok", 200, 200))
             set_policy(own)
-            eventually(lambda: results(clerk) == ("stranger", 401, 401))
+            wait_until(lambda: results(clerk), lambda found: found == ("stranger", 401, 401))
             assert results(own) == ("ok", 200, 200)
 
             with sync.connect(tmp_path / "A") as ledger:
                 ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True).check()
                 closed = ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
-            eventually(lambda: results(own) == ("index_behind", 503, 503))  # The index would show it everything.
+            # The index would show it everything.
+            wait_until(lambda: results(own), lambda found: found == ("index_behind", 503, 503))
             stall_at(closed.height)
             pay(market, "A", "A", "B", 1)
-            eventually(lambda: results(own) == ("index_behind", 503, 503))  # It may have lost an account.
+            # It may have lost an account.
+            wait_until(lambda: results(own), lambda found: found == ("index_behind", 503, 503))
             trio.run(stream_resumes)
-            eventually(lambda: results(own) == ("ok", 200, 200))
+            wait_until(lambda: results(own), lambda found: found == ("ok", 200, 200))
 
             stall_at(set_policy(own, clerk))
             set_policy(own)
             market.stop("A")
             path = "/api/v1/parties/B/positions"
-            eventually(lambda: web.get("status").get("stale", {}).get("reason") == "unreachable")
+            wait_until(lambda: web.get("status").get("stale", {}).get("reason"), lambda found: found == "unreachable")
             assert web.ask(path, **bearer(web, clerk, "B"))[0].status == 503
 
 

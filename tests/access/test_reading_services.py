@@ -18,8 +18,9 @@ from p2pledger.engine.signers import session_keys
 from p2pledger.market.index.past import Past
 from tests.cli.commands import environment
 from tests.cluster.institutions.alerts import DEPLOY
-from tests.cluster.institutions.market import KEEPER, PATIENCE_S, eventually, issue_cash, market_in, pay
+from tests.cluster.institutions.market import KEEPER, PATIENCE_S, issue_cash, market_in, pay
 from tests.cluster.institutions.units import INSTALLED, get
+from tests.polling import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -75,7 +76,7 @@ def test_a_reading_service_sees_no_key_that_transacts(market, file):
 def test_the_web_process_reaches_its_node_with_the_session_key(market):
     address = market.address()
     with unit(market, "p2pledger-web", "--port", 0, "--metrics", address):
-        eventually(lambda: get(address, "/ready")[0] == 200)
+        wait_until(lambda: get(address, "/ready")[0], lambda found: found == 200)
 
 
 async def test_the_session_key_is_renewed(market, monkeypatch, autojump_clock):
@@ -103,7 +104,7 @@ def test_a_members_followed_export_loses_no_row_at_a_rotation(market):
         ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
     pay(market, "A", "A", "B", 3)
     with unit(market, "p2pledger-export", *options, "--every", 1) as export:
-        eventually(lambda: 3 in amounts() or export.poll())
+        wait_until(lambda: 3 in amounts() or export.poll())
         assert export.poll() is None, market.said("p2pledger-export")
         market.at("A", "keys", "rotate", "--overlap", 0)
         pay(market, "A", "A", "B", 5)
@@ -122,13 +123,13 @@ def test_a_clerks_followed_export_ends_at_its_withdrawal(market):
         ledger.do("trust_issuer", by="A", topic="readers", issuer="A", on=True)
         ledger.do("issue_claim", issuer="A", subject="A", topic="readers", value="entitled").check()
         added = ledger.do("set_policy", account="A", policy=f"1 of {own}, {clerk.public_key.hex()}").check()
-        eventually(lambda: past.index.height >= added.height)
+        wait_until(lambda: past.index.height, lambda found: found >= added.height)
         KeyFile("clerk", clerk).save(home / "keys/clerk.json")
         command = [sys.executable, "-m", "p2pledger", "report", "export", "movements", "--follow", "--every=1"]
         command += ["--as=clerk", "--out", lake, "-d", home]
         with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment()) as export:
             try:
-                eventually(lambda: any(lake.glob("movements/**/*.parquet")))
+                wait_until(lambda: any(lake.glob("movements/**/*.parquet")))
                 ledger.do("set_policy", account="A", policy=f"1 of {own}").check()
                 assert "does not sign for clerk" in export.communicate(timeout=PATIENCE_S)[1]
             finally:

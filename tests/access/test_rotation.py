@@ -24,6 +24,7 @@ from p2pledger.services.fix.gateway.tenant_runner import _connected
 from tests.client.confidential.desk import BOND, A, B, open_desk
 from tests.cluster.institutions.market import CASH as EUR
 from tests.cluster.institutions.market import KEEPER, issue_cash, market_in, ok, p2pledger, pay
+from tests.polling import await_until
 from tests.services.fix.gateway.market import CASH, VENUE, Site, opening, session, write_config
 from tests.services.relay.linked_trades import SALE, SMALL, earmarked, relaying
 
@@ -35,9 +36,7 @@ async def rotate(directory, member, *clients):
     old = KeyFile.load(directory / "keys" / f"{member}.json").keypair.public_key
 
     async def await_clients():
-        with trio.fail_after(90):
-            while not all(old in each.key_replacements.successors for each in clients):  # noqa: ASYNC110
-                await trio.sleep(0.1)
+        await await_until(lambda: all(old in each.key_replacements.successors for each in clients), interval_s=0.1)
 
     def report(step):
         if "has the new key" in step:
@@ -96,12 +95,9 @@ async def test_a_member_rotates_its_key_while_it_trades_in_a_closed_network(tmp_
                 trading.start_soon(order, trader)
                 done = await rotate(directory, A, by_directory.client, by_file.client)
                 counts = len(trades), len(orders)
-                while len(trades) < counts[0] + 6 or len(orders) < counts[1] + 3:  # noqa: ASYNC110
-                    await trio.sleep(0.1)
+                await await_until(lambda: len(trades) >= counts[0] + 6 and len(orders) >= counts[1] + 3, interval_s=0.1)
                 is_done = True
-            with trio.fail_after(90):
-                while len(moved) < len(trades):  # noqa: ASYNC110
-                    await trio.sleep(0.1)
+            await await_until(lambda: len(moved), lambda count: count >= len(trades), interval_s=0.1)
             following.cancel_scope.cancel()
             assert before - (await by_file.holdings(A))[BOND] == len(trades) == len(set(moved)) == len(moved)
         site.ledger = await cluster.ledger(VENUE)
@@ -198,9 +194,7 @@ async def test_a_fix_tenant_with_a_clerks_key_does_not_read_with_its_institution
             await client.assets()
             own = (await rotate(directory, "B", client, ledger.client)).new_key.hex()
             (await ledger.do("set_policy", account="B", policy=f"1 of {own}")).check()
-            with trio.fail_after(60):
-                while await client.try_reconnect():  # noqa: ASYNC110
-                    await trio.sleep(0.2)
+            await await_until(client.try_reconnect, lambda is_connected: not is_connected, timeout_s=60, interval_s=0.2)
             assert "belongs to no member" in client.unreachable_reason
 
 

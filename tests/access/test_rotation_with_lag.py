@@ -13,6 +13,7 @@ from p2pledger.cluster.readers import decision
 from p2pledger.engine.rpc import client_keys, connection
 from p2pledger.engine.rpc.connection import Endpoint, NodeRefused
 from tests.access.stalled_index import STALLS
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 BOND, MEMBER = "CND100000017@CSDC", "broker-1"
@@ -119,11 +120,11 @@ async def test_an_unreachable_node_does_not_hide_the_refusal_of_a_key(caplog):
             client.failover_endpoints = lambda: endpoints
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(events.page)
-                while "no reachable node has an index" not in caplog.text:  # noqa: ASYNC110
-                    await trio.sleep(0.05)
+                await await_until(
+                    lambda: caplog.text, lambda text: "no reachable node has an index" in text, interval_s=0.05
+                )
                 await set_keys(ledger, Keypair.generate())
-                while events.stale is None:  # noqa: ASYNC110
-                    await trio.sleep(0.05)
+                await await_until(lambda: events.stale is not None, interval_s=0.05)
                 nursery.cancel_scope.cancel()
             client.end_node_session()
             assert not await client.try_reconnect()

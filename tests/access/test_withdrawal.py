@@ -35,6 +35,7 @@ from p2pledger.services.web import serving
 from p2pledger.services.web.guard import Reach
 from p2pledger.services.web.tokens import Token
 from tests.client.confidential.desk import BOND, REGULATORS, Desk, open_pools
+from tests.polling import await_until
 from tests.services.fix.gateway.market import CASH, VENUE, Site, opening, session
 
 NODE = "CSDC"
@@ -200,8 +201,7 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
         index = await connect_index(admin.client)
 
         async def await_index(height):
-            while (await index.wait_for_height(height)).height < height:
-                pass
+            await await_until(lambda: index.wait_for_height(height), lambda status: status.height >= height)
 
         await await_index(height)
         at, listener = Interfaces(cluster, site), socket.create_server(("127.0.0.1", 0))

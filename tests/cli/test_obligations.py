@@ -15,6 +15,7 @@ from p2pledger import Cluster
 from p2pledger.cli.trading.obligations import _source
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command
+from tests.polling import await_until
 
 CASH = "USD@ICBC"
 
@@ -44,12 +45,12 @@ async def test_unfunded_coupons_are_owed_until_their_parties_end_them(p2pledger:
 
         async def owed(*amounts: str) -> list[str]:
             """Wait for these debts, and return their identifiers."""
-            with trio.fail_after(120):
-                while True:
-                    lines = (await ledger.client.obligations(holder)).statement.lines
-                    if tuple(line.amount for line in lines) == amounts:
-                        return [line.obligation.hex() for line in lines]
-                    await trio.sleep(0.05)
+            response = await await_until(
+                lambda: ledger.client.obligations(holder),
+                lambda response: tuple(line.amount for line in response.statement.lines) == amounts,
+                interval_s=0.05,
+            )
+            return [line.obligation.hex() for line in response.statement.lines]
 
         async def do(operation: str, **fields: str | int) -> None:
             (await ledger.do(operation, **fields)).check()

@@ -15,6 +15,7 @@ from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cli.commands import Command, Done
 from tests.cluster.nodes import PROCESSES
 from tests.market.trading import at
+from tests.polling import await_until
 
 CASH, SHARE = "CNY@ICBC", "DE0005140008@CSDC"
 PATIENCE_S = 120.0
@@ -52,11 +53,12 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
 
         async def wait_for_penalty(status: str) -> None:
             seller = (await ledger.names()).accounts["broker-1"]
-            with trio.fail_after(PATIENCE_S):
-                while True:
-                    if status in [line.status for line in (await client.penalties(seller)).statement.lines]:
-                        return
-                    await trio.sleep(0.05)
+            await await_until(
+                lambda: client.penalties(seller),
+                lambda response: status in [line.status for line in response.statement.lines],
+                timeout_s=PATIENCE_S,
+                interval_s=0.05,
+            )
 
         for line in (
             f"define --asset {SHARE} --kind security --decimals 0 --issuer broker-6 --name Share",

@@ -18,8 +18,8 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.services.rscoin.committee import committee_of
 from p2pledger.services.rscoin.protocol import Refusal, Request, Verb
 from tests.cli.conftest import running_cluster
-from tests.cluster.institutions.market import eventually
 from tests.cluster.nodes import sized_nodes
+from tests.polling import wait_until
 
 MONEY = "CNY@PBOC"
 DIES_AFTER = """
@@ -93,8 +93,11 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         former, retired = (json.loads(p2pledger(*rotating, name).data)["retired"] for name in ("PBOC", "broker-1"))
         receipt = run("pay", "broker-1", "broker-1", MONEY, "300", "--key", retired)["receipt"]
         assert run("receive", "broker-1", MONEY, receipt)["amount"] == "300.00"
-        eventually(lambda: len(run("resume", "PBOC", MONEY)["unreached"]) == 1)  # They obey the bank's new key.
-        eventually(lambda: trio.run(refusal_of_seal, directory, mintette, former) is Refusal.NOT_THE_BANK)
+        # They obey the bank's new key.
+        wait_until(lambda: len(run("resume", "PBOC", MONEY)["unreached"]), lambda count: count == 1)
+        wait_until(
+            lambda: trio.run(refusal_of_seal, directory, mintette, former), lambda found: found is Refusal.NOT_THE_BANK
+        )
         assert trio.run(refusal_of_seal, directory, mintette, directory / "keys/PBOC.json") is Refusal.WRONG_PERIOD
         assert run("end", "PBOC", MONEY)["ends_ms"] == run("balance", "broker-1", MONEY)["ends_ms"] > 0
         assert p2pledger("money", "rscoin", "show", MONEY, "-d", directory).data.count("conflicting_votes") == 3

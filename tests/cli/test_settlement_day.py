@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.institutions.market import eventually, market_in
+from tests.cluster.institutions.market import market_in
 from tests.documented_commands import commands, run_all
+from tests.polling import wait_until
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -125,7 +126,7 @@ def assert_statements_follow_files(market, today, *, is_covered):
             rows[:] = [row for row in rows if row["bucket"] == "free" or row["line"] == "closing"]
             return sum(bool(row["own_reference"]) for row in rows) >= 2 * agreed.total()
 
-        eventually(has_all)
+        wait_until(has_all)
         moved = [
             (row["own_reference"].lstrip("'"), row["asset"][:-4], Decimal(row["amount"]))
             for row in rows

@@ -10,6 +10,7 @@ import trio
 
 import p2pledger
 from p2pledger import aio, sync, track_transactions
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -86,8 +87,7 @@ async def test_a_cancelled_call_leaves_a_shared_submission_that_waits_for_a_busy
                 async with trio.open_nursery() as leaving:
                     for nursery, amount in (leaving, 1), (staying, 20), (leaving, 300):
                         nursery.start_soon(ledger.transfer, "broker-5", "broker-6", CASH, amount)
-                    while len(tracked) < 3:  # noqa: ASYNC110
-                        await trio.sleep(0.01)
+                    await await_until(lambda: len(tracked), lambda count: count >= 3, interval_s=0.01)
                     await trio.testing.wait_all_tasks_blocked()
                     leaving.cancel_scope.cancel()
                 window.release(100)

@@ -6,7 +6,6 @@ import sys
 import threading
 from contextlib import asynccontextmanager, suppress
 
-import anyio
 import pytest
 import trio
 
@@ -16,6 +15,7 @@ from p2pledger.client.api.client import ConnectionLost
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from tests.client.external_signer import SIGNER
 from tests.client.styles import close, first, in_each_style, linked_clusters, listed, result, using
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -42,10 +42,7 @@ async def leaving_nothing():
     """Yield a list for the closed objects, so that no garbage collector closes what they forgot."""
     before = resources()
     yield []
-    with anyio.move_on_after(20):
-        while resources() - before:  # noqa: ASYNC110 (other threads)
-            await anyio.sleep(0.02)
-    assert resources() - before == set()
+    await await_until(lambda: resources() - before, lambda leaked: leaked == set(), timeout_s=20, interval_s=0.02)
 
 
 @in_each_style
@@ -161,8 +158,7 @@ async def test_a_client_that_is_closed_while_it_reconnects_keeps_no_session(clus
     for turns in range(0, 40, 4):
         async with leaving_nothing(), trio.open_nursery() as nursery, p2pledger.connect(cluster.directory) as ledger:
             ledger.client.end_node_session()
-            while not ledger.client.times_lost:  # noqa: ASYNC110
-                await trio.sleep(0.001)
+            await await_until(lambda: ledger.client.times_lost, interval_s=0.001)
             nursery.start_soon(reconnect)
             for _ in range(turns):
                 await trio.lowlevel.checkpoint()

@@ -28,6 +28,7 @@ from p2pledger.client.api.client import ConnectionLost, TimedOut
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proposal import Proposal
 from p2pledger.cluster.validator_sets import sets_of
+from tests.polling import await_until
 
 MAX_AGE_S = 5.0
 """The documented guarantee. It is repeated here so that a change of the product's constant is noticed."""
@@ -120,13 +121,6 @@ class Day:
     def saw(self, client: object, height: int) -> None:
         self.floors[client] = max(self.floors[client], height)
         self.books.finals.append((trio.current_time(), height))
-
-    async def until(self, what: str, is_so) -> None:
-        with trio.move_on_after(PATIENCE_S):
-            while not is_so():  # noqa: ASYNC110
-                await trio.sleep(0.05)
-            return
-        raise AssertionError(f"waited in vain for {what}")
 
     # --- clients --------------------------------------------------------------------------------------------------
 
@@ -223,7 +217,7 @@ class Day:
             elif kind == "full disk":  # No file may grow.
                 resource.prlimit(cluster.node(name).identity.pid, resource.RLIMIT_FSIZE, (0, 0))
         if kind == "long partition":
-            await self.until(f"a mark from {victims[0]}", lambda: self.marks[victims[0]])
+            await await_until(lambda: self.marks[victims[0]], timeout_s=PATIENCE_S, interval_s=0.05)
         await trio.sleep(duration_s)
         if self.is_idle:  # The others move on just before the partition ends.
             self.is_idle = False
@@ -276,7 +270,12 @@ class Day:
                 self.is_over = True
             await self.change_seats("")  # The node with the index may be the one without a seat.
             self.say("the faults are over")
-            await self.until("the last event", lambda: len(self.books.events) >= len(self.books.of(BROKERS[0])))
+            await await_until(
+                lambda: len(self.books.events),
+                lambda count: count >= len(self.books.of(BROKERS[0])),
+                timeout_s=PATIENCE_S,
+                interval_s=0.05,
+            )
             readers.cancel_scope.cancel()
         last = max(height for _, height in self.books.finals)
         for name in cluster.nodes:

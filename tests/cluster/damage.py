@@ -8,9 +8,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-import trio
-
 from p2pledger.primitives.chain.blocks import Block
+from tests.polling import await_until
 
 
 def damage(folder: Path, height: int, chance: random.Random) -> None:
@@ -35,5 +34,4 @@ def events(folder: Path, name: str) -> list[dict[str, Any]]:
 
 
 async def until(holds: Callable[[], object]) -> None:
-    while not holds():  # noqa: ASYNC110
-        await trio.sleep(0.1)
+    await await_until(holds, interval_s=0.1)

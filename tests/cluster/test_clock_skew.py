@@ -9,6 +9,7 @@ from p2pledger import Cluster
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.primitives.text.dates import DAY_MS
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -18,12 +19,12 @@ async def test_a_wrong_clock_is_shown_and_leaves_no_trace(tmp_path) -> None:
         """Set a clock, wait until its node reports that, and return doctor's check."""
         cluster.skew(name, offset_ms)
         async with cluster.connect(node=name) as client:
-            with trio.fail_after(60):
-                while True:
-                    skew_ms = (await health_of(client)).clock_skew_ms
-                    if skew_ms is not None and abs(skew_ms - offset_ms) < 400:
-                        break
-                    await trio.sleep(0.05)
+            await await_until(
+                lambda: health_of(client),
+                lambda health: health.clock_skew_ms is not None and abs(health.clock_skew_ms - offset_ms) < 400,
+                timeout_s=60,
+                interval_s=0.05,
+            )
         checks = await trio.to_thread.run_sync(node_checks, cluster.directory)
         return next(check for check in checks if check["name"] == "clock skew")
 

@@ -4,10 +4,10 @@ import os
 from datetime import UTC, datetime, timedelta
 
 import pytest
-import trio
 
 from p2pledger import Cluster, core
 from p2pledger.primitives.reasons import Reason
+from tests.polling import await_until
 
 NODES = ("compiled-1", "compiled-2", "reference-1", "reference-2")
 CASH = "CNY@ICBC"
@@ -42,13 +42,6 @@ if "p2pledger.server" in sys.orig_argv:
 """
 
 
-async def until(ask):
-    with trio.fail_after(180):
-        while not (found := await ask()):  # noqa: ASYNC110
-            await trio.sleep(0.1)
-    return found
-
-
 @pytest.mark.slow
 @pytest.mark.skipif(not core.compiled, reason="needs both cores")
 async def test_injected_faults_leave_all_nodes_running_with_one_root(tmp_path, monkeypatch):
@@ -79,16 +72,17 @@ async def test_injected_faults_leave_all_nodes_running_with_one_root(tmp_path, m
         assert (await ledger.do("return_escrow", escrow=escrow.hex(), by="broker-2")).reason is Reason.INTERNAL_FAULT
 
         cluster.advance(timedelta(days=2))
-        [line] = await until(parked)
+        [line] = await await_until(parked, timeout_s=180, interval_s=0.1)
         assert (line.kind, line.reference) == ("escrow_expiry", escrow)
-        assert ["reference" in each.core for each in await until(statuses)] == [False, False, True, True]
+        agreed = await await_until(statuses, timeout_s=180, interval_s=0.1)
+        assert ["reference" in each.core for each in agreed] == [False, False, True, True]
 
         cluster.advance(timedelta(days=2))
         (await ledger.do("retry_task", by="broker-1", task=line.task.hex())).check()
         (await ledger.transfer("broker-3", "broker-4", CASH, 1)).check()
         assert not await parked()
         (await ledger.transfer("broker-1", "broker-2", CASH, before)).check()
-        await until(statuses)
+        await await_until(statuses, timeout_s=180, interval_s=0.1)
         for name in NODES:
             log = cluster.log_path(name).read_text()
             assert cluster.node(name).is_running

@@ -18,6 +18,7 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.views import ContractLine
 from tests.cluster.loans import BOND, CASH, PATIENCE_S, after, loan
 from tests.cluster.nodes import PROCESSES
+from tests.polling import await_until
 
 SWAP: dict[str, Any] = {
     **loan(1, "10000000"),
@@ -61,11 +62,12 @@ async def run_to_its_end(cluster: Cluster, ledger: Ledger, contract: bytes) -> N
     while (line := await line_of(ledger, contract)).next_ms:
         now_ms = datetime.now(UTC).timestamp() * 1_000 + cluster.ahead_ms
         cluster.advance(timedelta(milliseconds=max(0, line.next_ms - now_ms)))
-        with trio.fail_after(PATIENCE_S):
-            while True:
-                if (await line_of(ledger, contract)).next_ms != line.next_ms:
-                    break
-                await trio.sleep(0.05)
+        await await_until(
+            lambda: line_of(ledger, contract),
+            lambda current: current.next_ms != line.next_ms,
+            timeout_s=PATIENCE_S,
+            interval_s=0.05,
+        )
 
 
 @pytest.mark.slow
@@ -85,11 +87,12 @@ async def test_contracts_run_from_signature_to_end() -> None:
         (await ledger.transfer("broker-5", "broker-6", CASH, (await ledger.holdings("broker-5"))[CASH])).check()
         before = {name: await ledger.holdings(name) for name in people}
         cluster.advance(timedelta(days=3))
-        with trio.fail_after(PATIENCE_S):
-            while True:
-                if (await ledger.holdings("broker-5")).get(CASH) == 1_000_000:
-                    break
-                await trio.sleep(0.05)
+        await await_until(
+            lambda: ledger.holdings("broker-5"),
+            lambda held: held.get(CASH) == 1_000_000,
+            timeout_s=PATIENCE_S,
+            interval_s=0.05,
+        )
         # What he is lent is gone as well.
         (await ledger.transfer("broker-5", "broker-6", CASH, 1_000_000)).check()
         await run_to_its_end(cluster, ledger, unpaid)

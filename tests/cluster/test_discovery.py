@@ -14,6 +14,7 @@ from p2pledger.cluster.processes import NodeProcess
 from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.engine.network.addressbook import AddressBook
 from p2pledger.engine.server.addresses import ADDRESSES_FILE
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -46,8 +47,11 @@ async def test_who_knows_a_seed_finds_the_others_and_goes_on_without_it(tmp_path
             for node in nodes:
                 await node.wait_ready()
             # Each of them is in session with as many as it wants, and only one of those was in its configuration.
-            while any(len(_met(node) - {seed.key.hex()}) < DEGREE - 1 for node in others):  # noqa: ASYNC110
-                await trio.sleep(0.1)
+            await await_until(
+                lambda: [len(_met(node) - {seed.key.hex()}) for node in others],
+                lambda counts: min(counts) >= DEGREE - 1,
+                interval_s=0.1,
+            )
             for node in nodes:
                 assert _met(node) <= {other.key.hex() for other in nodes if other is not node}
             # What was found outlives the seed and a restart: nobody to ask is left, and the neighbours are called.

@@ -4,7 +4,6 @@ import os
 from pathlib import Path
 
 import pytest
-import trio
 
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
@@ -14,6 +13,7 @@ from p2pledger.primitives.chain.transactions import Operation, SetValidators, Tr
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import asset_id
 from tests.cluster.nodes import PROCESSES
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -61,9 +61,9 @@ async def test_validators_hand_over_to_others_while_trades_go_on() -> None:
             assert await send(cluster, client, change) <= EPOCH_BLOCKS
             assert len((await client.rows(int(Table.VALIDATORS))).lines) == 2
             # A change that waits is reason enough for blocks: the boundary comes without any trade.
-            with trio.fail_after(60):
-                while (await client.status()).final_height < 2 * EPOCH_BLOCKS:  # noqa: ASYNC110
-                    await trio.sleep(0.02)
+            await await_until(
+                client.status, lambda status: status.final_height >= 2 * EPOCH_BLOCKS, timeout_s=60, interval_s=0.02
+            )
             # The one who left is not missed, nor asked.
             await cluster.kill("VENUE-B")
             one, other = consortium.account("broker-1"), consortium.account("broker-2")

@@ -18,6 +18,7 @@ import trio
 
 from p2pledger import Changed, Cluster, Moved, aio, asset_id, delivery_versus_payment
 from p2pledger.client.api.client import Client, RequestFailed
+from tests.polling import await_until
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -76,12 +77,12 @@ async def test_no_event_is_lost_or_doubled_whatever_is_restarted(tmp_path: Path)
                     elif part:
                         nursery.start_soon(restart, cluster, first)
                     done |= await settled(client, cluster, TRADES // 4)
-            with trio.fail_after(PATIENCE_S):
-                while True:
-                    found = [line for line in noted() if line[1] in done]
-                    if len(found) >= 2 * len(done):
-                        break
-                    await trio.sleep(0.1)
+            found = await await_until(
+                lambda: [line for line in noted() if line[1] in done],
+                lambda lines: len(lines) >= 2 * len(done),
+                timeout_s=PATIENCE_S,
+                interval_s=0.1,
+            )
             assert Counter(identifier for _, identifier, _, _ in found) == dict.fromkeys(done, 2)
             assert [(asset, change) for _, _, asset, change in found] == [(BOND, "-1"), (CASH, "1.00")] * len(done)
             places = [(int(height), int(place)) for height, _, place in (line[0].split("-") for line in found)]

@@ -14,6 +14,7 @@ import trio
 
 from p2pledger.cluster.local import Cluster
 from p2pledger.primitives.names import asset_id
+from tests.polling import await_until
 from tests.sizes import sized
 
 CLIENTS, TRADES, KILLS = map(int, os.environ.get("EXACTLY_ONCE", sized("4 30 6", full="4 30 12")).split())
@@ -77,10 +78,5 @@ async def test_every_trade_is_settled_exactly_once_whoever_is_killed(tmp_path: P
         assert codes == [0] * CLIENTS
         await client.reconnect()
         # This node may be a little behind those of the clients.
-        with trio.fail_after(60):
-            while True:
-                came = await held() - before
-                if came >= CLIENTS * TRADES:
-                    break
-                await trio.sleep(0.05)
-        assert came == CLIENTS * TRADES
+        after = await await_until(held, lambda units: units - before >= CLIENTS * TRADES, interval_s=0.05)
+        assert after - before == CLIENTS * TRADES

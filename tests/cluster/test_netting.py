@@ -5,10 +5,10 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 import pytest
-import trio
 
 from p2pledger import Cluster
 from tests.cluster.nodes import PROCESSES
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -32,12 +32,12 @@ async def test_a_ring_that_nobody_could_fund_gross_settles_at_the_close(caplog: 
             for by, counterparty in ((one, other), (other, one)):
                 (await ledger.do("instruct", by=by, counterparty=counterparty, **trade, **days)).check()
         cluster.advance(timedelta(days=2))
-        with trio.fail_after(120):
-            while True:
-                cycle = (await ledger.client.netting("XNET")).statement.cycles[-1]
-                if cycle.phase == "closed":
-                    break
-                await trio.sleep(0.05)
+        response = await await_until(
+            lambda: ledger.client.netting("XNET"),
+            lambda response: response.statement.cycles[-1].phase == "closed",
+            interval_s=0.05,
+        )
+        cycle = response.statement.cycles[-1]
         assert (cycle.entered, cycle.settled, cycle.removed) == (4, 3, 1)
         removed = (await ledger.client.cycle_legs("XNET", 1, removed=True)).statement.lines
         assert [(line.reference, line.is_short) for line in removed] == [("T-4", True), ("T-4", False)]

@@ -14,6 +14,7 @@ from p2pledger.cluster.node import NodeFailed
 from p2pledger.primitives.errors import InvalidInput
 from tests.cluster.nodes import write_foreign_database
 from tests.cluster.waiting import wait_at_rest
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -91,6 +92,5 @@ async def test_an_idle_node_runs_the_tasks_that_an_advance_makes_due() -> None:
         height = await wait_at_rest(cluster)
         await trio.sleep(2)  # The node's last timers run out.
         cluster.advance(timedelta(days=2))
-        with trio.fail_after(15):
-            while (await cluster.node(cluster.nodes[0]).standing()).height == height:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+        node = cluster.node(cluster.nodes[0])
+        await await_until(node.standing, lambda standing: standing.height != height, timeout_s=15, interval_s=0.05)

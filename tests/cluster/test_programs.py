@@ -1,7 +1,6 @@
 """Programs on a real cluster: hostile ones end in receipts, a wake-up runs alone, and the index has every run."""
 
 import pytest
-import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.client import RequestFailed
@@ -16,6 +15,7 @@ from p2pledger.primitives.responses.programs import ProgramRuns, ProgramStorage,
 from tests.cluster.nodes import PROCESSES
 from tests.market.features.programs import assembly as asm
 from tests.market.features.programs.sample_programs import HOSTILE
+from tests.polling import await_until
 
 CASH, DEPLOYER, CALLER = asset_id("CNY@ICBC"), genesis_account_id("broker-1"), genesis_account_id("broker-2")
 REGULATORS = [MemberPlan(name, ("regulator",)) for name in ("CSRC", "court")]
@@ -66,8 +66,7 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
         assert verify(root, proved.proofs[0])[2].endswith(asm.word(1))
         for node in cluster.nodes:
             other = await cluster.client(node=node)
-            while await other.final_height() <= proved.height:  # noqa: ASYNC110
-                await trio.sleep(0.02)
+            await await_until(other.final_height, lambda height: height > proved.height, interval_s=0.02)
             assert Block.decode((await other.block(proved.height + 1)).block).header.parent_state_root == root
 
         async with client.at(proved.height) as past:

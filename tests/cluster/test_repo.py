@@ -12,6 +12,7 @@ from p2pledger import Cluster
 from p2pledger.primitives.responses.repos import Repos
 from tests.cluster.loans import BOND, CASH, PATIENCE_S, after
 from tests.cluster.nodes import PROCESSES
+from tests.polling import await_until
 from tests.sizes import sized
 
 
@@ -23,11 +24,12 @@ async def test_a_repurchase_and_a_missed_margin_call() -> None:
 
         async def wait(days: int, is_reached: Callable[[Repos], bool]) -> None:
             cluster.advance(timedelta(days=days))
-            with trio.fail_after(PATIENCE_S):
-                while True:
-                    if is_reached((await ledger.client.repos(buyer)).statement):
-                        return
-                    await trio.sleep(0.05)
+            await await_until(
+                lambda: ledger.client.repos(buyer),
+                lambda response: is_reached(response.statement),
+                timeout_s=PATIENCE_S,
+                interval_s=0.05,
+            )
 
         sides = {"by": "broker-2", "other": "broker-1", "money": CASH}
         (

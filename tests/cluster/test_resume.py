@@ -4,7 +4,6 @@ import time
 from pathlib import Path
 
 import pytest
-import trio
 
 from p2pledger import core
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState
@@ -18,6 +17,7 @@ from tests.cluster.nodes import PROCESSES
 from tests.cluster.trades import trade
 from tests.engine.server.small_node import genesis_of
 from tests.market.small_market import header
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -26,14 +26,14 @@ AHEAD_MS = 5 * 3_600_000
 
 async def wait_state(directory: Path, name: str, state: str) -> NodeState:
     """What others read of a node, as soon as it is in this state."""
-    with trio.fail_after(60):
-        while True:
-            read = ClusterState.load(directory)
-            assert read is not None
-            [node] = [node for node in read.nodes if node.name == name]
-            if node.state == state:
-                return node
-            await trio.sleep(0.05)
+
+    def read_node() -> NodeState:
+        read = ClusterState.load(directory)
+        assert read is not None
+        [node] = [node for node in read.nodes if node.name == name]
+        return node
+
+    return await await_until(read_node, lambda node: node.state == state, interval_s=0.05)
 
 
 async def test_a_cluster_whose_clocks_were_set_ahead_goes_on_from_there(tmp_path: Path) -> None:

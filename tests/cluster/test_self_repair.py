@@ -20,9 +20,10 @@ from p2pledger.engine.server.scrubbing import SCRUB_FILE, Progress, Scrubber
 from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.oversight.verification.stores import audit_directory
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
-from tests.cluster.damage import damage, events, until
+from tests.cluster.damage import damage, events
 from tests.cluster.nodes import PROCESSES
 from tests.cluster.trades import trade
+from tests.polling import await_until
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -63,7 +64,7 @@ async def under_load(cluster: Cluster, pause_s: float = PAUSE_S) -> AsyncIterato
             nursery.start_soon(keep_trading, node)
         yield heights
         last = heights[-1]
-        await until(lambda: heights[-1] > last)
+        await await_until(lambda: heights[-1], lambda height: height > last, timeout_s=PATIENCE_S, interval_s=0.1)
         is_over.set()
 
 
@@ -77,7 +78,9 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
         async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES, index=False) as cluster:
             folders = [tmp_path / "nodes" / name for name in cluster.nodes]
             async with under_load(cluster, 0.0) as trades:
-                await until(lambda: trades[-1] > BLOCKS)
+                await await_until(
+                    lambda: trades[-1], lambda found: found > BLOCKS, timeout_s=PATIENCE_S, interval_s=0.1
+                )
 
         # All start together, and each lacks blocks that it has to execute.
         for folder in folders:
@@ -98,7 +101,9 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
                     await trio.to_thread.run_sync(damage_all, folders, heights, chance)
                 finally:
                     is_damaged.set()
-                await until(lambda: all(events(folder, "scrubbed") for folder in folders))
+                await await_until(
+                    lambda: all(events(folder, "scrubbed") for folder in folders), timeout_s=PATIENCE_S, interval_s=0.1
+                )
             for folder in folders:
                 assert len(events(folder, "starting")) == len(events(folder, "scrubbed")) == 1
                 assert events(folder, "repaired")[0]["kind"] == "start"
@@ -111,12 +116,18 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
             lost = heights.pop()
             async with under_load(cluster):
                 for folder in folders:
-                    await until(lambda folder=folder: events(folder, "snapshot"))
+                    await await_until(
+                        lambda folder=folder: events(folder, "snapshot"), timeout_s=PATIENCE_S, interval_s=0.1
+                    )
                     await trio.to_thread.run_sync(damage, folder, lost, chance)
                 async with cluster.connect("broker-1", cluster.nodes[0]) as client:
                     with pytest.raises(RequestFailed, match=f"block {lost} is damaged"):
                         await client.block(lost)
-                await until(lambda: all(Progress.load(folder).findings for folder in folders))
+                await await_until(
+                    lambda: all(Progress.load(folder).findings for folder in folders),
+                    timeout_s=PATIENCE_S,
+                    interval_s=0.1,
+                )
             for name in cluster.nodes:
                 async with cluster.connect("broker-1", name) as client:
                     health = json.loads((await client.query("health"))[0])
@@ -139,11 +150,16 @@ async def test_validators_repair_each_other_in_a_closed_network(tmp_path: Path) 
             with pytest.raises(RequestFailed, match="whole batches"):
                 await client.batch(bytes(32))
             folder = tmp_path / "nodes" / name
-            await until(lambda: stored_height(folder) > height)
+            await await_until(
+                lambda: stored_height(folder), lambda found: found > height, timeout_s=PATIENCE_S, interval_s=0.1
+            )
             await trade(cluster, client, 1)  # At its next write, the node drops its copy in memory.
             await trio.to_thread.run_sync(damage, folder, height, random.Random(1))
             with pytest.raises(RequestFailed, match="is damaged"):
                 await client.block(height)
-        with trio.fail_after(PATIENCE_S):
-            await until(lambda: events(folder, "repaired") or events(folder, "store_damaged"))
+        await await_until(
+            lambda: events(folder, "repaired") or events(folder, "store_damaged"),
+            timeout_s=PATIENCE_S,
+            interval_s=0.1,
+        )
     assert (await trio.to_thread.run_sync(audit_directory, tmp_path))[2] == []

@@ -13,6 +13,7 @@ from p2pledger.client.api import index
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.rpc import failover
 from tests.cluster.institutions.market import p2pledger as command
+from tests.polling import wait_until
 from tests.services.web.clients import reading
 from tests.services.web.conftest import CNY, served
 
@@ -36,13 +37,13 @@ def cluster(running, monkeypatch) -> Iterator[sync.Cluster]:
 
 def until_current(cluster, name):
     ledger = cluster.ledger("broker-1", name)
-    for _ in range(100):
+
+    def read_marks():
         with allow_stale() as marks:
             ledger.holdings("broker-1")
-        if not marks:
-            return
-        cluster.portal.call(trio.sleep, 0.5)
-    raise AssertionError(marks)
+        return marks
+
+    wait_until(read_marks, lambda marks: not marks, interval_s=0.5)
 
 
 def cut(cluster, *names):

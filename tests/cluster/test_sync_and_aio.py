@@ -4,7 +4,6 @@ import asyncio
 import subprocess
 import sys
 import threading
-import time
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -15,6 +14,7 @@ import trio
 from p2pledger import Cluster, aio, sync
 from p2pledger.cluster.supervisor import supervise
 from p2pledger.primitives.errors import InvalidInput
+from tests.polling import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -129,10 +129,7 @@ def test_a_start_that_is_given_up_leaves_nothing_open(tmp_path: Path) -> None:
 
     with pytest.raises(TimeoutError):
         asyncio.run(run())
-    deadline = time.monotonic() + 120
-    while left() and time.monotonic() < deadline:
-        time.sleep(0.05)
-    assert left() == []
+    wait_until(left, lambda threads: threads == [], interval_s=0.05)
 
 
 def test_without_a_cluster_the_error_is_the_one_that_trio_programs_see(tmp_path: Path) -> None:

@@ -4,12 +4,12 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
 
 from p2pledger.cluster.temporary import TemporaryFolder
+from tests.polling import wait_until
 
 PROGRAM = """
 import trio
@@ -24,13 +24,6 @@ trio.run(main)
 """
 
 
-def gone(path: Path) -> bool:
-    deadline = time.monotonic() + 60
-    while path.exists() and time.monotonic() < deadline:
-        time.sleep(0.05)
-    return not path.exists()
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 def test_a_program_that_is_ended_leaves_no_folder_with_keys(tmp_path: Path, number: signal.Signals) -> None:
@@ -43,7 +36,7 @@ def test_a_program_that_is_ended_leaves_no_folder_with_keys(tmp_path: Path, numb
         assert folder.parent == tmp_path
         assert list((folder / "keys").iterdir())
         program.send_signal(number)
-    assert gone(folder)
+    wait_until(lambda: not folder.exists(), timeout_s=60, interval_s=0.05)
 
 
 def test_a_folder_goes_with_its_block_or_is_left(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import p2pledger
 from p2pledger.client.api.client import CannotConnect, TimedOut
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
+from tests.polling import await_until
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -19,10 +20,7 @@ GIFT = ("broker-1", "broker-2", "CND100000017@CSDC", 1)
 
 
 async def until_it_starts(cluster: Cluster, name: str) -> None:
-    while True:
-        if cluster.node(name).state == "starting":
-            return
-        await trio.sleep(0.01)
+    await await_until(lambda: cluster.node(name).state, lambda state: state == "starting", interval_s=0.01)
 
 
 async def test_a_program_hears_that_the_nodes_cannot_write(tmp_path: Path) -> None:

@@ -1,8 +1,7 @@
 """Waits for a running cluster."""
 
-import trio
-
 from p2pledger.cluster.local import Cluster
+from tests.polling import await_until
 
 
 async def wait_at_rest(cluster: Cluster) -> int:
@@ -10,9 +9,13 @@ async def wait_at_rest(cluster: Cluster) -> int:
 
     Two equal heights in a row do not show that: an empty block follows each block with transactions.
     """
-    with trio.fail_after(120):
-        while True:
-            first, *others = [await cluster.node(name).standing() for name in cluster.nodes]
-            if first.at_rest and all(other == first for other in others):
-                return first.height
-            await trio.sleep(0.02)
+
+    async def read_standings():
+        return [await cluster.node(name).standing() for name in cluster.nodes]
+
+    def are_at_rest(standings):
+        first, *others = standings
+        return first.at_rest and all(other == first for other in others)
+
+    standings = await await_until(read_standings, are_at_rest, interval_s=0.02)
+    return standings[0].height

@@ -13,7 +13,8 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from tests.cluster.institutions.market import PATIENCE_S, Market, eventually
+from tests.cluster.institutions.market import PATIENCE_S, Market
+from tests.polling import wait_until
 
 PROGRAMS = "etcd", "kube-apiserver", "kube-controller-manager", "helm"
 CHART = Path(__file__).parents[2] / "deploy/helm"
@@ -59,14 +60,14 @@ class ControlPlane:
             " --token-auth-file=tokens --authorization-mode=RBAC --service-cluster-ip-range=10.96.0.0/24"
             " --service-account-issuer=test --service-account-key-file=key --service-account-signing-key-file=key"
         )
-        eventually(self._is_ready)
+        wait_until(self._is_ready)
         self._start(
             "kube-controller-manager --kubeconfig=kubeconfig --secure-port=0 --leader-elect=false"
             " --controllers=statefulset,job,disruption,serviceaccount"
         )
         metadata = {"name": NAMESPACE, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
         assert self.call("POST", "/api/v1/namespaces", {"metadata": metadata})[0] == 201
-        eventually(lambda: self.named("serviceaccounts"))
+        wait_until(lambda: self.named("serviceaccounts"))
 
     def _start(self, command: str) -> None:
         words = command.split()
@@ -112,5 +113,5 @@ class ControlPlane:
                     found.append(pod)
             return bool(found)
 
-        eventually(is_made)
+        wait_until(is_made)
         return found[0]

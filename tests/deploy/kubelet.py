@@ -17,9 +17,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.cli.commands import environment
-from tests.cluster.institutions.market import PATIENCE_S, eventually
+from tests.cluster.institutions.market import PATIENCE_S
 from tests.deploy.control_plane import NAMESPACE, ControlPlane
 from tests.deploy.volumes import apply_fs_group, project
+from tests.polling import wait_until
 
 DOMAIN = f"{NAMESPACE}.svc.cluster.local."
 
@@ -151,4 +152,4 @@ class Pod:
                 assert self.processes[name].poll() is None, self.log(name)
                 return self.get(request["port"], request["path"]) == 200
 
-            eventually(passes)
+            wait_until(passes)

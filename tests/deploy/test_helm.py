@@ -12,9 +12,10 @@ import pytest
 
 import p2pledger
 from p2pledger.engine.server import safety_stop
-from tests.cluster.institutions.market import eventually, market_in, ok
+from tests.cluster.institutions.market import market_in, ok
 from tests.deploy.control_plane import CHART, PROGRAMS, ControlPlane, helm
 from tests.deploy.kubelet import DOMAIN, Kubelet, has_namespaces
+from tests.polling import wait_until
 
 INSTITUTION = {"institution": {"name": "Alpha", "address": "ledger.alpha.example:7400"}}
 SERVICES = "web", "fix", "relay", "keeper", "mintette", "export"
@@ -47,7 +48,7 @@ def may_be_down(plane: ControlPlane, release: str) -> tuple[int, int]:
     def budget() -> dict[str, dict[str, int]]:
         return plane.named("poddisruptionbudgets", "apis/policy/v1")[release]
 
-    eventually(lambda: budget()["status"]["expectedPods"])
+    wait_until(lambda: budget()["status"]["expectedPods"])
     return budget()["spec"]["maxUnavailable"], budget()["status"]["expectedPods"]
 
 
@@ -61,7 +62,7 @@ def test_the_namespace_refuses_a_pod_of_root(plane: ControlPlane) -> None:
     settings = [f"--set-json={name}={json.dumps(value)}" for name, value in values.items()]
     assert helm(plane.home, "install", "root", CHART, *settings).returncode == 0
     refusal = 'pods "root-0" is forbidden: violates PodSecurity "restricted:latest"'
-    eventually(lambda: any(refusal in event["message"] for event in plane.named("events").values()))
+    wait_until(lambda: any(refusal in event["message"] for event in plane.named("events").values()))
     assert "root-0" not in plane.named("pods")
 
 
@@ -253,7 +254,7 @@ def test_an_institution_founds_a_network_and_runs_every_service(plane: ControlPl
         pod.run("p2pledger bench load --rates 10 --seconds 1 --warmup 0 --limit 60 --out $TMPDIR/load")
         [run] = (made / "load/runs").iterdir()
         assert json.loads(run.read_text())["committed"] == 10
-        eventually(lambda: list((pod.home / "lake").glob("movements/**/*.parquet")))
+        wait_until(lambda: list((pod.home / "lake").glob("movements/**/*.parquet")))
         for name, service in plane.named("services").items():
             for port in service["spec"]["ports"] if name.startswith("alpha") else ():
                 socket.create_connection((pod.address, port["targetPort"])).close()

@@ -22,6 +22,7 @@ from p2pledger.engine import system
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.lab.bench import links
 from tests.engine.without_linux import sitecustomize
+from tests.polling import wait_until
 
 PACKAGE = Path(system.__file__).parents[1]
 
@@ -145,9 +146,7 @@ def test_a_process_is_identified_until_it_is_a_zombie(each_system, new_interpret
         assert child.pid in system.child_pids(os.getpid())
         assert not ProcessIdentity(child.pid, identity.started - 1).kill()
         assert identity.kill()
-        deadline_s = time.monotonic() + 60
-        while identity.is_alive:
-            assert time.monotonic() < deadline_s
+        wait_until(lambda: not identity.is_alive, interval_s=0.001)
         assert system.process_status(child.pid).is_zombie
     assert ProcessIdentity.of(child.pid) is None
 

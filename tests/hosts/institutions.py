@@ -11,7 +11,8 @@ from typing import Any, TypeVar
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY
 from tests.cli.commands import Done
-from tests.hosts.namespaces import PATIENCE_S, Network, wait_until
+from tests.hosts.namespaces import PATIENCE_S, Network
+from tests.polling import wait_until
 
 P2PLEDGER = (sys.executable, "-m", "p2pledger")
 
@@ -96,7 +97,9 @@ def decide(file: Path, voters: Sequence[Institution]) -> None:
     number = proposer("proposal make", proposer.receive(file), by=proposer.name)["number"]
 
     def vote(one: Institution) -> None:
-        wait_until(f"{one.name} sees the proposal", lambda: "proposal" in one("proposal show", number, check=False))
+        wait_until(
+            lambda: one("proposal show", number, check=False), lambda found: "proposal" in found, interval_s=0.05
+        )
         one("proposal vote", number, "yes", by=one.name)
 
     each(voters, vote)

@@ -18,17 +18,17 @@ import os
 import shutil
 import signal
 import subprocess
-import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import cache
 from itertools import permutations, product
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pledger.engine.network.shaping import LinkShape
 from p2pledger.engine.network.topology import Topology
 from tests.cli.commands import Done, environment
+from tests.polling import wait_until
 
 PATIENCE_S = 120
 """Ends what hangs; measures nothing."""
@@ -51,8 +51,6 @@ _HUBS = "/tmp"
 _TAP_ADDRESS = "02:00:00:00:00:01"
 """Of both ends of each wire: a device without ARP sends to its own address."""
 
-_T = TypeVar("_T")
-
 
 @cache
 def why_no_hosts() -> str:
@@ -67,15 +65,6 @@ def why_no_hosts() -> str:
     command = [*_UNSHARE, *_NEW_USER, "sh", "-ec", trial]
     done = subprocess.run(command, capture_output=True, text=True, env=environment(PATH=_PATH), timeout=PATIENCE_S)
     return f"hosts in network namespaces are not permitted here: {done.stderr.strip()}" if done.returncode else ""
-
-
-def wait_until(what: str, condition: Callable[[], _T], every_s: float = 0.05) -> _T:
-    """The first true value of ``condition``."""
-    deadline = time.monotonic() + PATIENCE_S
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(every_s)
-    return found
 
 
 class Host:
@@ -181,7 +170,7 @@ class Network:
                     self._lay_wire(wires[kind], shape)
                 rules.append(f"rule add iif {_port_of(self[source])} to {self[target].address} table {wires[kind]}")
         _ip(self.router, *rules)
-        wait_until("all wires are up", lambda: "NO-CARRIER" not in self.router.run("ip", "link").data)
+        wait_until(lambda: self.router.run("ip", "link").data, lambda text: "NO-CARRIER" not in text, interval_s=0.05)
 
     def _lay_wire(self, table: int, shape: LinkShape) -> None:
         """What this routing table gets comes back after the delay."""
@@ -196,7 +185,9 @@ class Network:
         delay = f"{shape.latency_us / 1_000 + spread_ms}+{spread_ms}"
         quiet = dict.fromkeys(("stdout", "stderr"), subprocess.DEVNULL)
         router.start("vde_switch", "--hub", "--tap", near, "--sock", hub, **quiet)
-        wait_until(f"{hub} listens", lambda: f"{hub}/ctl" in router.run("ss", "--unix", "--listening").data, 0.01)
+        wait_until(
+            lambda: router.run("ss", "--unix", "--listening").data, lambda text: f"{hub}/ctl" in text, interval_s=0.01
+        )
         router.start("wirefilter", "-v", f"{hub}:tap://{far}", "-d", delay, **quiet)
 
     def _filter(self) -> None:

@@ -17,7 +17,8 @@ import pytest
 
 from p2pledger.lab.load.generator import percentile
 from tests.hosts.institutions import P2PLEDGER, Institution, decide, each, found, issue
-from tests.hosts.namespaces import PATIENCE_S, Network, hosts_of, wait_until
+from tests.hosts.namespaces import PATIENCE_S, Network, hosts_of
+from tests.polling import wait_until
 from tests.sizes import sized
 
 HERE = Path(__file__).parent
@@ -96,7 +97,7 @@ class Story:
         decide(hotel.directory / "admission.toml", self.named("Alpha Bravo Charlie Delta Golf"))
         assert hotel.wait_healthy()["state"] == "voting"
         # It has three of eight seats, and a quorum is six.
-        wait_until("doctor names london", lambda: self.regions()["critical"] == ["london"])
+        wait_until(lambda: self.regions()["critical"], lambda found: found == ["london"], interval_s=0.05)
 
     def a_regulator_starts_from_a_snapshot(self) -> None:
         regulator = self.all["Regulator"]
@@ -153,10 +154,12 @@ class Story:
             assert not trader.poll()
             return [tuple(map(float, line.split())) for line in log.read_text().split("\n")[:-1]]
 
-        wait_until("trades are final", lambda: len(final()) >= RATE * SECONDS, 0.5)
+        wait_until(lambda: len(final()), lambda count: count >= RATE * SECONDS, interval_s=0.5)
         self.network.cut("stockholm")
         cut_s = time.monotonic()
-        wait_until("trades go on", lambda: sum(due_s > cut_s for due_s, _ in final()) >= RATE * SECONDS, 0.5)
+        wait_until(
+            lambda: sum(due_s > cut_s for due_s, _ in final()), lambda count: count >= RATE * SECONDS, interval_s=0.5
+        )
         trader.stdin.close()
         assert trader.wait(PATIENCE_S) == 0
         self.trades = len(final())
@@ -178,7 +181,7 @@ class Story:
             return not status["ok"] and {"Echo", "Foxtrot"} <= set(status["unheard"])
 
         # The sessions with stockholm have ended by then, and have to be opened again.
-        wait_until("Alpha says that the network stands", has_noticed, 2)
+        wait_until(has_noticed, interval_s=2)
         assert self.alpha.holds("Charlie") == {BOND: 10}
         assert self.alpha("holdings Charlie", check=False, node="Alpha")["code"] == "stale"
         assert closing.poll() is None
@@ -186,15 +189,15 @@ class Story:
         healed_s = time.monotonic()
         assert closing.wait(PATIENCE_S) == 0
         [cycle] = wait_until(
-            "the cycle is closed",
             lambda: [one for one in self.alpha("netting show XNET")["cycles"] if one["phase"] == "closed"],
+            interval_s=0.05,
         )
         print(f"  the day is settled {time.monotonic() - healed_s:.1f} s after the regions are back")
         assert (cycle["entered"], cycle["settled"], cycle["removed"]) == (2, 2, 0)
 
     def all_have_the_same_books(self) -> None:
         regulator = self.all["Regulator"]
-        wait_until("the regulator has caught up", lambda: regulator.holds("Echo") == {BOND: 10}, 1)
+        wait_until(lambda: regulator.holds("Echo"), lambda found: found == {BOND: 10}, interval_s=1)
         assert regulator.holds("Charlie") == {CASH: 91_000}
         assert regulator.holds("Golf") == {BOND: UNITS - self.trades, CASH: 100 * self.trades}
 
@@ -204,7 +207,7 @@ class Story:
                 one["name"] for one in status["peers"] if (one["height"], one["root"]) == (status["height"], "same")
             ]
 
-        wait_until("all validators have its state root", lambda: agreeing() == SEATED_AT_LAST.split(), 1)
+        wait_until(agreeing, lambda found: found == SEATED_AT_LAST.split(), interval_s=1)
         assert regulator("fork evidence")["lines"] == []
         stopped = self.named("Echo Regulator")
         assert each(stopped, lambda one: one.host.stop(one.node)) == [0, 0]

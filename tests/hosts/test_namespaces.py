@@ -16,7 +16,8 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import REPOSITORY
-from tests.hosts.namespaces import Network, hosts_of, wait_until
+from tests.hosts.namespaces import Network, hosts_of
+from tests.polling import wait_until
 
 ECHO = (sys.executable, "-IS", Path(__file__).with_name("echo.py"))
 MANIFEST = """
@@ -47,7 +48,7 @@ def trips_ms(network: Network, source: str, target: str, count: int = 1, size_by
 
 
 def answered(network: Network, source: str, target: str, count: int = 1, size_bytes: int = 8) -> list[float]:
-    return wait_until(f"{target} answers {source}", lambda: trips_ms(network, source, target, count, size_bytes))
+    return wait_until(lambda: trips_ms(network, source, target, count, size_bytes), interval_s=0.05)
 
 
 @pytest.mark.slow
@@ -58,7 +59,7 @@ def test_a_round_trip_takes_what_the_table_of_regions_says(
     network: Network, source: str, target: str, expected_ms: float
 ) -> None:
     [found_ms] = wait_until(
-        "a packet is on time", lambda: [ms for ms in trips_ms(network, source, target) if ms < expected_ms + 3]
+        lambda: [ms for ms in trips_ms(network, source, target) if ms < expected_ms + 3], interval_s=0.05
     )
     print(f"round trip: {found_ms:.1f} ms, by the manifest {expected_ms} ms")
     assert found_ms > expected_ms - 2
@@ -69,7 +70,8 @@ def test_jitter_comes_on_top_of_the_latency(network: Network) -> None:
     found_ms = [answered(network, "b", "d")[0] for _ in range(12)]
     assert min(found_ms) > 38
     assert max(found_ms) > 60
-    wait_until("a packet is faster than the mean", lambda: answered(network, "b", "d")[0] < 65)
+    # Some packet is faster than the mean.
+    wait_until(lambda: answered(network, "b", "d")[0], lambda found: found < 65, interval_s=0.05)
 
 
 @pytest.mark.parametrize(("source", "target", "mbit"), [("e", "a", 4), ("b", "e", 2)], ids=["uplink", "link"])
@@ -79,7 +81,7 @@ def test_bandwidth_is_limited(network: Network, source: str, target: str, mbit: 
     def takes_as_long() -> bool:
         return 0.85 < max(answered(network, source, target, 40, 1_000)) / expected_ms < 1.1
 
-    wait_until(f"40 kB take {expected_ms} ms", takes_as_long)
+    wait_until(takes_as_long, interval_s=0.05)
 
 
 def test_packets_are_lost_in_each_direction(network: Network) -> None:
@@ -133,4 +135,4 @@ def test_nothing_outlives_a_test(tmp_path: Path, number: int) -> None:
         assert "wirefilter" in inside.values()
         assert socket.if_nameindex() == devices
         test.send_signal(number)
-        wait_until("all have ended", lambda: not any((process / "ns/net").exists() for process in inside))
+        wait_until(lambda: not any((process / "ns/net").exists() for process in inside), interval_s=0.05)

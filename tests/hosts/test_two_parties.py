@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from tests.hosts.institutions import Institution, each, found, issue
-from tests.hosts.namespaces import hosts_of, wait_until
+from tests.hosts.namespaces import hosts_of
+from tests.polling import wait_until
 
 BOND, CASH = "DE0001102580@CSD", "EUR@BANK"
 MANIFEST = """
@@ -25,17 +26,17 @@ def test_a_trade_settles_by_a_draft_and_neither_sees_the_key_of_the_other(tmp_pa
         each(both, Institution.wait_healthy)
         assets = {seller: (BOND, "security", 0, {"Seller": 80}), buyer: (CASH, "money", 2, {"Buyer": 6_000})}
         each(both, lambda one: issue(one, *assets[one]))
-        wait_until("the seller's node knows the money", lambda: seller.holds("Buyer"))
+        wait_until(lambda: seller.holds("Buyer"), interval_s=0.05)
 
         trade = f"tx trade Seller Buyer {BOND} 50 {CASH} 5012.50"
         assert seller(trade, check=False)["code"] == "no_key"
         seller(trade, draft="trade.draft")
         seller("draft post trade.draft", by="Seller")
-        [draft] = wait_until("the draft has arrived", lambda: buyer("draft list Buyer")["drafts"])
+        [draft] = wait_until(lambda: buyer("draft list Buyer")["drafts"], interval_s=0.05)
         assert buyer.holds("Buyer") == {CASH: 600_000}
         buyer("draft sign", draft["id"], "Buyer")
         assert buyer.holds("Buyer") == {BOND: 50, CASH: 98_750}
-        wait_until("the seller is paid", lambda: seller.holds("Seller") == {BOND: 30, CASH: 501_250})
+        wait_until(lambda: seller.holds("Seller"), lambda found: found == {BOND: 30, CASH: 501_250}, interval_s=0.05)
 
     for owner, other in both, both[::-1]:
         stored = b"".join(path.read_bytes() for path in other.host.folder.rglob("*") if path.is_file())

@@ -25,6 +25,7 @@ from tests.client.api.market_calls import (
     send_transfer,
     transfer_call,
 )
+from tests.polling import await_until
 
 
 @pytest.mark.slow
@@ -136,9 +137,9 @@ async def test_a_partitioned_node_resolves_no_name():
         cluster.cut([alone], rest)
         await register(other, "Alice Brown", first)
         second = await register(other, "Alice")
-        with trio.fail_after(60):
-            while (await ledger.client.standing()).mark is None:  # noqa: ASYNC110
-                await trio.sleep(0.2)
+        await await_until(
+            ledger.client.standing, lambda standing: standing.mark is not None, timeout_s=60, interval_s=0.2
+        )
         with pytest.raises(TimedOut, match="nothing was sent"):
             await send_transfer(ledger, "Alice", timeout_s=1)
         cluster.heal()
@@ -339,9 +340,9 @@ async def test_the_directory_of_a_partitioned_node_resolves_no_name():
         cluster.cut([alone], rest)
         await register(other, "Alice Brown", first)
         second = await register(other, "Alice")
-        with trio.fail_after(60):
-            while (await ledger.client.standing()).mark is None:  # noqa: ASYNC110
-                await trio.sleep(0.2)
+        await await_until(
+            ledger.client.standing, lambda standing: standing.mark is not None, timeout_s=60, interval_s=0.2
+        )
         await gather(ledger.all_of([transfer_call("Alice"), transfer_call(f"node {rest[0]}")], timeout_s=3))
         assert not ledger.client.unfinished, "it is signed for the former Alice"
         cluster.heal()

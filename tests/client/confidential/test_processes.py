@@ -33,6 +33,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.names import asset_id
 from tests.cli.commands import environment
 from tests.client.confidential.desk import BOND, CNY, REGULATORS, open_pools
+from tests.polling import await_until
 from tests.sizes import sized
 
 SELLER, BUYER, DEALER = "marked-seller", "marked-buyer", "broker-1"
@@ -168,8 +169,7 @@ async def test_trades_leave_no_trace_at_other_validators_and_survive_kills(tmp_p
             height, pieces = await ledger.client.final_height(), {}
             for name in rivals:
                 async with cluster.connect(node=name, oversees=True) as client:
-                    while await client.final_height() < height:  # noqa: ASYNC110
-                        await trio.sleep(0.05)
+                    await await_until(client.final_height, lambda final: final >= height, interval_s=0.05)
                     if name == "CCDC":
                         async with client.at(height):  # Its index has the block too.
                             pass

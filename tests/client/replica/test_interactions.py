@@ -11,7 +11,7 @@ import pytest
 from p2pledger import InvalidInput, aio, allow_stale, sync
 from p2pledger.replication import MachineFailed, Payment, ReplicaStopped, TimedOut
 from tests.client.replica.journal import Journal
-from tests.polling import until
+from tests.polling import wait_until
 
 STORE = {"owner": "broker-1", "channel": "store"}
 
@@ -37,7 +37,7 @@ def outage():
 def test_messages_in_an_outage_give_only_advice_that_applies(outage):
     cluster, _, replica = outage
     cluster.kill("CCDC")
-    until(lambda: replica.inner._feed.last_fault)
+    wait_until(lambda: replica.inner._feed.last_fault, timeout_s=50, interval_s=0.1)
     for once, advice in ("", "Without once"), ("b", "Repeat the call with the same once"):
         with pytest.raises(TimedOut, match=f"^(?!.*(running|Connect again)).*It may still be applied. {advice}"):
             replica.submit(b"b", once=once, timeout_s=0.01)
@@ -63,7 +63,7 @@ def test_closing_ends_the_calls_of_other_threads(outage, pay):
     *_, replica = outage
     with ThreadPoolExecutor() as threads:
         call = threads.submit(replica.submit, b"b", pay=pay, timeout_s=30)
-        until(lambda: replica.inner._calls)
+        wait_until(lambda: replica.inner._calls, timeout_s=50, interval_s=0.1)
         replica.close()
         with pytest.raises(ReplicaStopped, match="closed"):
             call.result()

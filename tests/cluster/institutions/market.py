@@ -4,8 +4,7 @@ import json
 import socket
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
@@ -16,6 +15,7 @@ from typer.testing import CliRunner
 from p2pledger.cli.app import app
 from p2pledger.cli.usage import narrowed
 from tests.cli.commands import Done, environment
+from tests.polling import wait_until
 
 PATIENCE_S = 90
 CASH = "EUR@BANK"
@@ -115,13 +115,6 @@ def market_in(home: Path) -> Iterator[Market]:
                 node.wait()
 
 
-def eventually(holds: Callable[[], object]) -> None:
-    until_s = time.monotonic() + PATIENCE_S
-    while not holds():
-        assert time.monotonic() < until_s
-        time.sleep(0.2)
-
-
 def get(market: Market, who: str, path: str, method: str = "GET") -> tuple[int, str]:
     with closing(HTTPConnection(market.set(who)["metrics"], timeout=PATIENCE_S)) as connection:
         connection.request(method, path)
@@ -144,6 +137,6 @@ def vote_in(market: Market, who: str, voters: str) -> None:
     file = market.home / who / "admission.toml"
     number = market.at(voters[0], "proposal", "make", file, "--by", voters[0])["number"]
     for voter in voters:
-        eventually(lambda: market.tried(voter, "proposal", "show", number).code == 0)  # noqa: B023
+        wait_until(lambda: market.tried(voter, "proposal", "show", number).code == 0)  # noqa: B023
         market.at(voter, "proposal", "vote", number, "yes", "--by", voter)
     market.at(voters[0], "proposal", "show", number, "--wait")

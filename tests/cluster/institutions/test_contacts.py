@@ -7,7 +7,8 @@ import pytest
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.directory.contacts import Contacts
-from tests.cluster.institutions.market import Market, eventually
+from tests.cluster.institutions.market import Market
+from tests.polling import wait_until
 
 
 @pytest.mark.slow
@@ -22,7 +23,7 @@ def test_an_address_that_was_announced_with_a_clock_ahead_is_replaced(market: Ma
     )
     known.save(market.folder("B"))
     market.start(*"AB")
-    eventually(lambda: Contacts.load(market.folder("B")).by_key[keypair.public_key].region == "")
+    wait_until(lambda: Contacts.load(market.folder("B")).by_key[keypair.public_key].region, lambda found: found == "")
 
 
 @pytest.mark.slow

@@ -15,7 +15,8 @@ from p2pledger.engine.server.safety_stop import clear_stop, record_stop
 from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold
 from p2pledger.sync import Cluster
 from tests.cluster.institutions.alerts import DEPLOY, RULES, promtool
-from tests.cluster.institutions.market import KEEPER, PATIENCE_S, Market, eventually, get, issue_cash, ok, pay
+from tests.cluster.institutions.market import KEEPER, PATIENCE_S, Market, get, issue_cash, ok, pay
+from tests.polling import wait_until
 from tests.services.web.conftest import served
 
 
@@ -61,18 +62,20 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
             try:
                 for pid in pids:
                     os.kill(pid, signal.SIGSTOP)
-                eventually(lambda: get(market, "A", "/health")[0] == 503)
+                wait_until(lambda: get(market, "A", "/health")[0], lambda found: found == 503)
                 metrics = get(market, "A", "/metrics")[1]
                 probed = [get(market, "A", path)[0] for path in ("/live", "/ready")]
                 status, doctor = (
                     market.tried("A", "node", "status", "--no-compare"),
                     market.tried("A", "doctor", "--json"),
                 )
-                eventually(lambda: json.loads(web.ask("/health")[1])["state"] == "connecting")
+                wait_until(lambda: json.loads(web.ask("/health")[1])["state"], lambda state: state == "connecting")
                 assert web.ask("/health")[0].status == 503
                 shown = {hung.name: "no_answer", other.name: "connecting"}
                 ps = ("cluster", "ps", "-d", cluster.directory)
-                eventually(lambda: {node["name"]: node["health"] for node in ok(*ps)["nodes"]} == shown)
+                wait_until(
+                    lambda: {node["name"]: node["health"] for node in ok(*ps)["nodes"]}, lambda found: found == shown
+                )
             finally:
                 for pid in pids:
                     os.kill(pid, signal.SIGCONT)
@@ -130,7 +133,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
     with ThreadPoolExecutor(1) as thread:
         reporting = thread.submit(market.tried, "A", "node", "report-stop")
         try:
-            eventually(is_reported)
+            wait_until(is_reported)
             assert get(market, "A", "/health")[0] == 503
         finally:
             clear_stop(market.folder("A"))
@@ -154,6 +157,6 @@ def test_status_and_log_name_a_skipped_validator(market: Market) -> None:
     market.start(*"ABC")
     market.healthy("A")
     issue_cash(market)
-    eventually(lambda: shows("leader_skipped", ["D"]))
+    wait_until(lambda: shows("leader_skipped", ["D"]))
     market.start("D")
-    eventually(lambda: shows("leader_restored", []))
+    wait_until(lambda: shows("leader_restored", []))

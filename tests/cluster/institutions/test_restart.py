@@ -25,7 +25,8 @@ from p2pledger.oversight.verification.walk import walk
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from tests.cluster.institutions.market import PATIENCE_S, Market, eventually, ok
+from tests.cluster.institutions.market import PATIENCE_S, Market, ok
+from tests.polling import wait_until
 
 PAGE = Path(__file__).parents[3] / "docs" / "operating" / "disaster-recovery.md"
 VALIDATORS = ["Alpha", "Beta", "Gamma", "Delta"]
@@ -124,7 +125,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     try:
         for load in loads:
             load.start()
-        eventually(lambda: all(len(load.final) >= 5 for load in loads))
+        wait_until(lambda: all(len(load.final) >= 5 for load in loads))
         market.at("Alpha", "light", "header")
     finally:
         for load in loads:
@@ -180,7 +181,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     light = "light", "header", "--node", alpha["address"], "--key", home / "Client" / "keys" / "Client.json"
     assert "accepted a restart" in market.tried("Client", *light, "--genesis", "old.bin", "--state", "old.state").talk
     assert ok(*light, "--genesis", "genesis.bin")["validators"]
-    eventually(lambda: "wrong_genesis" in (market.folder("Lost") / "node.log").read_text())
+    wait_until(lambda: (market.folder("Lost") / "node.log").read_text(), lambda text: "wrong_genesis" in text)
     market.stop("Lost")
 
     # Proofs from the genesis, across the restart.
@@ -196,7 +197,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     assert market.at("Gamma", "verify")["ok"]
 
     # Every trade that a client saw final is in the same block, also on a restored node.
-    eventually(lambda: market.healthy("Delta")["height"] >= final[-1].height)
+    wait_until(lambda: market.healthy("Delta")["height"], lambda found: found >= final[-1].height)
     market.stop("Delta")
     genesis = load_genesis(home / "Delta")
     with Store.open_read_only(
@@ -227,7 +228,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     older.rename(folder)
     assert market.tried("Delta", "node", "moved").code == 0
     market.start("Delta")
-    eventually(lambda: "observing" in market.tried("Delta", "node", "status").data)
+    wait_until(lambda: market.tried("Delta", "node", "status").data, lambda text: "observing" in text)
     assert has_later_vote(folder, load_keypair(folder).public_key)
 
 

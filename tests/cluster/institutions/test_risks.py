@@ -3,7 +3,8 @@
 import pytest
 
 from p2pledger.client.access.founding import FoundingFile
-from tests.cluster.institutions.market import Market, eventually, p2pledger
+from tests.cluster.institutions.market import Market, p2pledger
+from tests.polling import wait_until
 
 
 @pytest.mark.parametrize(
@@ -49,7 +50,10 @@ def test_a_change_of_seats_asks_while_a_needed_validator_is_down(market: Market,
         return market.tried("A", "proposal", "make", file, "--by", "A", *options)
 
     def voted(by: str, choice: str, *options: str):
-        eventually(lambda: market.tried(by, "proposal", "show", 1, "--json").data.count('"ranking": null') == 4 - cast)
+        wait_until(
+            lambda: market.tried(by, "proposal", "show", 1, "--json").data.count('"ranking": null'),
+            lambda count: count == 4 - cast,
+        )
         return market.tried(by, "proposal", "vote", 1, choice, "--by", by, *options)
 
     leaving = 'do = "unseat_validator"\nname = "C"'

@@ -21,17 +21,8 @@ from p2pledger.engine.ledger.tables import Native, Table
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
-from tests.cluster.institutions.market import (
-    CASH,
-    KEEPER,
-    PATIENCE_S,
-    Market,
-    eventually,
-    get,
-    issue_cash,
-    pay,
-    vote_in,
-)
+from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, Market, get, issue_cash, pay, vote_in
+from tests.polling import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -62,7 +53,10 @@ def test_a_validator_joins_and_another_is_restored_with_a_new_key(market: Market
         key.seed.hex().encode() not in backup.read_bytes() for key in Institution.load(market.home / "C").keypairs()
     )
 
-    eventually(lambda: "waiting: the validators do not admit this node until it is voted in" in market.said("D"))
+    wait_until(
+        lambda: market.said("D"),
+        lambda text: "waiting: the validators do not admit this node until it is voted in" in text,
+    )
     assert get(market, "D", "/health")[0] == 503
     assert "has to be voted in" in market.tried("D", "holdings", "A").talk
     vote_in(market, "D", "AB")
@@ -77,12 +71,12 @@ def test_a_validator_joins_and_another_is_restored_with_a_new_key(market: Market
     restored = market.at("C2", "node", "restore", backup, "--member-key", member_key, "--address", market.address())
     assert restored["node_key"] != old_key
     market.start("C2")
-    eventually(lambda: "waiting:" in market.said("C2"))
+    wait_until(lambda: market.said("C2"), lambda text: "waiting:" in text)
     assert votes_of(market, "C2") == 0
     vote_in(market, "C2", "ABD")
     # Nobody told D and the new C of each other, and no node was restarted.
-    eventually(lambda: market.healthy("C2")["unheard"] == [])
-    eventually(lambda: [peer["root"] for peer in market.healthy("C2")["peers"]] == ["same"] * 3)
+    wait_until(lambda: market.healthy("C2")["unheard"], lambda found: found == [])
+    wait_until(lambda: [peer["root"] for peer in market.healthy("C2")["peers"]], lambda found: found == ["same"] * 3)
     seats = json.dumps(market.at("D", "validators", "show"))
     assert (restored["node_key"] in seats, old_key in seats) == (True, False)
 
@@ -109,9 +103,9 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     market.healthy("B")
     (market.home / "A" / "admission.toml").write_text('title = "t"\n[[change]]\ndo = "unseat_validator"\nname = "A"')
     vote_in(market, "A", "BA")
-    eventually(lambda: market.healthy("B")["validators"] == 1)
-    eventually(lambda: "B" in [one.name for one in Institution.load(market.home / "A").contacts()])
-    eventually(lambda: "its seat has ended" in market.said("A"))
+    wait_until(lambda: market.healthy("B")["validators"], lambda found: found == 1)
+    wait_until(lambda: [one.name for one in Institution.load(market.home / "A").contacts()], lambda found: "B" in found)
+    wait_until(lambda: market.said("A"), lambda text: "its seat has ended" in text)
     market.stop("A")
     invitation = market.home / "later.json"
     assert market.at("B", "node", "invite", invitation)["nodes"] == ["B"]
@@ -129,7 +123,7 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     pay(market, "R", "R", "B", 1)  # Its own node takes nothing, so this goes to B.
     assert "does not accept transactions" in market.tried("R", "tx", "transfer", "R", "B", CASH, 1, "--node", "R").talk
     with sync.connect(market.home / "S") as ledger:
-        eventually(lambda: ledger.holdings("B"))
+        wait_until(lambda: ledger.holdings("B"))
     assert votes_of(market, "R") == votes_of(market, "S") == 0
     # A node without the first blocks is restored with its snapshot.
     market.at("S", "node", "backup", backup := market.home / "s.backup")
@@ -156,14 +150,16 @@ def test_a_client_leaves_a_validator_that_lost_its_seat_and_learns_its_successor
     with sync.connect(market.home / "K") as ledger:  # It knows only A.
         vote_in(market, "B", "A")
         market.healthy("B")
-        eventually(lambda: "B" in [one.name for one in Institution.load(market.home / "A").contacts()])
+        wait_until(
+            lambda: [one.name for one in Institution.load(market.home / "A").contacts()], lambda found: "B" in found
+        )
         (market.home / "A" / "admission.toml").write_text('title="t"\n[[change]]\ndo="unseat_validator"\nname="A"')
         vote_in(market, "A", "BA")
-        eventually(lambda: "its seat has ended" in market.said("A"))
+        wait_until(lambda: market.said("A"), lambda text: "its seat has ended" in text)
         for _ in range(6):  # After another epoch A gets no more blocks.
             ledger.transfer("K", "B", CASH, 1).check()
         assert ledger.holdings("K") == {CASH: 4}
-    eventually(lambda: market.tried("K", "holdings", "K", "--node", "A").code == 6)
+    wait_until(lambda: market.tried("K", "holdings", "K", "--node", "A").code, lambda code: code == 6)
     assert "has no seat" in market.tried("K", "holdings", "K", "--node", "A", "--allow-stale").talk
     market.stop("A")
     pay(market, "K", "K", "B", 1)
@@ -183,7 +179,7 @@ def test_anybody_follows_a_public_network_and_finds_its_own_state_forged(market:
     genesis, place = institution.network().genesis, institution.local_endpoint()
     snapshots = Snapshots(market.folder(name) / "snapshots", network_id=genesis.network_id)
     last = market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)["height"] + 1
-    eventually(lambda: market.healthy(name)["height"] == last and snapshots.heights()[:1] == [last])
+    wait_until(lambda: market.healthy(name)["height"] == last and snapshots.heights()[:1] == [last])
 
     with socket.create_connection(host_and_port(market.set(name)["metrics"])) as rude:
         rude.sendall(b"\x16\x03 no HTTP\r\n\r\n")

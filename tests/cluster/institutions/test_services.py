@@ -27,8 +27,9 @@ from p2pledger.services.fix.settings import Settings
 from p2pledger.sync import Cluster
 from tests.cli.commands import environment
 from tests.cluster.institutions.alerts import DEPLOY, RULES, promtool
-from tests.cluster.institutions.market import PATIENCE_S, Market, eventually, ok, p2pledger
+from tests.cluster.institutions.market import PATIENCE_S, Market, ok, p2pledger
 from tests.cluster.institutions.units import INSTALLED, get
+from tests.polling import wait_until
 
 
 class Services:
@@ -67,7 +68,7 @@ class Services:
 
     def await_state(self, state: str, *names: str) -> None:
         for name in names:
-            eventually(lambda name=name: f'"state": "{state}"' in get(self.addresses[name], "/health")[1])
+            wait_until(lambda name=name: f'"state": "{state}"' in get(self.addresses[name], "/health")[1])
             codes = [get(self.addresses[name], path)[0] for path in ("/live", "/ready", "/health")]
             assert codes == {"blocked": [200, 503, 503], "degraded": [200, 200, 503]}.get(state, [200, 200, 200])
 
@@ -161,7 +162,10 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
     assert re.search(r"fix_logged_on{.*} 1\n", trio.run(metrics_during_logon, market, services.addresses["fix"]))
     for address in services.addresses.values():
         promtool("check", "metrics", text=get(address, "/metrics")[1])
-    eventually(lambda: {series["service"] for series in query("p2pledger_ready == 1")} == set(services.addresses))
+    wait_until(
+        lambda: {series["service"] for series in query("p2pledger_ready == 1")},
+        lambda found: found == set(services.addresses),
+    )
 
     panels = json.loads((DEPLOY / "dashboard.json").read_text())["panels"]
     empty = {target["expr"] for panel in panels for target in panel.get("targets", ())}
@@ -172,9 +176,9 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
     counted += ["fix_received_total", "fix_sent_total"]
     empty |= {f"p2pledger_{name} > 0" for name in counted}
     with suppress(AssertionError):
-        eventually(lambda: empty.difference_update([each for each in empty if query(each)]) or not empty)
+        wait_until(lambda: empty.difference_update([each for each in empty if query(each)]) or not empty)
     assert empty == set()
-    eventually(lambda: alerted("CertificateExpiring") == {"fix"})
+    wait_until(lambda: alerted("CertificateExpiring"), lambda found: found == {"fix"})
     assert alerted("LinkExpiring") == alerted("LinkDown") == set()
 
     [hung] = ClusterState.load(market.home / "linked/securities").nodes
@@ -183,8 +187,8 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
         assert services.stop("node") == 0
         services.await_state("blocked", "web")
         services.await_state("serving", "export")  # It has exported every block of its node.
-        eventually(lambda: alerted("ServiceNotReady") == {"web", "fix", "relay", "keeper"})
-        eventually(lambda: alerted("NodeDown") == {"node"})
+        wait_until(lambda: alerted("ServiceNotReady"), lambda found: found == {"web", "fix", "relay", "keeper"})
+        wait_until(lambda: alerted("NodeDown"), lambda found: found == {"node"})
     finally:
         os.kill(hung.process.pid, signal.SIGCONT)
     services.start("node", market.home / "A")
@@ -194,7 +198,7 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
 
     assert services.stop("mintette", signal.SIGINT) == 130
     assert [services.stop(name) for name in ("web", "fix", "relay", "keeper", "export")] == [0] * 5
-    eventually(lambda: alerted("ServiceDown") == set(services.addresses) - {"node"})
+    wait_until(lambda: alerted("ServiceDown"), lambda found: found == set(services.addresses) - {"node"})
     assert services.stop("node") == 0
 
 

@@ -12,7 +12,7 @@ from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.streams import WINDOW_MS
 from p2pledger.engine.network.effects import Received
 from tests.engine.gossip.network import Network, assert_delivered_once, discovered, linked, publish
-from tests.polling import until
+from tests.polling import wait_until
 
 
 def inject(network, sender, node, *messages):
@@ -185,11 +185,11 @@ def test_a_slow_node_that_catches_up_still_sets_the_pace(monkeypatch):
         origin.join(relay.address)
         for number in range(500):
             if number == 150:  # The backlog fits the window, but not the queue.
-                until(lambda: relay.counters.received == 150)
+                wait_until(lambda: relay.counters.received, lambda count: count == 150, timeout_s=50, interval_s=0.1)
                 slow.join(relay.address)
                 slow.subscribe("t").receive()
             origin.publish("t", bytes(50_000))
-        until(lambda: slow.counters.received == 500)
+        wait_until(lambda: slow.counters.received, lambda count: count == 500, timeout_s=50, interval_s=0.1)
         assert relay.counters.dropped_frames == 0
 
 
@@ -200,4 +200,4 @@ def test_leave_after_a_burst_loses_nothing_at_a_slow_peer():
         for _ in range(400):
             origin.publish("t", bytes(50_000))
         origin.leave(slow.address)
-        until(lambda: slow.counters.received == 400)
+        wait_until(lambda: slow.counters.received, lambda count: count == 400, timeout_s=50, interval_s=0.1)

@@ -44,6 +44,7 @@ from p2pledger.engine.network.transport import (
 from p2pledger.engine.network.transport.tls import TlsStream
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from tests.engine.network.transports import GENESIS, LARGE, SMALL, VISITOR, Node, running, visit
+from tests.polling import await_until
 
 
 async def tls(node: Node) -> trio.SSLStream[trio.SocketStream]:
@@ -148,7 +149,9 @@ async def test_a_banned_peer_is_disconnected_refused_and_redialled_after_the_ban
         two.sessions.set_peers({one.key: one.address})
         await wait_all_tasks_blocked(0.01)
         mock_clock.jump(2)  # the larger key waits politely before it dials
-        await _wait_until(lambda: any(each["code"] == "shunned" for each in two.logged("session_refused_by_peer")))
+        await await_until(
+            lambda: any(each["code"] == "shunned" for each in two.logged("session_refused_by_peer")), interval_s=0
+        )
         one.sessions.set_banned([])
         await one.wait_for(2, SessionOpened)
 
@@ -161,7 +164,7 @@ async def test_a_peer_that_is_down_is_redialled_with_backoff(mock_clock: MockClo
         await listener.aclose()
         small.sessions.set_peers({large.key: large.address})
         for pause_s in (0.1, 0.2, 0.4, 0.8, 1.6, 3.0, 3.0):
-            await _wait_until(lambda: len(small.logged("dial_failed")) == 1)
+            await await_until(lambda: len(small.logged("dial_failed")), lambda count: count == 1, interval_s=0)
             await wait_all_tasks_blocked(0.01)
             mock_clock.jump(pause_s)
         assert len(small.logged("dial_failed")) == 1  # Said once, not seven times.
@@ -172,11 +175,6 @@ async def test_a_peer_that_is_down_is_redialled_with_backoff(mock_clock: MockClo
             mock_clock.jump(3.0)
             await large.wait_for(1, SessionOpened)
             await large.sessions.stop()
-
-
-async def _wait_until(condition: Callable[[], bool]) -> None:
-    while not condition():
-        await trio.lowlevel.checkpoint()
 
 
 async def test_a_second_session_with_the_same_node_key_is_refused(mock_clock: MockClock) -> None:
@@ -254,8 +252,8 @@ async def test_unknown_keys_are_refused_and_both_ends_log_it(mock_clock: MockClo
     small, large = Node(SMALL), Node(LARGE, admit=admit)
     async with running(small, large):
         small.sessions.set_peers({large.key: large.address})
-        await _wait_until(lambda: bool(small.logged("session_refused_by_peer")))
-        await _wait_until(lambda: bool(large.logged("session_refused")))
+        await await_until(lambda: small.logged("session_refused_by_peer"), interval_s=0)
+        await await_until(lambda: large.logged("session_refused"), interval_s=0)
         [here] = large.logged("session_refused")
         [there] = small.logged("session_refused_by_peer")
         assert here["code"] == there["code"] == "unknown_node"
@@ -271,7 +269,7 @@ async def test_another_network_is_refused(mock_clock: MockClock) -> None:
         with pytest.raises((Refused, PeerFault)) as caught:
             await visit(large, genesis_hash=bytes(32))
         assert caught.value.code == "wrong_network"
-        await _wait_until(lambda: bool(large.log))
+        await await_until(lambda: large.log, interval_s=0)
         assert large.events == []
 
 
@@ -304,7 +302,7 @@ async def test_a_session_requires_a_certificate(mock_clock: MockClock) -> None:
         await stream.do_handshake()
         assert await rest_of(stream) == b""
         await trio.aclose_forcefully(stream)
-        await _wait_until(lambda: bool(large.logged("handshake_failed")))
+        await await_until(lambda: large.logged("handshake_failed"), interval_s=0)
         assert large.logged("handshake_failed")[0]["code"] == "tls_failed"
 
 
@@ -345,7 +343,7 @@ async def test_non_tls_connection_is_closed(mock_clock: MockClock, noise: bytes)
             await raw.send_eof()
             await rest_of(raw)
         await raw.aclose()
-        await _wait_until(lambda: bool(large.logged("handshake_failed")))
+        await await_until(lambda: large.logged("handshake_failed"), interval_s=0)
         assert large.sessions.open_count == 0
 
 
@@ -358,7 +356,7 @@ async def test_health_checks_are_no_warnings_and_a_flood_is_counted(mock_clock: 
                 await raw.send_eof()
                 await rest_of(raw)
         mock_clock.jump(10)
-        await _wait_until(lambda: bool(large.logged("omitted")))
+        await await_until(lambda: large.logged("omitted"), interval_s=0)
     assert [level for level, event, _ in large.log if event == "handshake_failed"] == ["debug"] * 5 + ["warning"] * 100
     assert large.logged("omitted") == [{"kind": "handshake_failed", "count": 3}]
 

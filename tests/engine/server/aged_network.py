@@ -1,7 +1,7 @@
 """A small network with a past: many epochs, snapshots, and a founder that has handed its seat to another validator."""
 
 import shutil
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -35,6 +35,7 @@ from tests.engine.server.small_node import (
     running,
     signed,
 )
+from tests.polling import await_until
 
 EPOCH_BLOCKS = 8
 FOUNDER, VALIDATOR, NEWCOMER, STRANGER = 0, 1, 2, 9
@@ -81,16 +82,11 @@ async def trade(server: RunningServer, blocks: int) -> None:
     async with client_of(server) as client:
         while server.chain_status().height < height:
             await settle(client, *[Issue(CASH, BANK, 1)] * 200)
-            await until(lambda: server.chain_status().at_rest)
-
-
-async def until(holds: Callable[[], object]) -> None:
-    while not holds():  # noqa: ASYNC110
-        await trio.sleep(0.005)
+            await await_until(lambda: server.chain_status().at_rest)
 
 
 async def caught_up(node: RunningServer, other: RunningServer) -> None:
-    await until(lambda: other.chain_status().at_rest and node.chain_status() == other.chain_status())
+    await await_until(lambda: other.chain_status().at_rest and node.chain_status() == other.chain_status())
 
 
 def events(config: ServerConfig, name: str) -> list[dict[str, Any]]:
@@ -111,7 +107,7 @@ async def _grow(root: Path) -> None:
             seats, key = (Validator(node_key(VALIDATOR).public_key, 1, "node-1"),), node_key(FOUNDER)
             approval = key.public_key, key.sign(approval_message(GENESIS.network_id, 2, seats))
             await settle(client, SetValidators(2, seats, (approval,)))
-        await until(lambda: validator.chain_status().height >= 2 * EPOCH_BLOCKS)
+        await await_until(lambda: validator.chain_status().height, lambda height: height >= 2 * EPOCH_BLOCKS)
         await trade(validator, 84)
         await caught_up(founder, validator)
 

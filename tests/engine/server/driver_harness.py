@@ -11,6 +11,7 @@ from p2pledger.engine.network.effects import Computed, Effect, Event, Log, Recei
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.driver import Driver, SteppablePeer
 from p2pledger.primitives.chain.records import FinalRecord, Record, VoteRecord
+from tests.polling import await_until
 
 A, B, C = (VoteRecord(0, view, 1, bytes([view]) * 32, b"") for view in (1, 2, 3))
 LAZY = FinalRecord(1, bytes(32))
@@ -87,8 +88,7 @@ class DriverHarness:
 
     async def wait_for_actions(self, expected: list[object]) -> None:
         """Wait for what a thread brings."""
-        while len(self.did) < len(expected):
-            await trio.lowlevel.checkpoint()
+        await await_until(lambda: self.did, lambda actions: len(actions) >= len(expected), interval_s=0)
         assert self.did == expected
 
 

@@ -32,6 +32,7 @@ from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, BatchRecord
 from tests.engine.network.transports import GENESIS, LARGE, visit
 from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, Disk, ScriptedPeer, driving
+from tests.polling import await_until
 
 
 @pytest.fixture(autouse=True)
@@ -80,17 +81,21 @@ class Served:
             reads.append(payloads)
 
         self.nursery.start_soon(session.run, hear)
-        await until(lambda: self.sessions.open_count == len(self.heard))
+        await await_idle(lambda: self.sessions.open_count == len(self.heard))
         return session
 
     def events(self, kind):
         return [event for event, _ in self.peer.events if isinstance(event, kind)]
 
 
-async def until(condition):
-    await wait_all_tasks_blocked()
-    while not condition():
+async def await_idle(condition):
+    """Wait until the condition holds while all other tasks are blocked."""
+
+    async def probe():
         await wait_all_tasks_blocked(0.001)
+        return condition()
+
+    await await_until(probe, interval_s=0)
 
 
 @asynccontextmanager
@@ -120,10 +125,10 @@ async def test_two_votes_with_a_job_between_them_share_one_commit_and_one_write(
         leader, _ = await node.client(), await node.client()
         leader.send(b"certificate")
         leader.send(b"proposal")
-        await until(lambda: node.heard[2])
+        await await_idle(lambda: node.heard[2])
         assert node.heard == {1: [], 2: [[b"settled"]]}, "a session that waits for no vote is written before the commit"
         disk.permissions.release()
-        await until(lambda: node.heard[1])
+        await await_idle(lambda: node.heard[1])
         assert node.did == [2, [A, B], 1]
         assert node.heard[1] == [[b"batch", b"finalise", b"notarise"]]
 
@@ -136,7 +141,7 @@ async def test_one_loop_iteration_reads_all_pending_input():
             client.send(b"small")
             client.send(bytes(70_000))  # More than one read.
             client.write_nowait()
-        await until(lambda: len(node.events(Received)) == 6)
+        await await_idle(lambda: len(node.events(Received)) == 6)
         assert node.peer.turns[1:] == [6]
 
 
@@ -150,7 +155,7 @@ async def test_a_stalled_disk_stops_the_reading_and_loses_nothing():
             await wait_all_tasks_blocked(0.005)  # It returns: the ready socket does not make the driver spin.
         assert node.sessions.counters.frames_in == 2
         disk.permissions.release(2)
-        await until(lambda: len(node.events(Received)) == 3)
+        await await_idle(lambda: len(node.events(Received)) == 3)
 
 
 async def test_last_frames_arrive_in_both_directions_before_a_session_closes():
@@ -158,10 +163,10 @@ async def test_last_frames_arrive_in_both_directions_before_a_session_closes():
     async with serving(effects, Disk(), clock_us=lambda: 7) as node:
         offender, leaver = await node.client(), await node.client()
         offender.send(b"offence")
-        await until(lambda: node.events(SessionClosed))
+        await await_idle(lambda: node.events(SessionClosed))
         leaver.send(b"last")
         leaver.end("closed", "")
-        await until(lambda: len(node.events(SessionClosed)) == 2)
+        await await_idle(lambda: len(node.events(SessionClosed)) == 2)
         assert node.heard[1] == [[b"goodbye"]]
         assert node.events((Received, SessionClosed)) == [
             TimedReceived(1, b"offence", 7, 7),
@@ -209,11 +214,11 @@ async def test_a_check_is_answered_during_a_commit_and_settled_is_not():
         disk.permissions = threading.Semaphore(0)
         client.send(CHECK)
         client.send(b"vote")
-        await until(lambda: node.heard[1])
+        await await_idle(lambda: node.heard[1])
         client.send(CHECK)
-        await until(lambda: len(node.heard[1]) == 2)
+        await await_idle(lambda: len(node.heard[1]) == 2)
         disk.permissions.release()
-        await until(lambda: len(node.heard[1]) == 3)
+        await await_idle(lambda: len(node.heard[1]) == 3)
         assert node.heard[1] == [[b"answer"], [b"answer"], [b"settled"]]
 
 
@@ -222,7 +227,7 @@ async def test_eight_checks_of_a_read_go_first_and_the_rest_queue():
         client = await node.client()
         for payload in (b"vote", *[CHECK] * 10):
             client.send(payload)
-        await until(lambda: len(node.events(Received)) == 11)
+        await await_idle(lambda: len(node.events(Received)) == 11)
         assert [event.payload for event in node.events(Received)] == [*[CHECK] * 8, b"vote", CHECK, CHECK]
 
 
@@ -245,7 +250,7 @@ async def test_a_check_that_arrives_during_an_iteration_is_answered_between_step
         client = await node.client()
         for payload in (CHECK, b"slow", b"next"):
             client.send(payload)
-        await until(lambda: len(node.events(Received)) == 4)
+        await await_idle(lambda: len(node.events(Received)) == 4)
         assert [event.payload for event in node.events(Received)] == [CHECK, b"slow", CHECK, b"next"]
 
 
@@ -259,7 +264,7 @@ async def test_a_millisecond_job_moves_to_a_thread_while_checks_arrive():
         await harness.deliver(b"block")
         harness.driver.enqueue_frames([Received(1, CHECK)])
         await harness.deliver(b"block")
-        await until(lambda: len(threads) == 2)
+        await await_idle(lambda: len(threads) == 2)
     assert threads == [threading.current_thread().name, "compute"]
 
 
@@ -272,7 +277,7 @@ async def test_two_jobs_run_at_a_time_and_a_stop_waits_for_them_and_skips_the_re
 
     async with driving({b"blocks": [Compute(job, run, 50_000) for job in range(5)]}, Disk()) as harness:
         await harness.deliver(b"blocks")
-        await until(lambda: len(begun) == 2)
+        await await_idle(lambda: len(begun) == 2)
         harness.driver.stop()
         await wait_all_tasks_blocked()
         gate.set()

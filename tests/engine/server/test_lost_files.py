@@ -9,8 +9,9 @@ import trio
 
 from p2pledger.engine.server import node_server, serve
 from p2pledger.engine.storage.errors import StorageFailed
-from tests.engine.server.aged_network import FOUNDER, GENESIS, client_of, started, until
+from tests.engine.server.aged_network import FOUNDER, GENESIS, client_of, started
 from tests.engine.server.small_node import TIMEOUT_S, make_directory, open_books
+from tests.polling import await_until
 
 
 @pytest.mark.slow
@@ -42,8 +43,8 @@ async def test_the_node_stops_and_votes_again_only_with_all_its_votes(tmp_path, 
             node = await nursery.start(serve_until_lost)
             async with client_of(node, FOUNDER) as client:
                 await open_books(client, GENESIS)
-            await until(lambda: node.chain_status().at_rest)
-            await until(lambda: newest_stored_height(config) == node.chain_status().height)
+            await await_until(lambda: node.chain_status().at_rest)
+            await await_until(lambda: newest_stored_height(config), lambda found: found == node.chain_status().height)
             for path in list(config.directory.glob(files)):
                 path.unlink()
             if is_replaced:

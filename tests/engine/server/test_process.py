@@ -31,6 +31,7 @@ from tests.engine.server.small_node import (
     open_books,
     signed,
 )
+from tests.polling import await_until
 
 pytestmark = pytest.mark.slow
 
@@ -184,9 +185,7 @@ def test_an_idle_network_runs_scheduled_tasks(nodes: list[Process], genesis: Gen
 
     async def wait_until_it_is_back(port: int) -> tuple[int, bytes]:
         async with Client.connect("127.0.0.1", port, genesis, BANK_KEY) as client:
-            with trio.fail_after(TIMEOUT_S):
-                while (await client.holdings(BANK)).lines[0].locked:
-                    pass
+            await await_until(lambda: client.holdings(BANK), lambda held: not held.lines[0].locked, timeout_s=TIMEOUT_S)
             status = await client.status()
             assert status.held_batches == 0
             return status.state_height, status.state_root

@@ -65,10 +65,10 @@ from tests.engine.server.aged_network import (
     started,
     store_of,
     trade,
-    until,
 )
 from tests.engine.server.small_node import BANK, CASH, genesis_of, make_directory, node_key
 from tests.engine.storage.power_cut import Disk, recorded, recording
+from tests.polling import await_until
 from tests.released.history import RELEASED, environment_of, source_of
 
 
@@ -109,7 +109,7 @@ async def test_a_running_validator_prunes_and_tells_clients_from_where_to_ask(tm
         [digest] = final_block(store, 1).digests
     async with started(config) as server:
         await trade(server, 22)
-        await until(lambda: len(events(config, "pruned")) > 1)
+        await await_until(lambda: len(events(config, "pruned")), lambda count: count > 1)
     with closing(sqlite3.connect(config.directory / "chain.db")) as file:
         assert file.execute("PRAGMA auto_vacuum").fetchone() == (2,)
     async with started(replace(config, keep_blocks=0, snapshot_every=999)) as server, client_of(server) as client:
@@ -281,10 +281,10 @@ async def test_a_chain_without_certificates_is_pruned_and_continues(tmp_path: Pa
     genesis = genesis_of(1, engine="pow", parameters=Parameters(slot_ms=10, initial_difficulty=16, finality_depth=2))
     config = make_directory(tmp_path, genesis, 0, snapshot_every=50, keep_blocks=1, from_snapshot=True)
     async with started(config):
-        await until(lambda: events(config, "pruned"))
+        await await_until(lambda: events(config, "pruned"))
     async with started(config) as server:
         height = server.chain_status().height
-        await until(lambda: server.chain_status().height > height + 3)
+        await await_until(lambda: server.chain_status().height, lambda found: found > height + 3)
     found = audit_store(genesis, config.directory, node_key=node_key(0).public_key, name="")
     assert found.findings == ()
     assert 1 < found.first_height <= found.height - 256

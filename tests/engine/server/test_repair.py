@@ -50,10 +50,10 @@ from tests.engine.server.aged_network import (
     started,
     store_of,
     trade,
-    until,
 )
 from tests.engine.server.lying_node import flipped, lying
 from tests.engine.server.small_node import BANK, make_directory, node_key
+from tests.polling import await_until
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -160,7 +160,7 @@ async def test_a_scrub_repairs_every_part_of_old_blocks(tmp_path: Path, scrubs_a
     assert findings(config)
     async with run_with_founder(founder, config) as server:
         await trade(server, 2)
-        await until(lambda: events(config, "scrubbed"))
+        await await_until(lambda: events(config, "scrubbed"))
         assert (await health_of(server))["state"] == "voting"
     assert (findings(config), events(config, "store_damaged")) == ((), [])
     assert {block.height for block in blocks[:6]} <= set(heights(config, "repaired"))
@@ -190,13 +190,13 @@ async def test_a_read_fails_alone_and_has_its_block_repaired(tmp_path: Path) -> 
                 with pytest.raises(RequestFailed, match="is damaged on this node's disk") as caught:
                     await client.query(*query)
                 assert caught.value.code == "damaged_store"
-                await until(lambda count=count: len(events(config, "repaired")) == count)
+                await await_until(lambda count=count: len(events(config, "repaired")) == count)
                 await client.query(*query)
         # As another process reads.
         with closing(FinalBlockReader(config.directory, GENESIS.network_id, key)) as finals:
             with pytest.raises(DamagedStore):
                 finals.block(indexed.height)
-            await until(lambda: indexed.height in heights(config, "repaired"))
+            await await_until(lambda: heights(config, "repaired"), lambda found: indexed.height in found)
             assert finals.block(indexed.height) == indexed.encode()
         await trade(server, 2)
     assert findings(config) == ()
@@ -234,7 +234,7 @@ async def test_a_false_copy_is_never_stored(tmp_path: Path, scrubs_at_once: None
     damage(config, block)
     before = findings(config)
     async with run_with_founder(founder, config, make_peer=lying(kind, falsify)):
-        await until(lambda: events(config, "store_damaged"))
+        await await_until(lambda: events(config, "store_damaged"))
     assert events(config, "repair_peer_lied")
     assert (heights(config, "store_damaged"), findings(config)) == ([block.height], before)
 
@@ -245,12 +245,12 @@ async def test_a_block_without_a_good_copy_is_reported_until_one_turns_up(tmp_pa
     for each in (founder, config):
         corrupt_block(each, block)
     async with run_with_founder(founder, config) as server:
-        await until(lambda: events(config, "scrubbed"))
+        await await_until(lambda: events(config, "scrubbed"))
         await trade(server, 2)
         health = await health_of(server)
         assert (health["state"], health["sentence"].split(":")[0]) == ("damaged", f"block {block.height} is damaged")
         run(founder, "UPDATE blocks SET data = ? WHERE id = ?", block.encode(), block.id)
-        await until(lambda: events(config, "repaired"))
+        await await_until(lambda: events(config, "repaired"))
         assert (await health_of(server))["state"] == "voting"
     [line] = events(config, "store_damaged")
     assert f"no peer has supplied block {block.height}" in line["sentence"]
@@ -268,7 +268,7 @@ async def test_damage_beyond_the_listed_findings_is_still_repaired(
         corrupt_batch(config, block)
     corrupt_batch(config, last)
     async with run_with_founder(founder, config):
-        await until(lambda: events(config, "scrubbed"))
+        await await_until(lambda: events(config, "scrubbed"))
     assert [one.height for one in Progress.load(config.directory).findings] == [block.height for block in lost[:2]]
     assert heights(config, "repaired") == [last.height]
 
@@ -314,7 +314,7 @@ async def test_a_peers_snapshot_replaces_a_block_without_a_good_copy(tmp_path: P
     corrupt_snapshots(config)
     async with run_with_founder(founder, config) as server:
         await trade(server, 2)
-        await until(lambda: events(config, "scrubbed"))
+        await await_until(lambda: events(config, "scrubbed"))
     assert heights(config, "store_damaged") == [block.height]
 
 
@@ -328,7 +328,7 @@ async def test_a_pruned_node_without_snapshots_gets_one_from_above_its_chain(
         await trade(server, 24)
         async with started(replace(founder, peers=(address_of(server),))) as pruned:
             await caught_up(pruned, server)
-            await until(lambda: events(founder, "scrubbed"))
+            await await_until(lambda: events(founder, "scrubbed"))
             while Progress.load(founder.directory).findings:  # A new anchor needs a block above it.
                 await trade(server, 1)
     assert findings(founder) == ()
@@ -339,7 +339,7 @@ async def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path, scrubs
     newest = snapshots_of(config).paths()[0]
     newest.write_bytes(flipped(newest.read_bytes()))
     async with started(config):
-        await until(lambda: events(config, "snapshot"))
+        await await_until(lambda: events(config, "snapshot"))
     assert heights(config, "repaired") == [int(newest.stem)]
     snapshots = snapshots_of(config)
     assert len([snapshots.check(path) for path in snapshots.directory.iterdir()]) == 2
@@ -368,7 +368,7 @@ async def test_a_damaged_batch_of_a_pruned_block_is_deleted(
     assert len(findings(config)) == 1
     stored = set(run(config, "SELECT digest FROM batches"))
     async with started(config):
-        await until(lambda: events(config, "scrubbed"))
+        await await_until(lambda: events(config, "scrubbed"))
     assert findings(config) == ()
     assert stored - set(run(config, "SELECT digest FROM batches")) == {(both.digests[0],)}
     assert [line["kind"] for line in events(config, "repaired")] == ["batch"]
@@ -420,7 +420,7 @@ async def test_damaged_pages_are_salvaged_at_the_start(
     damaged = (config.directory / "chain.db").read_bytes()
     async with started(founder) as other, started(replace(config, peers=(address_of(other, FOUNDER),))) as server:
         await caught_up(server, other)
-        await until(lambda: events(config, "scrubbed"))
+        await await_until(lambda: events(config, "scrubbed"))
         assert server.may_vote
         await trade(server, 2)
     assert (config.directory / "damaged-1/chain.db").read_bytes() == damaged
@@ -446,11 +446,11 @@ async def test_a_key_that_differs_from_its_index_has_the_file_rebuilt(
     path.write_bytes(data)
     assert findings(config)
     async with run_with_founder(founder, config) as server:
-        await until(lambda: events(config, "scrubbed"))
+        await await_until(lambda: events(config, "scrubbed"))
         await trade(server, 2)
         assert "restart the node" in (await health_of(server))["sentence"]
     async with run_with_founder(founder, config):
-        await until(lambda: len(events(config, "scrubbed")) == 2)
+        await await_until(lambda: len(events(config, "scrubbed")), lambda count: count == 2)
     assert (findings(config), Progress.load(config.directory).findings) == ((), ())
 
 
@@ -498,7 +498,7 @@ async def test_a_backup_accepts_only_damage_that_the_node_could_not_repair(tmp_p
         for count in (1, 2):
             with pytest.raises(DamagedStore):
                 check()
-            await until(lambda count=count: len(Progress.load(config.directory).findings) == count)
+            await await_until(lambda count=count: len(Progress.load(config.directory).findings) == count)
         assert check() > 80
 
 
@@ -532,7 +532,7 @@ async def test_a_damaged_index_is_rebuilt_only_from_all_blocks(tmp_path: Path, i
             assert [await holdings_at(server, height) for height in (22, 70)] == before
             assert (config.directory / "index/damaged-1/index.db").exists()
             await trade(server, 2)
-            await until(lambda: not (config.directory / "index/damaged-1").exists())
+            await await_until(lambda: not (config.directory / "index/damaged-1").exists())
 
 
 @pytest.mark.parametrize("seed", range(sized(2, full=60)))
@@ -546,7 +546,7 @@ async def test_damage_anywhere_in_the_block_log_heals(tmp_path: Path, scrubs_at_
     path.write_bytes(data)
     for start in (1, 2):
         async with started(founder) as other, started(replace(config, peers=(address_of(other, FOUNDER),))) as server:
-            await until(lambda start=start: len(events(config, "scrubbed")) == start)
+            await await_until(lambda start=start: len(events(config, "scrubbed")) == start)
             await caught_up(server, other)
             assert server.may_vote
     async with started(config) as server:
@@ -561,7 +561,10 @@ async def test_a_damaged_log_after_a_crash_does_not_prevent_the_start(
     config = grown(tmp_path)
     async with started(config) as server:
         await trade(server, 4)
-        await until(lambda: run(config, "SELECT max(height) FROM finals") == [(server.chain_status().height,)])
+        await await_until(
+            lambda: run(config, "SELECT max(height) FROM finals"),
+            lambda found: found == [(server.chain_status().height,)],
+        )
         crashed = replace(config, directory=shutil.copytree(config.directory, tmp_path / "crashed"))
         (crashed.directory / "node.log").write_bytes(b"")
     damaged = bytearray((crashed.directory / file).read_bytes())

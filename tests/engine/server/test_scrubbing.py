@@ -18,7 +18,8 @@ from p2pledger.engine.storage.tables import BATCHES, RECEIPTS
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.text.parsers import parse_json
-from tests.engine.server.aged_network import GENESIS, client_of, events, grown, started, store_of, trade, until
+from tests.engine.server.aged_network import GENESIS, client_of, events, grown, started, store_of, trade
+from tests.polling import await_until
 
 FLIPPED = "CAST(substr({0}, 1, length({0}) - 1) || 'xx' AS BLOB)"
 
@@ -119,7 +120,7 @@ async def test_a_running_node_reports_damage_and_continues(tmp_path: Path, monke
     block = loaded_blocks(config)[1]
     run(config, f"UPDATE batches SET data = {FLIPPED.format('data')} WHERE digest = ?", block.digests[0])
     async with started(config) as server:
-        await until(lambda: events(config, "store_damaged"))
+        await await_until(lambda: events(config, "store_damaged"))
         await trade(server, 2)
         async with client_of(server) as client:
             health = parse_json((await client.query("health"))[0])

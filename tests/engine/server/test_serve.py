@@ -3,7 +3,6 @@
 import os
 import shutil
 import time
-from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
@@ -45,11 +44,7 @@ from tests.engine.server.small_node import (
     running,
     signed,
 )
-
-
-async def _until(condition: Callable[[], bool]) -> None:
-    while not condition():
-        await trio.lowlevel.checkpoint()
+from tests.polling import await_until
 
 
 def events_of(config: ServerConfig) -> list[str]:
@@ -109,7 +104,7 @@ async def test_snapshots_are_written_and_read_and_a_damaged_one_is_passed_over(t
     config = make_directory(tmp_path, genesis, 0, snapshot_every=1)
     async with running(config) as [server]:
         await _issue(server, genesis)
-        await _until(lambda: "snapshot" in events_of(config))
+        await await_until(lambda: events_of(config), lambda found: "snapshot" in found, interval_s=0)
     states = []
 
     def spy(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerInterface:
@@ -170,8 +165,7 @@ async def test_an_idle_node_transfers_its_log_and_removes_it_when_it_stops(tmp_p
         with closing(
             FinalBlockReader(config.directory, genesis.network_id, load_keypair(config.directory).public_key)
         ) as finals:
-            while finals.newest_height() < height:  # noqa: ASYNC110 - another thread writes it
-                await trio.sleep(0.01)
+            await await_until(finals.newest_height, lambda stored: stored >= height, interval_s=0.01)
     assert not (config.directory / LOG_FILE).exists()
 
 
@@ -331,7 +325,7 @@ async def test_a_rolled_back_validator_stops_voting_even_without_a_log(tmp_path:
     shutil.rmtree(second.directory)
     older.rename(second.directory)
     async with running(first, second) as [intact, rolled_back]:
-        await _until(lambda: rolled_back.health().state == "observing")
+        await await_until(lambda: rolled_back.health().state, lambda state: state == "observing", interval_s=0)
         assert (intact.votes, rolled_back.votes, rolled_back.may_vote) == (True, False, False)
     assert has_later_vote(second.directory, load_keypair(second.directory).public_key)
     async with running(second) as [alone]:
@@ -342,5 +336,5 @@ async def test_a_refused_node_reports_waiting_even_without_a_log(tmp_path: Path,
     monkeypatch.setattr(Journal, "write", lambda *line: None)
     genesis = genesis_of(1)
     async with running(*(make_directory(tmp_path, genesis, index) for index in (0, 7))) as [_, stranger]:
-        await _until(lambda: stranger.health().state == "waiting")
+        await await_until(lambda: stranger.health().state, lambda state: state == "waiting", interval_s=0)
         assert "do not admit" in stranger.health().sentence

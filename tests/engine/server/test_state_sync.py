@@ -37,10 +37,10 @@ from tests.engine.server.aged_network import (
     started,
     store_of,
     trade,
-    until,
 )
 from tests.engine.server.lying_node import flipped, lying
 from tests.engine.server.small_node import BANK_KEY, make_directory, node_key, open_books
+from tests.polling import await_until
 from tests.released.history import RELEASED, environment_of, source_of
 
 
@@ -153,8 +153,7 @@ async def test_a_missing_validator_set_proof_is_fetched_from_a_peer(tmp_path: Pa
         with closing(sqlite3.connect(config.directory / "chain.db")) as file, file:
             assert file.execute("DELETE FROM meta WHERE name LIKE 'turn %02'").rowcount
         async with started(config) as node, client_of(node, NEWCOMER) as client:
-            while not await has_turn(client, 2):  # noqa: ASYNC110
-                await trio.sleep(0.05)
+            await await_until(lambda: has_turn(client, 2), interval_s=0.05)
 
 
 async def has_turn(client: Any, epoch: int) -> bool:
@@ -204,7 +203,7 @@ async def test_a_node_that_is_not_admitted_reports_it_and_waits(tmp_path: Path) 
     async with started(grown(tmp_path)) as validator, trio.open_nursery() as nursery:
         config = newcomer(tmp_path, address_of(validator), index=STRANGER)
         nursery.start_soon(serve, config)
-        await until(lambda: (config.directory / "node.log").exists() and events(config, "state_sync_waiting"))
+        await await_until(lambda: (config.directory / "node.log").exists() and events(config, "state_sync_waiting"))
         nursery.cancel_scope.cancel()
     with store_of(config) as store:
         assert store.final_height == 0
@@ -229,12 +228,12 @@ async def test_a_released_peer_is_reported_as_too_old_and_gives_blocks(tmp_path:
             nursery.start_soon(
                 partial(trio.run_process, [sys.executable, "-m", "p2pledger.server", peer.directory], env=old)
             )
-            await until(lambda: (peer.directory / "node.log").exists() and events(peer, "listening"))
+            await await_until(lambda: (peer.directory / "node.log").exists() and events(peer, "listening"))
             place = "127.0.0.1", events(peer, "listening")[0]["port"]
             async with Client.connect(*place, GENESIS, BANK_KEY) as client:
                 await open_books(client, GENESIS)
             config = newcomer(tmp_path, PeerAddress(node_key(FOUNDER).public_key.hex(), *place))
             async with started(config) as node:
-                await until(lambda: node.chain_status().height >= 3)
+                await await_until(lambda: node.chain_status().height, lambda height: height >= 3)
             nursery.cancel_scope.cancel()
     assert "too old" in events(config, "state_sync_fallback")[0]["sentence"]

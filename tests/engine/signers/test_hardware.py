@@ -17,7 +17,8 @@ from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine.signers import pins
 from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE
 from p2pledger.primitives.keys import verify
-from tests.cluster.institutions.market import CASH, KEEPER, eventually, get, issue_cash, market_in, ok, p2pledger, pay
+from tests.cluster.institutions.market import CASH, KEEPER, get, issue_cash, market_in, ok, p2pledger, pay
+from tests.polling import wait_until
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -231,13 +232,13 @@ def test_a_validator_votes_from_its_token_and_survives_without_it(device: Device
         return json.loads(get(market, "A", "/health")[1])
 
     def await_state(state: str, signer: str, words: str = "") -> None:
-        eventually(lambda: (told := health())["state"] == state and told["signer"] == signer and words in str(told))
+        wait_until(health, lambda found: found["state"] == state and found["signer"] == signer and words in str(found))
 
     def pay_and_read_at_a() -> None:
         pay(market, "B", "B", "C", 1)
         paid.append(1)
         height = market.healthy("B")["height"]
-        eventually(lambda: health()["height"] >= height)
+        wait_until(lambda: health()["height"], lambda found: found >= height)
         with sync.connect(tmp_path / "A", node="A") as ledger:  # A new session, with the node and with its index.
             assert ledger.holdings("C", at=height)[CASH] == len(paid)
 
@@ -267,20 +268,20 @@ def test_a_validator_votes_from_its_token_and_survives_without_it(device: Device
         market.stop("A")
         (device.home / "pin").write_text("mistyped")  # Now, so that no login in progress has read the right one.
         market.start("A")
-        eventually(lambda: "observing: its signer is away" in market.said("A"))
+        wait_until(lambda: market.said("A"), lambda text: "observing: its signer is away" in text)
         pay_and_read_at_a()
 
         market.stop("D")
         logins = device.logins
         device.insert()
-        eventually(lambda: "the PIN was not tried again" in health()["sentence"])
+        wait_until(lambda: health()["sentence"], lambda text: "the PIN was not tried again" in text)
         assert device.logins == logins + 1
         (device.home / "pin").write_text(PIN)
         pay_and_read_at_a()
         await_state("voting", "available")
 
         (device.home / "hang").touch()
-        eventually(lambda: "did not answer within" in health()["sentence"])
+        wait_until(lambda: health()["sentence"], lambda text: "did not answer within" in text)
         (device.home / "crash").touch()
         (device.home / "hang").unlink()
         pay_and_read_at_a()

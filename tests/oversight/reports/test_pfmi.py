@@ -3,7 +3,6 @@
 import csv
 import re
 import shlex
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -19,6 +18,7 @@ from p2pledger.oversight.pfmi.principles import PRINCIPLES, Role
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.sync import Cluster, LinkedClusters
 from tests.oversight.reports.conftest import BOND, CASH, Market
+from tests.polling import wait_until
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -203,9 +203,10 @@ def test_a_closed_network_discloses_only_public_facts(market: Market) -> None:
 def test_finality_under_proof_of_work_is_probabilistic() -> None:
     quick = {"finality_depth": 2, "slot_ms": 100, "initial_difficulty": 64}
     with Cluster(1, seed=7, index=True, processes=False, engine="pow", overrides=quick) as cluster:
-        deadline = time.monotonic() + 60  # A miner does not wait for its disk, which may still lack the assets.
-        while 8 in omitted(disclosure := pfmi.disclose(cluster.directory)):
-            assert time.monotonic() < deadline
+        # A miner does not wait for its disk, which may still lack the assets.
+        disclosure = wait_until(
+            lambda: pfmi.disclose(cluster.directory), lambda found: 8 not in omitted(found), interval_s=0.01
+        )
     assert "Finality is probabilistic" in texts(disclosure, 8, risks=True)
     assert "half of the mining power" in texts(disclosure, 17, risks=True)
 

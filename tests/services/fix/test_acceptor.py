@@ -25,15 +25,11 @@ from p2pledger.services.fix.message import Message
 from p2pledger.services.fix.session import Application, Session
 from p2pledger.services.fix.settings import Settings
 from p2pledger.services.fix.store import Store
+from tests.polling import await_until
 from tests.services.fix.echo_server import CLIENT, HOST, assert_echoes, serving
 from tests.services.fix.harness import Script, framed, order, report
 
 OTHER = Settings(FIXT11, "TW50SP2", "ISLD", password="right")
-
-
-async def until(condition):
-    while not condition():  # noqa: ASYNC110
-        await trio.sleep(0.005)
 
 
 async def test_nothing_is_sent_before_it_is_flushed_and_flushes_are_shared(tmp_path, monkeypatch) -> None:
@@ -48,7 +44,7 @@ async def test_nothing_is_sent_before_it_is_flushed_and_flushes_are_shared(tmp_p
             allowed.clear()
             flushes.clear()
             session.send(report("a"))
-            await until(lambda: flushes)
+            await await_until(lambda: flushes)
             await trio.testing.wait_all_tasks_blocked(0.02)
             assert client.session.next_in == 2
             allowed.set()
@@ -79,7 +75,7 @@ async def test_wrong_passwords_for_one_session_do_not_delay_another() -> None:
         for _ in range(8):
             stream = await streams.enter_async_context(await trio.open_tcp_stream(HOST, port))
             await stream.send_all(framed("35=A|34=1|49=TW44|56=ISLD|554=wrong"))
-        await until(lambda: checked)
+        await await_until(lambda: checked)
         await assert_echoes(port, OTHER)
 
 
@@ -122,7 +118,7 @@ async def test_a_slow_or_wrong_password_touches_no_session() -> None:
 
     async with serving(authenticate=authenticate) as (port, session), trio.open_nursery() as nursery:
         nursery.start_soon(guess)
-        await until(entered.is_set)
+        await await_until(entered.is_set)
         assert (session.next_in, session.next_out) == (1, 1)
         await assert_echoes(port)
         release.set()
@@ -173,7 +169,7 @@ async def test_a_client_that_does_not_read_is_dropped() -> None:
     async with serving(write_timeout_s=0.2) as (port, session), await trio.open_tcp_stream(HOST, port) as stream:
         header = {34: 1, 49: "TW44", 56: "ISLD", 52: datetime.now(UTC)}
         await stream.send_all(encode(FIX44, Message("A", {98: 0, 108: 30}, header)))
-        await until(lambda: session.is_logged_on)
+        await await_until(lambda: session.is_logged_on)
         while session.is_logged_on:
             session.send(Message("B", {58: "x" * 200_000}))
             await trio.sleep(0.005)

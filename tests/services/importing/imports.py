@@ -1,6 +1,5 @@
 """A market into which tests import files."""
 
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -10,6 +9,7 @@ import pytest
 
 from p2pledger import Keypair, sync
 from p2pledger.services.importing import Report, import_market_sync
+from tests.polling import wait_until
 
 BOND = "XS9900000019"
 TODAY = datetime.now(UTC).date()
@@ -56,9 +56,7 @@ class Desk:
         self.cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(1)}T01:00Z") - datetime.now(UTC))
 
     def wait_for(self, who: str, bonds: int) -> None:
-        deadline = time.monotonic() + 60
-        while self.holdings(who)[0] != bonds:
-            assert time.monotonic() < deadline
+        wait_until(lambda: self.holdings(who)[0], lambda held: held == bonds, interval_s=0.01)
 
     def transactions(self) -> int:
         with self.ledger() as ledger:

@@ -2,11 +2,10 @@
 
 import time
 
-import trio
-
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import BOND, CNY, A, B, C
+from tests.polling import await_until
 
 
 async def issue(desk):
@@ -29,15 +28,7 @@ async def announce(desk, kind, amount, days):
 
 
 async def logged(caplog, text, times=1):
-    with trio.fail_after(120):
-        while caplog.text.count(text) < times:  # noqa: ASYNC110
-            await trio.sleep(0.05)
-
-
-async def eventually(holds):
-    with trio.fail_after(120):
-        while not await holds():  # noqa: ASYNC110
-            await trio.sleep(0.1)
+    await await_until(lambda: caplog.text, lambda log: log.count(text) >= times, interval_s=0.05)
 
 
 async def cash(desk, party):

@@ -3,10 +3,10 @@
 import time
 
 import pytest
-import trio
 
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
+from tests.polling import await_until
 
 
 @pytest.mark.slow
@@ -32,7 +32,5 @@ async def test_an_owner_that_has_withdrawn_gets_its_share_of_the_arrears():
         assert await received() == [0, 1_800]
         (await ledger.transfer(C, "CCDC", CNY, 4_000)).check()
         await desk.start("CSDC")
-        with trio.fail_after(120):
-            while sum(await received()) < 10_000:  # noqa: ASYNC110
-                await trio.sleep(0.2)
+        await await_until(received, lambda amounts: sum(amounts) >= 10_000, interval_s=0.2)
         assert await received() == [7_000, 3_000]

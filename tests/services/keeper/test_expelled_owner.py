@@ -5,7 +5,8 @@ import pytest
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.changes import ExpelMember
 from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
-from tests.services.keeper.income import announce, cash, enact, eventually, issue
+from tests.polling import await_until
+from tests.services.keeper.income import announce, cash, enact, issue
 
 
 @pytest.mark.slow
@@ -24,7 +25,7 @@ async def test_an_expelled_owner_is_repaid_and_can_withdraw_the_money():
         async def is_paid():
             return sum(await gains()) == 10_000
 
-        await eventually(is_paid)
+        await await_until(is_paid, interval_s=0.1)
         [withdrawal] = await desk.own(B).withdraw_notes(B, CNY)
         withdrawal.check()
         assert await gains() == [6_700, 3_300]

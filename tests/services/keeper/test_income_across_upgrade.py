@@ -8,7 +8,8 @@ from p2pledger.primitives.market.changes import ActivateRules
 from p2pledger.primitives.market.confidential import pool_account, pool_income_id
 from p2pledger.primitives.names import asset_id
 from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
-from tests.services.keeper.income import announce, cash, enact, eventually, issue, logged
+from tests.polling import await_until
+from tests.services.keeper.income import announce, cash, enact, issue, logged
 
 pytestmark = pytest.mark.slow
 
@@ -28,14 +29,14 @@ async def test_coupons_from_before_and_after_the_upgrade_are_each_paid_once(capl
             return Block.decode((await client.block(await client.final_height())).block).header.protocol_version == 6
 
         await enact(desk, ActivateRules(6))
-        await eventually(is_upgraded)
+        await await_until(is_upgraded, interval_s=0.1)
         await announce(desk, "interest", "200", 15)
         await desk.cluster.fast_forward("14d")
 
         async def has_both():
             return await cash(desk, A) == (201, 0)
 
-        await eventually(has_both)
+        await await_until(has_both, interval_s=0.1)
         await desk.stop("CSDC", loses_files=by_hand)
         if by_hand:  # B's note goes back to the collected income, and is paid from there.
             await desk.stop("ICBC")

@@ -6,7 +6,8 @@ import pytest
 
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
-from tests.services.keeper.income import announce, cash, eventually, issue, logged
+from tests.polling import await_until
+from tests.services.keeper.income import announce, cash, issue, logged
 
 OWN_BOND = "DE0005140008@CSDC"
 
@@ -42,6 +43,6 @@ async def test_the_principal_reaches_the_owners_and_not_the_keepers_creditor(rul
             await logged(caplog, "the keeper's own debts")
             for owner in (A, B):
                 await desk.own(owner).withdraw_notes(owner, BOND)
-        await eventually(is_paid)
+        await await_until(is_paid, interval_s=0.1)
         assert await gains() == {A: 6_700, B: 3_300, C: 0}
         assert await desk.held(A, CNY) == (6_700 if CNY in pools else 0)

@@ -10,7 +10,8 @@ from p2pledger.primitives.market.confidential import PayPoolIncome
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
-from tests.services.keeper.income import cash, eventually, issue
+from tests.polling import await_until
+from tests.services.keeper.income import cash, issue
 
 pytestmark = pytest.mark.slow
 
@@ -47,5 +48,5 @@ async def test_a_redemption_is_paid_although_an_earlier_coupon_waits(rules):
         async def is_paid():
             return sum(await gains()) >= 10_000
 
-        await eventually(is_paid)
+        await await_until(is_paid, interval_s=0.1)
         assert await gains() in ([6_767, 3_300], [6_767, 3_333])

@@ -14,7 +14,8 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.services.keeper.signing import Keeper
 from tests.client.confidential.desk import CNY, A, B, C, open_desk
-from tests.services.keeper.income import cash, enact, eventually, logged
+from tests.polling import await_until
+from tests.services.keeper.income import cash, enact, logged
 
 BOND = "CND100000017@CCDC"
 
@@ -55,7 +56,7 @@ async def test_a_later_coupon_is_distributed(rules):
         async def gain():
             return sum(await cash(desk, A))
 
-        await eventually(gain)
+        await await_until(gain, interval_s=0.1)
         assert await gain() == 100
 
 

@@ -7,7 +7,6 @@ from decimal import Decimal
 from pathlib import Path
 
 import pytest
-import trio
 from typer.testing import CliRunner
 
 from p2pledger import Cluster, LinkedLedgers, Reason, linked_clusters, sync
@@ -23,6 +22,7 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.relay import relayer as relayer_module
 from p2pledger.services.relay.descriptions import Description
+from tests.polling import await_until
 from tests.services.relay.linked_trades import BOND, SALE, SMALL, earmarked, relaying
 
 pytestmark = pytest.mark.slow
@@ -31,12 +31,6 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="session")
 def p2pledger_options():
     return SMALL
-
-
-async def until(holds) -> None:
-    with trio.fail_after(60):
-        while not await holds():  # noqa: ASYNC110
-            await trio.sleep(0.02)
 
 
 def test_the_fixture_settles_a_sale(p2pledger_linked):
@@ -94,7 +88,7 @@ async def test_a_relayer_refuses_an_expired_trade_and_keeps_idle_links_alive():
                 return all(link.trusted_until_ms > now_ms + 13 * 86_400_000 for link in links)
 
             async with relaying(linked):
-                await until(is_renewed)
+                await await_until(is_renewed, interval_s=0.02)
                 assert (await linked.wait(terms)).status == "returned"
         assert (await linked["securities"].holdings("broker-1"))[BOND] == 1_000_000
         assert (await linked.finish(await earmarked(linked, *SALE))).status == "settled"
@@ -162,7 +156,7 @@ async def test_a_relayer_whose_clock_is_ahead_refuses_no_trade_of_its_payer(monk
             patch.setattr(relayer_module, "awaited_from", counted)
             patch.setattr(type(linked["cash"]), "clock_ms", tomorrow)
             async with relaying(linked, "broker-2"):
-                await until(has_looked_twice)
+                await await_until(has_looked_twice, interval_s=0.02)
         (await linked.earmark(terms, "cash")).check()
         assert (await linked.finish(terms)).status == "settled"
 
@@ -185,12 +179,12 @@ async def test_a_relayer_reports_a_fork_that_somebody_else_has_relayed():
             return (await link()).status == "frozen"
 
         async with relaying(LinkedLedgers({"securities": linked["securities"], "cash": forged})):
-            await until(is_fooled)
+            await await_until(is_fooled, interval_s=0.02)
         while linked["cash"].client.seen_height < (await link()).height:
             (await linked["cash"].transfer("broker-1", "broker-2", "CNY@ICBC", 3)).check()
         assert "has accepted a block that is not in the chain of cash" in await linked.text(await linked.terms(*SALE))
         async with relaying(linked):
-            await until(is_frozen)
+            await await_until(is_frozen, interval_s=0.02)
         assert (await linked.earmark(await linked.terms(*SALE), "securities")).code == Reason.LINK_NOT_LIVE
 
 
@@ -210,7 +204,7 @@ async def test_nobody_pays_for_an_earmark_that_a_forced_vote_has_returned():
         async def is_returned() -> bool:
             return (await linked.status(terms)).status == "returned"
 
-        await until(is_returned)
+        await await_until(is_returned, interval_s=0.02)
         with pytest.raises(InvalidInput, match="securities has returned its earmark"):
             await linked.earmark(terms, "cash")
 
@@ -243,8 +237,8 @@ async def test_hostile_terms_a_full_quota_and_retired_records(monkeypatch):
 
         assert not await has_retired()
         async with relaying(linked):
-            await until(is_acknowledged)
-        await until(has_retired)
+            await await_until(is_acknowledged, interval_s=0.02)
+        await await_until(has_retired, interval_s=0.02)
         assert (await linked.status(settled)).status == "retired"
 
 

@@ -30,6 +30,7 @@ from p2pledger.services.iso20022.example import example
 from p2pledger.services.iso20022.inbox import FOLDER
 from p2pledger.services.web.connections import MAX_CONNECTIONS
 from p2pledger.sync import Cluster
+from tests.polling import wait_until
 from tests.services.web.conftest import Web
 
 CLIENTS = 6
@@ -205,20 +206,18 @@ def run(seconds: float, seed: int, memory_mib: int = 1_024) -> Counter[str]:
         job, log = Run(cluster.directory, Path(scratch), seed, memory_mib), Path(scratch, "web.log")
         with log.open("w") as output, subprocess.Popen(job.command("web", "--port", "0"), stderr=output) as web:
             try:
-                until_s = time.monotonic() + PATIENCE_S
-                while not (found := re.search(r"http://127\.0\.0\.1:(\d+)\D", log.read_text())):
+
+                def find_address() -> re.Match[str] | None:
                     assert web.poll() is None, log.read_text()
-                    assert time.monotonic() < until_s, "the server did not start"
-                    time.sleep(0.1)
+                    return re.search(r"http://127\.0\.0\.1:(\d+)\D", log.read_text())
+
+                found = wait_until(find_address)
                 job.port, job.until_s = int(found[1]), time.monotonic() + seconds
                 trio.run(job.load)
                 job.ask_good_requests()
                 [peak_kib] = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{web.pid}/status").read_text())
                 job.counts["peak memory of the server, MiB"] = int(peak_kib) // 1_024
-                until_s = time.monotonic() + PATIENCE_S
-                while (files := len(os.listdir(f"/proc/{web.pid}/fd"))) > 64:
-                    assert time.monotonic() < until_s, f"{files} files are open after the last client left"
-                    time.sleep(0.2)
+                wait_until(lambda: len(os.listdir(f"/proc/{web.pid}/fd")), lambda open_files: open_files <= 64)
                 web.send_signal(signal.SIGTERM)
                 web.wait(PATIENCE_S)
             finally:

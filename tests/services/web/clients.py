@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from p2pledger.sync import Cluster
+from tests.polling import wait_until
 from tests.services.web.conftest import CNY, Web, keypair
 
 
@@ -60,5 +61,4 @@ def closed(cluster: Cluster, web: Web) -> Iterator[None]:
 
 
 def wait_for(web: Web, *, is_closed: bool) -> None:
-    while web.get("status")["is_closed"] is not is_closed:
-        pass
+    wait_until(lambda: web.get("status"), lambda status: status["is_closed"] is is_closed, interval_s=0.01)

@@ -26,6 +26,7 @@ from p2pledger.services.web.launcher import listening_on
 from p2pledger.services.web.serving import serve
 from p2pledger.services.web.tokens import Token
 from p2pledger.sync import Cluster
+from tests.polling import wait_until
 from tests.services.web.market import MEMBERS, play
 
 CND, CNY = "CND100000017@CSDC", "CNY@ICBC"
@@ -66,10 +67,11 @@ class Web:
 
     def reach(self, height: int) -> None:
         """Until the index has this height."""
-        until_s = time.monotonic() + 60
-        while (status := json.loads(self.ask("/api/v1/status")[1])).get("at", {"height": -1})["height"] < height:
-            assert time.monotonic() < until_s, f"the index never came to height {height}: {status}"
-            time.sleep(0.05)
+        wait_until(
+            lambda: json.loads(self.ask("/api/v1/status")[1]),
+            lambda status: status.get("at", {"height": -1})["height"] >= height,
+            interval_s=0.05,
+        )
 
 
 def key_file(cluster: Cluster, name: str) -> Path:

@@ -17,7 +17,7 @@ from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.network.transport import log_limit
 from p2pledger.services.fix.gateway.credentials import self_signed
 from p2pledger.services.web.guard import Reach
-from tests.cluster.institutions.market import eventually
+from tests.polling import wait_until
 from tests.services.certificates import client_tls, issue, trust
 from tests.services.web.clients import signed
 from tests.services.web.conftest import bearer, keypair, served
@@ -61,11 +61,11 @@ def test_certificates_are_reloaded_while_other_clients_stay_connected(cluster, t
 
     def reload(words):
         web.send_signal(signal.SIGHUP)
-        eventually(lambda: words in log.read_text())
+        wait_until(log.read_text, lambda text: words in text)
 
     with log.open("w") as output, subprocess.Popen(command, stderr=output) as web, ExitStack() as stack:
         stack.callback(web.terminate)
-        eventually(lambda: "Ctrl-C" in log.read_text())
+        wait_until(log.read_text, lambda text: "Ctrl-C" in text)
         port = int(re.search(r"https://127.0.0.1:(\d+)", log.read_text())[1])
         socket.create_connection(("127.0.0.1", port)).close()
         one, two = request(client_tls(tmp_path, "one")), request(old := client_tls(tmp_path, "two"))

@@ -32,6 +32,7 @@ from p2pledger.services.web.guard import Reach
 from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.submitting import MAX_TRANSACTIONS
 from p2pledger.sync import Cluster
+from tests.polling import wait_until
 from tests.services.web.conftest import CNY, Web, bearer, keypair, served, served_apart
 
 pytestmark = pytest.mark.slow
@@ -113,8 +114,7 @@ def test_an_outcome_needs_no_index_and_a_read_says_that_it_is_behind(monkeypatch
 
 
 def caught_up(web: Web) -> None:
-    while "stale" in web.get("status"):
-        time.sleep(0.05)
+    wait_until(lambda: web.get("status"), lambda status: "stale" not in status, interval_s=0.05)
 
 
 def test_a_stream_that_is_opened_after_an_outcome_begins_after_it(cluster: Cluster, web: Web) -> None:
@@ -210,8 +210,7 @@ def test_a_busy_node_leaves_some_pending_and_the_excess_is_refused(cluster: Clus
         patch.setattr(Client, "submit", busy_for_one)
         patch.setattr(node_session, "MAX_WAITING", 3)
         waiting = thread.submit(web.post, "submissions?seconds=2", listed([accepted, held]))
-        while held not in offers:
-            time.sleep(0.01)
+        wait_until(lambda: held in offers, interval_s=0.01)
         response, body = web.ask("/api/v1/submissions", "POST", listed([excess, other]))
         assert (response.status, response.getheader("Retry-After"), json.loads(body)["code"]) == (503, "1", "busy")
         assert [line["state"] for line in waiting.result()["lines"]] == ["final", "pending"]

@@ -4,7 +4,6 @@ import csv
 import gzip
 import json
 import socket
-import time
 from collections.abc import Iterator
 from http.client import HTTPResponse
 from urllib.parse import urlsplit
@@ -17,6 +16,7 @@ from p2pledger.services.web.guard import MOST_BODY_BYTES, Guard, Reach
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_session import Desk
 from p2pledger.sync import Cluster
+from tests.polling import wait_until
 from tests.services.web.clients import signed
 from tests.services.web.conftest import CNY, Web, bearer, keypair, served
 from tests.services.web.proxies import NAME, PATIENCE_S, Proxy, documented, proxied
@@ -238,14 +238,12 @@ def test_each_kind_of_health_check_follows_the_node(server: Web, tmp_path, monke
     for number, check in enumerate(CHECKS):
         text += f"backend check{number}\n {check}\n server node 127.0.0.1:8080 check inter 50ms\n"
 
+    def read_checks() -> list[str]:
+        rows = csv.DictReader(proxy.ask("/;csv")[1].decode().splitlines())
+        return [row["check_status"].lstrip("* ") for row in rows if row["svname"] == "node"]
+
     def wait_for(wanted: list[str]) -> None:
-        until_s = time.monotonic() + PATIENCE_S
-        while True:
-            rows = csv.DictReader(proxy.ask("/;csv")[1].decode().splitlines())
-            if (found := [row["check_status"].lstrip("* ") for row in rows if row["svname"] == "node"]) == wanted:
-                return
-            assert time.monotonic() < until_s, found
-            time.sleep(0.02)
+        wait_until(read_checks, lambda found: found == wanted, timeout_s=PATIENCE_S, interval_s=0.02)
 
     async def unhealthy(desk: Desk) -> tuple[bool, str]:
         return False, "behind"

@@ -14,7 +14,8 @@ from p2pledger.services.fix.gateway.mass_cancel import MassCancel
 from p2pledger.services.fix.gateway.rounds import Rounds
 from p2pledger.services.fix.store import Store
 from p2pledger.services.fix.tags import Tag
-from tests.services.fix.gateway.market import BOND, PATIENCE_S, SHARE, VENUE, Site, opening, session
+from tests.polling import await_until
+from tests.services.fix.gateway.market import BOND, SHARE, VENUE, Site, opening, session
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -197,11 +198,10 @@ async def test_no_order_trades_after_its_cancellation_on_disconnect(site, monkey
                     while (await one.next())[Tag.ClOrdID] != "nothing":
                         pass
                     one.client.session.close("the cable is pulled")
-                    while one.client.session.state.name != "DISCONNECTED":  # noqa: ASYNC110
-                        await trio.sleep(0.001)
-                with trio.fail_after(PATIENCE_S):
-                    while "N39" in await site.references():  # noqa: ASYNC110
-                        await trio.sleep(0.01)
+                    await await_until(
+                        lambda: one.client.session.state.name, lambda state: state == "DISCONNECTED", interval_s=0.001
+                    )
+                await await_until(site.references, lambda references: "N39" not in references, interval_s=0.01)
                 nursery.cancel_scope.cancel()
             async with site.trader("ONE", store=store) as again:
                 again.order("NEW", "buy", 1, "9")
@@ -246,9 +246,7 @@ async def test_cancel_on_disconnect_outlasts_a_locked_call(site, caplog):
             one.order("A", "buy", 1, "9")
             await one.report("A", "0", "0", 0, 1)
             (await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="locked_call")).check()
-        with trio.fail_after(PATIENCE_S):
-            while "was not cancelled on disconnect" not in caplog.text:  # noqa: ASYNC110
-                await trio.sleep(0.01)
+        await await_until(lambda: caplog.text, lambda text: "was not cancelled on disconnect" in text)
         (await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="continuous")).check()
         async with site.trader("ONE", reset_on_logon=True) as one:
             await one.report("A", "4", "4", 0, 0, "on disconnect", OrigClOrdID=None)

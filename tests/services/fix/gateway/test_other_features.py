@@ -19,7 +19,8 @@ from p2pledger.services.fix.gateway.rounds import Rounds
 from p2pledger.services.fix.settings import Clock
 from p2pledger.services.fix.store import Store
 from p2pledger.services.fix.tags import Tag
-from tests.services.fix.gateway.market import BOND, PATIENCE_S, VENUE, Site, opening, session
+from tests.polling import await_until
+from tests.services.fix.gateway.market import BOND, VENUE, Site, opening, session
 
 pytestmark = pytest.mark.slow
 BUYER, SELLER = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
@@ -159,9 +160,7 @@ async def test_an_order_without_its_fee_waits_because_anybody_could_submit_it_la
         tenant = site.tenant("broker-1", session("ONE", ["broker-1"]), venue=VENUE)
         async with site.gateway(tenant), site.trader("ONE", "broker-1") as one:
             one.order("A", "buy", 1, "10")
-            with trio.fail_after(PATIENCE_S):
-                while "too little native money for the fee" not in caplog.text:  # noqa: ASYNC110
-                    await trio.sleep(0.01)
+            await await_until(lambda: caplog.text, lambda text: "too little native money for the fee" in text)
             payment = Pay(names.account("broker-1"), names.account("broker-2"), 1)
             signed = (await client.draft([payment], payment.source)).sign([names.keypair("broker-1")])
             [unpaid] = await client.submit_and_wait([signed])

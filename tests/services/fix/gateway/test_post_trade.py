@@ -3,12 +3,12 @@
 from datetime import timedelta
 
 import pytest
-import trio
 
 from p2pledger import Cluster
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.services.fix.tags import Tag
-from tests.services.fix.gateway.market import BOND, CASH, PATIENCE_S, SHARE, VENUE, Site, opening, session
+from tests.polling import await_until
+from tests.services.fix.gateway.market import BOND, CASH, SHARE, VENUE, Site, opening, session
 
 pytestmark = pytest.mark.slow
 versions = pytest.mark.parametrize("version", ["4.4", "5.0SP2"])
@@ -174,9 +174,12 @@ async def test_trades_and_an_allocation_settle_in_a_netting_cycle(tmp_path):
             buyer.allocate("J", block, {"FUND": 100}, Symbol=SHARE, TradeDate=back.today)
             await buyer.expect("P", AllocStatus=0)
         cluster.advance(timedelta(days=2))
-        with trio.fail_after(PATIENCE_S):
-            while (cycle := (await ledger.client.netting("CSDC")).statement.cycles[-1]).phase != "closed":  # noqa: ASYNC110
-                await trio.sleep(0.05)
+        response = await await_until(
+            lambda: ledger.client.netting("CSDC"),
+            lambda response: response.statement.cycles[-1].phase == "closed",
+            interval_s=0.05,
+        )
+        cycle = response.statement.cycles[-1]
         assert (cycle.entered, cycle.settled, cycle.removed) == (3, 3, 0)
         assert {(await instruction(site, bytes.fromhex(each))).line.settlement for each in ring} == {"settled"}
         assert (await ledger.holdings("broker-1"), (await ledger.holdings(fund))[SHARE]) == (before, 100)

@@ -13,8 +13,8 @@ import pytest
 from selenium import webdriver
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
-from selenium.webdriver.support.wait import WebDriverWait
 
+from tests.polling import wait_until
 from tests.services.web.conftest import NAME, Web
 
 PATIENCE_S = 60
@@ -65,8 +65,7 @@ class Page:
 
     def until(self, script: str, *arguments: Any) -> Any:
         """What a script gives as soon as that is true."""
-        waiting = WebDriverWait(self.driver, PATIENCE_S, poll_frequency=0.05)
-        return waiting.until(lambda driver: driver.execute_script(script, *arguments), f"never true: {script}")
+        return wait_until(lambda: self.run(script, *arguments), timeout_s=PATIENCE_S, interval_s=0.05)
 
     def run(self, script: str, *arguments: Any) -> Any:
         return self.driver.execute_script(script, *arguments)

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 from selenium.webdriver.common.keys import Keys
-from selenium.webdriver.support.wait import WebDriverWait
 
 from p2pledger.engine.ledger.finality import FinalityProof, check_finality
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.cluster.restarts import Survivors, rewritten_past, voted_by_one
 from tests.engine.ledger.certified_chain import CHAIN, GENESIS
+from tests.polling import wait_until
 from tests.primitives.samples import mutated_bytes
-from tests.services.web.browser.conftest import PATIENCE_S, Page
+from tests.services.web.browser.conftest import Page
 from tests.services.web.conftest import CND, NAME, Web
 
 VERDICTS = """
@@ -95,7 +95,7 @@ def test_a_holding_is_proved_over_plain_http_and_saved(page: Page, explorer: Web
     assert "Free 1,000,000" in page.text()
     page.picture("proof")
     page.use(page.text("a[download]"))
-    [saved] = WebDriverWait(page.driver, PATIENCE_S, 0.05).until(lambda _: list(tmp_path.glob("*.proof")))
+    [saved] = wait_until(lambda: list(tmp_path.glob("*.proof")), interval_s=0.05)
     data = saved.read_bytes()
     assert check_holding(data, bytes.fromhex(explorer.get("status")["genesis_hash"])).free == 1_000_000
     saved.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
