@@ -198,7 +198,10 @@ class Stage:
 
     @classmethod
     def of(cls, engine: str, retention_days: int = 0) -> Stage:
-        made = genesis(engine, retention_days)
+        return cls.from_genesis(genesis(engine, retention_days))
+
+    @classmethod
+    def from_genesis(cls, made: Genesis) -> Stage:
         version = genesis_state(made)
         return cls(made, version, copy_into(_reference, version), Chainspec.of(made), mirrored=version)
 
