@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
-NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4, "8f7fdf91": 5, "c7905d87": 6}
+NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4, "8f7fdf91": 5, "c7905d87": 6, "ee852d0a": 7}
 """Release -> the rules version with which its networks begin."""
 RELEASED = tuple(NEWEST_RULES_OF)
 """Commits whose users are promised that their programs and their data go on."""

@@ -14,6 +14,7 @@ MARKETS = {
     "e67925b": ("governance", "repo", "contracts", "netting", "credit", "fails"),
     "8f7fdf91": ("repos", "exchange", "corporate-actions", "offerings", "confidential", "your-company"),
     "c7905d87": ("exchange", "corporate-actions", "your-company", "import", "programs", "otc-board"),
+    "ee852d0a": ("settlement-day", "real-time", "prices", "omnibus"),
 }
 """Release -> the pages of its manual whose networks are recorded."""
 

@@ -35,6 +35,7 @@ RELEASED_COUNTS = {
     "e67925b": ((1, 3, 4), 113, 25),
     "8f7fdf91": ((1, 3, 4, 5), 194, 59),
     "c7905d87": ((1, 3, 4, 5, 6), 201, 60),
+    "ee852d0a": ((1, 3, 4, 5, 6, 7), 209, 67),
 }
 """Release -> its rules versions, and the numbers of its operations and of its kinds of scheduled tasks."""
 UNRECORDED_REASONS = {
@@ -53,6 +54,7 @@ UNRECORDED_GATES = {
         "FAULTS_END_NO_CONTRACT": "it takes a bug",
         "POOLS_HAVE_NO_LEGS": "a chain has the refusal, but the recorder cannot switch off a gate of the compiled core",
     },
+    "ee852d0a": {},
 }
 
 

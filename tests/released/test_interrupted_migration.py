@@ -25,6 +25,8 @@ from tests.sizes import sized
 STRIDE = sized(4, full=1)
 STORES = [(release, "clusters", "simplex") for release in RELEASED]
 STORES += [(release, "samples", "pruned") for release in RELEASED[1:]]
+SHORT_CASE = ("c7905d87", "samples", "pruned")
+"""The newest store whose snapshot has to be copied into state pages."""
 
 
 async def open_and_close(directory, kill_at):
@@ -69,7 +71,7 @@ def kill_at_each_step(stored):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("release", "archive", "name"),
-    [*(pytest.param(*each, marks=pytest.mark.full_size) for each in STORES[:-1]), STORES[-1]],
+    [pytest.param(*each, marks=[] if each == SHORT_CASE else [pytest.mark.full_size]) for each in STORES],
 )
 def test_a_kill_between_file_operations_loses_nothing(release, archive, name, tmp_path):
     node = f"{name}/nodes/CCDC"

@@ -11,9 +11,12 @@ from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.outbox import Outbox
+from p2pledger.cluster.key_rotation import rotate_key
 from p2pledger.cluster.proposal import Proposal
+from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.directory.contacts import Contacts
 from p2pledger.engine.network.addressbook import AddressBook
+from p2pledger.engine.signers import session_keys
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.keys import verify
 from p2pledger.services.iso20022.inbox import Inbox
@@ -26,9 +29,14 @@ BOND = "CND100000017@CSDC"
 OPENING_BONDS = 1_000_000
 
 
-@pytest.fixture(params=sorted(RECORDED.glob("*/samples.tar.xz")), ids=lambda path: path.parent.name)
-def facts(request, tmp_path, monkeypatch):
-    return enter_samples(request.param, tmp_path, monkeypatch)
+@pytest.fixture(params=RELEASED[1:])
+def release(request):
+    return request.param
+
+
+@pytest.fixture
+def facts(release, tmp_path, monkeypatch):
+    return enter_samples(RECORDED / release / "samples.tar.xz", tmp_path, monkeypatch)
 
 
 def bonds(run, who, directory="cluster", options=""):
@@ -69,6 +77,27 @@ def test_key_files_sign(facts):
     assert (signer.public_key, signer.command[-1]) == (public_key, "plain.json")
 
 
+@pytest.mark.parametrize("release", RELEASED[4:])
+def test_a_public_key_file_has_the_session_key_of_its_node(facts, monkeypatch):
+    monkeypatch.setattr(session_keys, "_now_ms", lambda: facts["token"]["made_ms"])  # The key lasts a week.
+    node = Path("alpha/nodes/Alpha")
+    node_key = load_keypair(node).public_key
+    (node / "node.public").replace(node / "node.key")
+    signer = load_keypair(node)
+    assert (signer.public_key, signer.is_external) == (node_key, True)
+    _, delegation = session_keys.load(signer.session_key_file, node_key)
+    assert (delegation.network_id, delegation.is_client_only) == (load_genesis(Path("alpha")).network_id, True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASED[4:])
+def test_an_interrupted_key_rotation_is_finished_with_its_keys(facts):
+    with sync.Cluster(directory="rotating", processes=False):
+        rotation = rotate_key(Path("rotating"), "broker-1", overlap_s=0)
+    assert {"old_key": rotation.old_key.hex(), "new_key": rotation.new_key.hex()} == facts["rotation"]
+    assert (len(rotation.accounts), rotation.unchanged) == (1, ())
+
+
 def test_drafts_of_both_formats_keep_their_content_and_bytes(facts):
     trade, agreement = Draft.load("trade.draft"), Draft.load("agree.draft")
     assert [operation.amount for operation in trade.transaction.operations] == [11, 110_000]
@@ -89,13 +118,30 @@ def test_an_outbox_has_its_outcome_and_its_unsent_transaction(facts):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASED[3:])
-def test_a_call_has_the_digest_that_a_stored_outbox_has_for_it(release, tmp_path, monkeypatch):
+def test_a_call_has_the_digest_that_a_stored_outbox_has_for_it(facts):
     """By this digest a repeated call is recognised, even if its names now resolve differently."""
-    enter_samples(RECORDED / release / "samples.tar.xz", tmp_path, monkeypatch)
     with sync.Cluster(directory="pruned", processes=False), sync.connect("pruned", outbox="new.outbox") as ledger:
         ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
     with closing(Outbox(Path("broker.outbox"))) as stored, closing(Outbox(Path("new.outbox"))) as new:
         assert new.find_by_key("T-1").request == stored.find_by_key("T-1").request != b""
+
+
+@pytest.mark.parametrize("release", RELEASED[4:])
+def test_an_outbox_has_the_first_outcome_of_a_repeated_call(facts):
+    with closing(Outbox(Path("repeat.outbox"))) as outbox:
+        outcome = outbox.find_by_key("T-1").outcome
+        assert outcome.is_repeat
+        assert (outcome.id.hex(), outcome.height) == (facts["outbox"]["T-1"], facts["outbox"]["height"])
+        assert not outbox.transactions
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASED[4:])
+def test_a_call_repeats_the_idempotency_key_that_a_release_left_on_the_ledger(facts):
+    """The client must derive the same key and digest, or the call would be refused or paid twice."""
+    with sync.Cluster(directory="pruned", processes=False), sync.connect("pruned") as ledger:
+        outcome = ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
+    assert (outcome.is_repeat, outcome.id.hex()) == (True, facts["outbox"]["T-1"])
 
 
 def test_the_inbox_has_its_messages(facts):

@@ -45,7 +45,7 @@ from tests.released.surface import answer_faults
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 NODE = Path("market/nodes/CSDC")
-FORMATS = {"8f7fdf91": (5, 2, 1), "c7905d87": (6, 3, 2)}
+FORMATS = {"8f7fdf91": (5, 2, 1), "c7905d87": (6, 3, 2), "ee852d0a": (6, 3, 2)}
 """Release -> the formats of its index, its FIX store and its keeper's store."""
 
 
@@ -82,6 +82,11 @@ def test_the_databases_have_the_formats_of_their_release(facts, release):
 # The record log
 
 
+def open_store(node):
+    owner = {"network_id": load_genesis(node.parent.parent).network_id, "node_key": load_keypair(node).public_key}
+    return closing(NodeStore.open(node, **owner, name="a test", fresh=False))
+
+
 def test_a_node_recovers_the_blocks_and_votes_of_its_record_log(facts):
     node = Path("crashed/nodes/CCDC")
 
@@ -93,12 +98,23 @@ def test_a_node_recovers_the_blocks_and_votes_of_its_record_log(facts):
     blocks, votes = stored()
     assert query(node / "votes.db", "PRAGMA user_version") == [(3,)]
     assert blocks == facts["height_before_crash"] < facts["crashed"]["height"]
-    owner = {"network_id": load_genesis(node.parent.parent).network_id, "node_key": load_keypair(node).public_key}
-    with closing(NodeStore.open(node, **owner, name="a test", fresh=False)) as store:
+    with open_store(node) as store:
         assert store.may_vote
     assert query(node / "votes.db", "PRAGMA user_version") == [(1,)]
     assert stored()[0] == facts["crashed"]["height"]
     assert stored()[1] >= votes + facts["crashed"]["height"] - blocks
+
+
+@pytest.mark.parametrize("release", RELEASED[4:])
+@pytest.mark.parametrize("has_list", [True, False])
+def test_the_list_of_newest_votes_reveals_a_lost_vote(facts, has_list):
+    node = Path("crashed/nodes/CCDC")
+    with closing(sqlite3.connect(node / "votes.db")) as votes, votes:
+        votes.execute("DELETE FROM votes WHERE rowid = (SELECT max(rowid) FROM votes)")
+    if not has_list:
+        (node / "votes.db-newest").unlink()
+    with open_store(node) as store:
+        assert store.may_vote == (not has_list)
 
 
 @pytest.mark.slow
@@ -252,15 +268,22 @@ def test_purses_have_their_notes_claims_and_payments(facts):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASED[3:])
-async def test_a_replica_resumes_with_its_state_its_keys_and_its_digests(facts):
-    channel = {"owner": "broker-1", "channel": "notes", "by": "broker-2", "checkpoint_every": 2}
-    saved, exported = [b"first", b"paid"], await trio.Path("replica.export").read_bytes()
+@pytest.mark.parametrize(
+    ("release", "name", "directory", "version"),
+    [
+        *((release, "notes", "replica", 0) for release in RELEASED[3:]),
+        *((release, "notes-v3", "replica-v3", 3) for release in RELEASED[4:]),
+    ],
+)
+async def test_a_replica_resumes_with_its_state_its_keys_and_its_digests(facts, name, directory, version):
+    """A state machine of version 0 has snapshot format 1, and any other has format 2."""
+    channel = {"owner": "broker-1", "channel": name, "by": "broker-2", "checkpoint_every": 2, "version": version}
+    saved, exported = [b"first", b"paid"], await trio.Path(f"{directory}.export").read_bytes()
     async with Cluster(directory="market", processes=False) as cluster:
         ledger = await cluster.ledger("broker-2")
         cash = (await ledger.holdings("broker-2"))[CASH]
         # The last replica computes the digest again, and compares it with the one that the release published.
-        for source, restored in ({"directory": "replica"}, saved), ({"start_from": exported}, saved), ({}, []):
+        for source, restored in ({"directory": directory}, saved), ({"start_from": exported}, saved), ({}, []):
             async with replicate(ledger, EntryLog(), **channel, **source) as replica:
                 assert await replica.submit(b"first", once="R-1") == b"1"
                 assert await replica.submit(b"paid", pay=Payment("broker-1", CASH, "10.00"), once="R-2") == b"2"

@@ -6,7 +6,7 @@ The release is built from the Git history. The results go to ``tests/released/re
 COMMIT to ``RELEASED`` in ``history.py``, and never record it again to make a test pass.
 
 The scripts for ``chains`` and ``samples`` run under the release, not under today's code. So they import the release's
-module paths and test helpers, and must not follow when these move. They are written for release 0.4.0, and are adapted
+module paths and test helpers, and must not follow when these move. They are written for release 0.5.0, and are adapted
 to the next one when that is recorded. The scripts for an earlier release are this folder as of its successor. The other
 parts work with every release.
 """

@@ -58,7 +58,7 @@ genesis_state.genesis_state, transition.execute_block = logged_genesis_state, lo
 def pytest_sessionstart():
     """Adapt three test helpers of the release. They are imported only now, so that they find the logging functions."""
     from tests.market import market_world
-    from tests.market.governance import council
+    from tests.market.features.governance import council
 
     post_init, genesis = market_world.World.__post_init__, market_world.genesis
 

@@ -75,7 +75,7 @@ def with_rows(state: Any, rows: tuple[tuple[int, bytes, bytes | None], ...]) -> 
 def operation_codes(block: Block) -> list[list[int]]:
     """The codes of the operations of each transaction."""
     transactions = (each for batch in block.batches for each in msgpack.unpackb(batch)[0][-1])
-    return [[operation[0] for operation in body[-1]] for body, _ in transactions]
+    return [[operation[0] for operation in body[6]] for body, _ in transactions]
 
 
 def rules_version(block: Block) -> int:

@@ -48,7 +48,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import operation_name
 
 QUICK = re.compile(r"^scenarios: test_quick|^cases: ")
-LONG = re.compile(r"^scenarios: test_long|^cases: ")
+LONG = re.compile(r"^scenarios: test_(quick|long)|^cases: ")
 MAX_QUICK_CHAIN_COST = 700_000
 """A named chain that costs more goes into the long set."""
 QUICK_BUDGET, LONG_BUDGET = 5_000_000, 50_000_000

@@ -21,8 +21,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from tests.documented_commands import commands, run_all
 from tests.released.stored import ENGINES, MARKETS
-from tests.test_documented_commands import commands, run_all
 
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
 FAR = "2099-01-05T00:00:00+00:00"
@@ -73,12 +73,12 @@ def write_cluster(directory: Path, engine: str) -> dict[str, Any]:
 
 def write_market(directory: Path, page: Path) -> dict[str, Any]:
     with tempfile.TemporaryDirectory() as scratch:
-        cluster = Path(scratch, "p2pledger-cluster")
         status, output = run_all(commands(page.read_text(encoding="utf-8")), Path(scratch))
-        if status:
-            run(cluster, "cluster down")
+        [network] = {path.parents[2] for path in Path(scratch).glob("*/nodes/*/chain.db")}
+        if status and (network / "cluster.json").exists():
+            run(network, "cluster down")
         assert status == 0, output
-        cluster.rename(directory)
+        network.rename(directory)
     return {"verified": run(directory, "verify")}
 
 

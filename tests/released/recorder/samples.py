@@ -2,10 +2,11 @@
 
     cluster/      one validator with its index, a named cluster snapshot, the message inbox and the exceptions list
     pruned/       the same network with a pruned store and its anchor snapshot
-    alpha/        an institution that founded a network; with its founding files and its backup
+    alpha/        an institution that founded a network; with its founding files, its backup and its session key
+    rotating/     one validator, and a member whose key rotation was interrupted while both keys are valid
     facts.json    identifiers and roots, as the release reported them
 
-Drafts, an outbox, key files, proofs, exports and a token lie beside them. All keys are for tests only. The samples
+Drafts, outboxes, key files, proofs, exports and a token lie beside them. All keys are for tests only. The samples
 hold real times and fresh keys, so no two runs give the same bytes. ``service_samples.py`` writes the other formats.
 """
 
@@ -22,7 +23,7 @@ import sys
 import tarfile
 import tempfile
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -31,9 +32,10 @@ from typer.testing import CliRunner
 
 from p2pledger import sync
 from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.outbox import Kept, Outbox, digest_of
+from p2pledger.client.api.outbox import Outbox, OutboxEntry
 from p2pledger.cli.app import app
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
+from p2pledger.cluster.key_rotation import rotate_key
 from p2pledger.engine.network.addressbook import AddressBook, Endpoint
 from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.engine.signers.external import ExternalSigner
@@ -83,13 +85,15 @@ def write_drafts(facts):
 
 
 def write_outbox(facts):
-    """``T-1`` is final. ``T-2`` was signed and kept, but never sent."""
+    """``T-1`` is final. ``T-2`` was signed and kept, but never sent. A second outbox has a repeat of ``T-1``."""
     with sync.connect("cluster", outbox="broker.outbox") as ledger:
         settled = ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
+    with sync.connect("cluster", outbox="repeat.outbox") as ledger:
+        assert ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").is_repeat
     run(f"tx transfer broker-7 broker-8 {BOND} 19 --draft unsent.draft")
     run("draft sign unsent.draft broker-7")
     draft, outbox = Draft.load("unsent.draft"), Outbox(Path("broker.outbox"))
-    trio.run(outbox.keep, [Kept(draft.id, draft.signed, "T-2", digest_of(draft.transaction.operations))])
+    trio.run(outbox.store, [OutboxEntry.from_signed(draft.signed, "T-2")])
     outbox.close()
     Path("unsent.draft").unlink()
     facts["outbox"] = {"T-1": settled.id.hex(), "T-2": draft.id.hex(), "height": settled.height}
@@ -139,7 +143,8 @@ def free_address():
 
 @contextmanager
 def running_node(directory):
-    with subprocess.Popen([sys.executable, "-m", "p2pledger", "node", "run", "-d", directory]) as node:
+    command = [sys.executable, "-m", "p2pledger", "node", "run", "--session-key", "-d", directory]
+    with subprocess.Popen(command) as node:
         try:
             run("node status --wait 120", directory)
             yield
@@ -161,6 +166,22 @@ def write_institution(facts):
             run(f"market issue {asset} --target Alpha --amount 100", "alpha")
     run("node backup alpha.backup", "alpha")
     [facts["alpha"]] = run("verify", "alpha")["nodes"]
+
+
+def write_rotation(facts):
+    def interrupt(step):
+        if "has the new key" in step:
+            raise KeyboardInterrupt
+
+    def public_key():
+        return KeyFile.load("rotating/keys/broker-1.json").keypair.public_key.hex()
+
+    with sync.Cluster(1, seed=7, brokers=2, directory="rotating", processes=False):
+        old_key = public_key()
+        with suppress(KeyboardInterrupt):
+            rotate_key(Path("rotating"), "broker-1", report=interrupt)
+    assert Path("rotating/keys/broker-1.json.next").exists()
+    facts["rotation"] = {"old_key": old_key, "new_key": public_key()}
 
 
 def anonymous(entry):
@@ -187,4 +208,5 @@ def write_archive(target, *writers):
 
 
 if __name__ == "__main__":
-    write_archive(Path(sys.argv[1]).resolve(), write_keys, write_address_book, write_cluster, write_institution)
+    writers = write_keys, write_address_book, write_rotation, write_cluster, write_institution
+    write_archive(Path(sys.argv[1]).resolve(), *writers)

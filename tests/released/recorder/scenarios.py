@@ -21,6 +21,7 @@ from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market import agenda
 from p2pledger.market.features.obligations.rows import Obligation, obligation_id
 from p2pledger.market.features.orders.sums import ENCUMBRANCE_PAGE
+from p2pledger.market.features.settlement.unmatched import PAGE_TASKS
 from p2pledger.market.features.validators.elastic import PERIOD_MS, period_of
 from p2pledger.market.holdings.due import DueKind, next_due_ms
 from p2pledger.engine.ledger.queries import rows
@@ -36,6 +37,7 @@ from p2pledger.primitives.chain.work import COSTS, LEAST_BLOCK_WORK
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.calendars import CloseDay
+from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
 from p2pledger.primitives.market.confidential import pool_account
 from p2pledger.primitives.market.contracts import ExerciseContract, PublishValue, SecureContract
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
@@ -65,15 +67,17 @@ from p2pledger.primitives.market.parties import (
     SetPermission,
     Tier,
 )
+from p2pledger.primitives.market.rscoin import EndRscoin, IssueRscoin
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id, asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import operation_name
 from tests.core import form_values
-from tests.engine.ledger.elections import test_stake_total as staking
+from tests.engine.ledger.elections import staking
 from tests.market.authority import by_authority, release
-from tests.market.confidential.test_legs import pooled
-from tests.market.governance.council import accept, enact, propose
+from tests.market.features.confidential.notes import pooled
+from tests.market.features.governance.council import accept, enact, propose
 from tests.market.market_world import (
+    BASE_CASH,
     BOND,
     CASH,
     DAY_MS,
@@ -85,15 +89,16 @@ from tests.market.market_world import (
     genesis,
     with_money,
 )
-from tests.market.netting import house
-from tests.market.test_bounded import with_pool
-from tests.market.test_contracts import agreed, forward, loan, option
-from tests.market.test_drafts import TRADE, posted
-from tests.market.test_match_index import side, upload
-from tests.market.test_parked_tasks import escrow, parked
-from tests.market.test_redemption import called
-from tests.market.test_servicing import announced, fund, market
-from tests.market.trading import TODAY, at, calendar, dvp, instruct, matched
+from tests.market.features.netting import house
+from tests.market.execution.metering import with_pool
+from tests.market.features.contracts.contracts import agreed, forward, loan, option
+from tests.market.features.drafts.drafts import posting
+from tests.market.features.faults.test_parked_tasks import parked
+from tests.market.features.rscoin.periods import issued
+from tests.market.features.settlement.test_match_index import side, upload
+from tests.market.features.faults.broken_tasks import escrow
+from tests.market.features.corporate_actions.servicing import announced, called, fund, market
+from tests.market.trading import TODAY, at, calendar, dvp, instruct, matched, settle
 from tests.market.walk import stage
 from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
@@ -309,12 +314,13 @@ def titles(world, *transactions):
     return [receipt.reason.title for receipt in world.block(*transactions)]
 
 
+def work(world, transactions):
+    return sum(core.scan_transactions(transactions, world.spec.network_id, LIMITS)[0].work(COSTS))
+
+
 def test_quick_the_work_of_each_operation():
     """A batch runs when ``block_work`` equals its work, and not with one unit less. So no charge can change."""
     world, draw, batch = governed(), random.Random(1), []
-
-    def work(transactions):
-        return sum(core.scan_transactions(transactions, world.spec.network_id, LIMITS)[0].work(COSTS))
 
     def small(kind):
         samples = (world.signed(form_values.operation(kind, draw), "alice") for _ in range(30))
@@ -323,11 +329,11 @@ def test_quick_the_work_of_each_operation():
     kinds = sorted(OPERATIONS.values(), key=lambda kind: operation_name(kind) == "order")
     for kind in kinds:
         batch.append(small(kind))
-        if work(batch) >= LEAST_BLOCK_WORK or kind is kinds[-1]:
+        if work(world, batch) >= LEAST_BLOCK_WORK or kind is kinds[-1]:
             batch += [world.signed([PAYMENT] * 16, "alice")]
-            vote(world, block_work=work(batch) - 1)
+            vote(world, block_work=work(world, batch) - 1)
             assert set(titles(world, *batch)) == {"block_full"}
-            vote(world, block_work=work(batch))
+            vote(world, block_work=work(world, batch))
             assert "block_full" not in titles(world, *batch)
             batch = []
 
@@ -401,12 +407,10 @@ def test_quick_trades_stay_open_across_all_activations():
     trade_until(lambda: next_rules() == 4)
     world.rules_version = 4
     world.do(agreed(**loan(maturityDate="2026-09-03")), "alice", "bob")
-    enact(world, changes.ActivateRules(5))
-    trade_until(lambda: next_rules() == 5)
-    world.rules_version = 5
-    enact(world, changes.ActivateRules(6))
-    trade_until(lambda: next_rules() == 6)
-    world.rules_version = 6
+    for version in range(5, NEWEST_RULES + 1):
+        enact(world, changes.ActivateRules(version))
+        trade_until(lambda: next_rules() > world.rules_version)
+        world.rules_version = version
     run(world, TODAY + 3, 0)
     run(world, TODAY + 200, 30)
 
@@ -565,7 +569,9 @@ def test_quick_mutual_debts_are_set_off():
 
 def test_quick_the_last_signature_of_a_draft_executes_it():
     world = founded()
-    world.refuse("last_signature", SignDraft(posted(world, *TRADE), BOB), "bob")
+    post = posting(world, PAYMENT, Transfer(BOB, ALICE, CASH, 500))
+    world.do([post, SignDraft(post.id, ALICE)], "alice")
+    world.refuse("last_signature", SignDraft(post.id, BOB), "bob")
 
 
 # Work of several pages. The release's tests shorten the pages instead.
@@ -654,7 +660,7 @@ def test_long_the_number_of_markets_is_limited():
     world.refuse("bad_netting", markets[0], "sse")
 
 
-# Rules that the release tests only under version 5, or on rows written by hand
+# Rules for which the release's quick tests give no chain
 
 
 def test_quick_waiting_instructions_are_reindexed_after_the_upgrade():
@@ -684,6 +690,48 @@ def test_quick_an_instruction_has_no_leg_of_a_pool():
     pooled().refuse("pool_account", instruct("issuer", [Leg(ISSUER, pool_account(BOND), BOND, 1)], "bob"), "issuer")
 
 
+@pytest.mark.parametrize("rules_version", [6, 7])
+def test_quick_a_late_trade_is_settled_twice_before_the_cut_off(rules_version):
+    world = founded(rules_version=rules_version)
+    world.do(calendar(), "operator", at_ms=at(TODAY, 15, 50))
+    for by, other in (("alice", "bob"), ("bob", "alice")):
+        world.do(entered := instruct(by, dvp(), other, calendar="TARGET"), by)
+    for _ in range(2):
+        world.block(world.signed(settle(entered.id, "bob"), "bob"))
+
+
+def test_quick_older_unmatched_instructions_time_out_after_the_upgrade():
+    world = founded(rules_version=6)
+    distant = [replace(side("alice", 900 + number), settle_day=TODAY + 200) for number in range(PAGE_TASKS + 1)]
+    upload(world, "alice", distant)
+    world.rules_version = NEWEST_RULES
+    world.block()
+    assert DueKind.REVIEW_UNMATCHED in {key[8] for key, _ in rows(world.version, Table.DUE)}
+    run(world, TODAY + 95, 0)
+
+
+def test_quick_an_ending_scheme_issues_no_notes():
+    world, end = issued(), EndRscoin(account("pboc"), BASE_CASH)
+    world.do(end, "pboc")
+    world.refuse("rscoin_ending", IssueRscoin(account("icbc"), BASE_CASH, 1, key("alice").public_key), "icbc")
+    for days in (364, 2):
+        world.block(world.signed(end, "pboc"), at_ms=world.now_ms + days * DAY_MS)
+
+
+def test_quick_the_work_and_the_surcharge_of_channel_entries():
+    world, entry = governed(), AppendEntry(ALICE, ALICE, "notes", b"text", b"")
+    world.do(OpenChannel(ALICE, "notes", (), ()), "alice")
+    batch = [world.signed(entry, "alice"), world.signed([entry, PAYMENT], "alice")]
+    while work(world, batch) <= LEAST_BLOCK_WORK:
+        batch.append(world.signed([entry, *[PAYMENT] * 64], "alice"))
+    vote(world, block_work=work(world, batch) - 1)
+    assert set(titles(world, *batch)) == {"block_full"}
+    vote(world, block_work=work(world, batch))
+    assert set(titles(world, *batch)) == {"ok"}
+    refused = [world.signed([replace(entry, channel="other"), *[PAYMENT] * 40], "alice") for _ in range(40)]
+    assert set(titles(world, *refused)) == {"unknown_channel", "block_full"}
+
+
 # Seeded walks
 
 
@@ -710,6 +758,6 @@ def test_a_walk(monkeypatch, seed):
     walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400)
 
 
-@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis"), (102, 5, "")])
+@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis"), (102, 6, "")])
 def test_long_walk(monkeypatch, seed, earlier_rules, retains):
     walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400, earlier_rules, retains)

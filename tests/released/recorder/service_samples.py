@@ -1,12 +1,14 @@
 """Write samples of the formats that came after 0.2.0: ``python service_samples.py FILE.tar.xz``, under a release.
 
     crashed/      one validator after SIGKILL, whose newest blocks and votes are only in its record log
+    paged/        one validator whose state pages fill several segments, the first of which compaction has deleted
     market/       one validator with its index, on which all the following services ran; it holds their keys
       keepers/    a keeper's register, with notes and lodged tickets
     gateway/      a FIX gateway with a resting order, and a fill that its client has not received
     fix-client/   that client's store
     rscoin/       a bank, four mintettes and two wallets in the middle of a period, with a receipt
     replica/      a replica that lacks its channel's last entry; replica.export is its export
+    replica-v3/   the same for version 3 of the state machine, on a channel of its own
     lake/         a followed export, whose hold is in the node's directory
     linked/       two linked networks with a half-earmarked trade
     survivor/     an institution that has signed a restart, but not accepted it; the restart's files lie beside it
@@ -37,6 +39,8 @@ from p2pledger import sync
 from p2pledger.cli.app import app
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.names import asset_id
 from p2pledger.replication import Payment, replicate
 from p2pledger.services.fix.gateway.config import load_config
 from p2pledger.services.fix.gateway.server import serve
@@ -50,7 +54,7 @@ from p2pledger.services.rscoin.party import Party
 from p2pledger.services.rscoin.protocol import RscoinFailed
 from p2pledger.services.rscoin.wallet import Wallet
 from p2pledger.engine.server.safety_stop import record_stop
-from p2pledger.engine.server.scrubbing import FIRST_PASS_S
+from p2pledger.engine.server.scrubbing import FIRST_PASS_DELAY_S
 
 SHARE, BASE_MONEY, COMPANY_SHARE = "CNE100000007@CSDC", "CNY@PBOC", "US0378331005@CSDC"
 CRASH = f"""
@@ -58,7 +62,7 @@ import os, signal
 from p2pledger import sync
 from p2pledger.engine.storage.writer import Writer
 
-Writer.transfer = lambda writer: None
+Writer.transfer_log = lambda writer: None
 with sync.Cluster(directory="crashed", processes=False) as cluster:
     for amount in (1, 20, 300):
         outcome = cluster.ledger().transfer("broker-1", "broker-2", "{BOND}", amount).check()
@@ -87,6 +91,23 @@ def write_crashed_node(facts):
     [facts["crashed"]] = run("verify", "crashed")["nodes"]
     facts["height_before_crash"] = before["height"]
     assert facts["crashed"]["height"] >= int(done.stdout) > before["height"]
+
+
+async def pay_all_brokers():
+    cluster = p2pledger.Cluster(1, seed=7, brokers=16, directory="paged", processes=False)
+    async with cluster, cluster.connect("broker-1") as client:
+        payer, *payees = (cluster.consortium.account(f"broker-{number}") for number in range(1, 17))
+        transfers = [Transfer(payer, payee, asset_id(asset), 1) for payee in payees for asset in (BOND, SHARE, CASH)]
+        (await client.transact(transfers, payer, [cluster.consortium.keypair("broker-1")])).check()
+
+
+def write_paged_node(facts):
+    """Each stop appends the changed pages."""
+    segments = []
+    while len(segments) < 2 or 0 in segments:
+        trio.run(pay_all_brokers)
+        segments = [int(path.stem) for path in Path("paged/nodes/CCDC/state").glob("*.pages")]
+    [facts["paged"]] = run("verify", "paged")["nodes"]
 
 
 async def trade_by_fix(facts):
@@ -178,20 +199,21 @@ def write_cap_table(facts):
     market("captable export broker-3 cap-table.zip")
 
 
-async def append_entries():
+async def append_entries(name, directory, version):
     async with p2pledger.connect("market", member="broker-2") as ledger:
-        channel = {"owner": "broker-1", "channel": "notes", "by": "broker-2", "checkpoint_every": 2}
-        async with replicate(ledger, EntryLog(), **channel, directory="replica") as replica:
+        channel = {"owner": "broker-1", "channel": name, "by": "broker-2", "checkpoint_every": 2}
+        async with replicate(ledger, EntryLog(), **channel, directory=directory, version=version) as replica:
             await replica.submit(b"first", once="R-1")
             await replica.submit(b"paid", pay=Payment("broker-1", CASH, "10.00"), once="R-2")
             await replica.wait_for(3)  # The digest of its checkpoint.
-            await trio.Path("replica.export").write_bytes(replica.export())
+            await trio.Path(f"{directory}.export").write_bytes(replica.export())
 
 
-def write_replica(facts):
-    market("party channel open --owner broker-1 --channel notes --writers broker-2")
-    trio.run(append_entries)
-    market("party channel append --by broker-2 --owner broker-1 --channel notes --text last")
+def write_replicas(facts):
+    for name, directory, version in ("notes", "replica", 0), ("notes-v3", "replica-v3", 3):
+        market(f"party channel open --owner broker-1 --channel {name} --writers broker-2")
+        trio.run(append_entries, name, directory, version)
+        market(f"party channel append --by broker-2 --owner broker-1 --channel {name} --text last")
 
 
 def write_market(facts):
@@ -205,14 +227,18 @@ def write_market(facts):
     market("cluster up --detach --no-explorer")
     began_s = time.monotonic()
     try:
-        for write in (write_gateway, write_keeper, write_rscoin, write_cap_table, write_replica):
+        for write in (write_gateway, write_keeper, write_rscoin, write_cap_table):
             write(facts)
+        market("cluster down")
+        market("cluster up --detach --no-explorer")  # The index writes a checkpoint when it starts again.
+        write_replicas(facts)
         plainly("report export all --follow --once --out lake")
         while not list(Path("market/nodes").glob("*/scrub.json")):
-            assert time.monotonic() < began_s + 10 * FIRST_PASS_S
+            assert time.monotonic() < began_s + 10 * FIRST_PASS_DELAY_S
             time.sleep(1)
     finally:
         market("cluster down")
+    assert Path("market/nodes/CSDC/index/state/checkpoint").exists()
     [facts["market"]] = market("verify")["nodes"]
 
 
@@ -257,5 +283,12 @@ def write_safety_stop(facts):
 
 
 if __name__ == "__main__":
-    writers = write_crashed_node, write_market, write_linked_networks, write_restart, write_safety_stop
+    writers = (
+        write_crashed_node,
+        write_paged_node,
+        write_market,
+        write_linked_networks,
+        write_restart,
+        write_safety_stop,
+    )
     write_archive(Path(sys.argv[1]).resolve(), *writers)
