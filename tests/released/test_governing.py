@@ -8,6 +8,7 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.engine.server.rules_file import RulesProposal
 from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
+from tests.polling import await_until
 from tests.released.history import NEWEST_RULES_OF, RELEASED
 from tests.released.stored import unpacked
 from tests.sizes import sized
@@ -42,10 +43,8 @@ async def test_a_stored_cluster_is_governed(commit, tmp_path, p2pledger):
             for validator in QUORUM:
                 await run("rules", "approve", rules, validator)
             height = (await run("rules", "submit", rules))["from_height"]
-            with trio.fail_after(600):
-                async with cluster.connect() as client:  # `wait_agreement` opens a session for each question.
-                    while await client.final_height() < height:  # noqa: ASYNC110
-                        await trio.sleep(0.2)
+            async with cluster.connect() as client:  # `wait_agreement` opens a session for each question.
+                await await_until(client.final_height, lambda final: final >= height, timeout_s=600, interval_s=0.2)
             await wait_agreement(cluster, 60, height)
 
         await run("proposal", "make", proposal, "--by", "CCDC")

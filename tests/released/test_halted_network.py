@@ -22,6 +22,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.cli.commands import Command
+from tests.polling import await_until
 from tests.released.history import REPOSITORY, environment_of, program_of
 
 RELEASE = "e67925b"
@@ -74,13 +75,16 @@ async def wait_for_halt(cluster: Cluster) -> set[str]:
 
     A released node notices that its clock has jumped only at its next message, so keep connecting.
     """
-    with trio.fail_after(PATIENCE_S):
-        while len(running := [name for name in cluster.nodes if cluster.node(name).is_running]) >= QUORUM:
-            for name in running:
-                with trio.move_on_after(1), suppress(P2PLedgerError):
-                    async with cluster.connect(node=name):
-                        pass
-            await trio.sleep(0.2)
+
+    async def wake_running_nodes() -> list[str]:
+        running = [name for name in cluster.nodes if cluster.node(name).is_running]
+        for name in running:
+            with trio.move_on_after(1), suppress(P2PLedgerError):
+                async with cluster.connect(node=name):
+                    pass
+        return running
+
+    running = await await_until(wake_running_nodes, lambda up: len(up) < QUORUM, timeout_s=PATIENCE_S, interval_s=0.2)
     return set(cluster.nodes) - set(running)
 
 

@@ -3,12 +3,14 @@
 ``recorder/networks.py`` describes the recordings.
 """
 
+from functools import partial
 from itertools import product
 from pathlib import Path
 
 import pytest
 
 from tests.cli.commands import Command
+from tests.polling import wait_until
 from tests.released.history import RELEASED
 from tests.released.stored import ENGINES, MARKETS, facts_in, unpacked
 from tests.released.surface import answer_faults
@@ -16,9 +18,7 @@ from tests.released.surface import answer_faults
 SHARE = "CNE100000007@CSDC"
 GROWING = frozenset({"height", "state_root"})
 """What differs where a chain goes on without trades."""
-PATIENCE = 500
-"""How often a node is asked for a trade that another one has told to be final."""
-ONLY_AT_FULL_SIZE = {("8b1b3a8", "dpos"), ("e67925b", "pow"), ("8f7fdf91", "pow"), ("c7905d87", "pow")}
+ONLY_AT_FULL_SIZE = {("8b1b3a8", "dpos"), *((release, "pow") for release in RELEASED[1:])}
 """The other cases run each engine, and for each release one that can fork. All chains are always replayed."""
 
 
@@ -53,9 +53,7 @@ def test_a_stored_cluster_opens_and_settles_on(engine: str, release: str, tmp_pa
         assert sent.values["reason"] == "ok", sent.talk
         look = ("tx", "show", sent.values["id"], "--valid-until", sent.values["valid_until"], *place)
         for node in nodes:
-            seen = (p2pledger(*look, "--node", node).values for _ in range(PATIENCE))
-            found = next((values for values in seen if values["found"]), None)
-            assert found is not None, f"{node} does not know the trade"
+            found = wait_until(partial(p2pledger, *look, "--node", node), lambda done: done.values["found"]).values
             assert (found["height"], found["reason"]) == (sent.values["height"], "ok")
             held = p2pledger("holdings", "broker-1", "--node", node, *place).values["holdings"]
             assert {line["asset"]: line["free"] for line in held}[SHARE] == 1_000_000 - 100 + 30

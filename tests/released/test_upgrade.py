@@ -29,6 +29,7 @@ from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.lab.load.cluster_queries import open_world
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.blocks import Block
+from tests.polling import await_until
 from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, environment_of, program_of
 from tests.released.mixed_network import (
     BROKERS,
@@ -133,9 +134,7 @@ async def wait_for_snapshots(market: Market) -> None:
         while (await client.status()).final_height < SNAPSHOT_EVERY:
             await market.settle(1)
     folders = [node_directory(cluster.directory, name) / SNAPSHOTS_FOLDER for name in cluster.nodes]
-    with trio.fail_after(PATIENCE_S):
-        while not all(list(folder.glob("*")) for folder in folders):  # noqa: ASYNC110 (other processes)
-            await trio.sleep(0.05)
+    await await_until(lambda: [[*each.glob("*")] for each in folders], all, timeout_s=PATIENCE_S, interval_s=0.05)
 
 
 async def activate_rules(market: Market, present: int) -> None:
