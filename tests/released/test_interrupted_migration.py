@@ -80,7 +80,8 @@ def test_a_kill_between_file_operations_loses_nothing(release, archive, name, tm
     )
     command = [sys.executable, "-m", "tests.released.test_interrupted_migration", tmp_path / node]
     found = subprocess.check_output(command, cwd=REPOSITORY, text=True).splitlines()
-    assert STRIDE * len(found) > 10
+    min_steps = 5 if (tmp_path / node / "state").exists() else 10  # Writing the first pages takes more.
+    assert STRIDE * len(found) > min_steps
     assert set(found) == {found[-1]}
     assert found[-1].startswith("True ")
     if name == "simplex":
