@@ -12,6 +12,16 @@
 
 #include <string.h>
 
+/* Checks an invariant in a debug build, which setup.py makes for the sanitizers. Other builds only check its syntax and
+ * types. Never assert on bytes from a peer or a disk. */
+#ifdef P2L_DEBUG
+#undef NDEBUG
+#include <assert.h>
+#define P2L_ASSERT(condition) assert(condition)
+#else
+#define P2L_ASSERT(condition) ((void)sizeof(!(condition)))
+#endif
+
 /* One CPU level; what runs at it is looked up by its index, which on x86-64 is P2L_PORTABLE .. P2L_AVX512. */
 struct p2l_level {
     const char *name;

@@ -8,8 +8,6 @@
 
 /* A debug build checks the bounds that are written beside the arithmetic; setup.py asks for it with the sanitizers. */
 #ifdef P2L_DEBUG
-#undef NDEBUG
-#include <assert.h>
 /* Sanitizers multiply the code of what is inlined; the compiler would take minutes. */
 #define P2L_INLINE static
 #elif defined(__GNUC__)

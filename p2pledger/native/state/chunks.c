@@ -1,5 +1,6 @@
 /* The chunks of a snapshot (ledger/snapshot.py): [table, [[key, row], ...]] in canonical MessagePack. */
 
+#include "internal.h"
 #include "messagepack.h"
 
 /* The head of an array or of a byte string whose length has `width` bytes. */
@@ -54,6 +55,7 @@ struct p2l_span p2l_chunk_write(const struct p2l_state *state, unsigned table, c
             break;
         *end++ = 0x92;
         end = binary_write(binary_write(end, key), value);
+        P2L_ASSERT((size_t)(end - out) <= counted);
         *last = key;
         count++;
     }

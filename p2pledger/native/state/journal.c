@@ -94,7 +94,9 @@ void p2l_journal_take_back(struct p2l_journal *journal)
     while (journal->size > 0 && journal->status == P2L_OK) {
         struct note note;
         int found;
+        P2L_ASSERT(journal->size >= sizeof note);
         memcpy(&note, journal->notes + journal->size - sizeof note, sizeof note);
+        P2L_ASSERT(journal->size - sizeof note >= note.size);
         journal->size -= sizeof note + note.size;
         journal->status = note.was_there ? p2l_state_put(journal->state, note.table, note.key,
                                                          journal->notes + journal->size, note.size)

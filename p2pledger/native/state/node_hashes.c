@@ -43,6 +43,8 @@ void p2l_forks_hash(struct p2l_node *const *forks, size_t count, unsigned table)
                 continue;
             for (int side = 0; side < 2; side++) {
                 const struct p2l_node *child = fork->child[side];
+                P2L_ASSERT(child->hashed);
+                P2L_ASSERT(is_leaf(child) || child->mark > fork->node.mark);
                 if (is_small_leaf(child)) {
                     size_t size = leaf_row_size(child);
                     for (size_t at = 0; at < size; at += P2L_LINE)
@@ -100,6 +102,7 @@ int p2l_gaps_fill(struct p2l_node *const *tops, size_t count, unsigned table)
                     enough = gaps_add(&gaps, as_fork(node)->child[side]);
         }
         depth++;
+        P2L_ASSERT(depth <= P2L_DEPTH_MAX + 1);
         levels[depth + 1] = gaps.count;
     }
     p2l_sha256_messages(tag, 2, messages, leaves);

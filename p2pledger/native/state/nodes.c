@@ -12,6 +12,7 @@ void p2l_store_settle(struct p2l_store *store, struct p2l_cache *cache)
 
 void p2l_page_enqueue(struct p2l_page *page)
 {
+    P2L_ASSERT(page->next == NULL);
     page->next = &page->cache->queue;
     page->previous = page->next->previous;
     page->previous->next = page->next->previous = page;
@@ -20,6 +21,8 @@ void p2l_page_enqueue(struct p2l_page *page)
 
 void p2l_page_dequeue(struct p2l_page *page)
 {
+    P2L_ASSERT(page->next != NULL && page->next->previous == page && page->previous->next == page);
+    P2L_ASSERT(page->cache->queued_bytes >= (int64_t)page->memory_bytes);
     page->previous->next = page->next;
     page->next->previous = page->previous;
     page->next = NULL;
@@ -31,6 +34,8 @@ int p2l_page_attach(struct p2l_store *store, struct fork *top, struct p2l_page f
     struct p2l_page *page = p2l_store_take(store, sizeof *page);
     if (page == NULL)
         return 0;
+    P2L_ASSERT(top->node.hashed && page_of(&top->node) == NULL);
+    P2L_ASSERT(fields.location.oldest <= fields.location.segment);
     *page = fields;
     page->below = top->below;
     page->top = &top->node;
@@ -57,6 +62,7 @@ static void page_free(struct p2l_store *store, struct p2l_page *page)
 
 static inline void reference_drop(struct p2l_store *store, struct p2l_node *node, struct p2l_node **waiting)
 {
+    P2L_ASSERT(node->references > 0);
     /* Nobody can add to the only reference, so it needs no locked instruction. */
     if (atomic_load_explicit(&node->references, memory_order_acquire) != 1 &&
         atomic_fetch_sub_explicit(&node->references, 1, memory_order_acq_rel) != 1)

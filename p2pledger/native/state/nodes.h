@@ -78,6 +78,7 @@ static inline uint8_t *leaf_key(const struct p2l_node *leaf)
 
 static inline size_t leaf_width(const struct p2l_node *leaf)
 {
+    P2L_ASSERT(is_leaf(leaf));
     return leaf->mark & ~(unsigned)LEAF;
 }
 
@@ -96,6 +97,7 @@ static inline size_t leaf_row_size(const struct p2l_node *leaf)
 /* Of a fork or a large leaf. */
 static inline uint8_t *kept_hash(const struct p2l_node *node)
 {
+    P2L_ASSERT(!is_small_leaf(node));
     return is_leaf(node) ? ((struct large_leaf *)node)->hash : as_fork(node)->hash;
 }
 
@@ -109,6 +111,7 @@ static inline struct p2l_page *page_of(const struct p2l_node *node)
 /* A load sets child[1] last. */
 static inline int fork_is_cold(const struct p2l_node *fork)
 {
+    P2L_ASSERT(!is_leaf(fork));
     return __builtin_expect(__atomic_load_n(&as_fork(fork)->child[1], __ATOMIC_ACQUIRE) == NULL, 0);
 }
 
@@ -170,6 +173,8 @@ static inline struct p2l_node *leaf_make(struct p2l_store *store, const uint8_t 
     struct p2l_node *leaf = p2l_store_take(store, leaf_head_size(is_large) + width + size);
     if (leaf == NULL)
         return NULL;
+    P2L_ASSERT(width > 0 && width <= P2L_KEY_WIDTH_MAX);
+    P2L_ASSERT(is_large || size < LARGE);
     atomic_init(&leaf->references, 1);
     leaf->mark = (uint16_t)(LEAF | width);
     leaf->hashed = !is_large;

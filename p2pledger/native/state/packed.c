@@ -15,6 +15,7 @@ struct position {
 
 static void page_key(const struct p2l_packed *set, const uint8_t *bound, uint8_t end, uint8_t key[P2L_PACKED_KEY])
 {
+    P2L_ASSERT(set->prefix.size + set->key_width < P2L_PACKED_KEY);
     memset(key, 0, P2L_PACKED_KEY);
     memcpy(key, set->prefix.data, set->prefix.size);
     memcpy(key + set->prefix.size, bound, set->key_width);
@@ -66,6 +67,7 @@ int p2l_packed_write(struct p2l_state *state, const uint8_t page[P2L_PACKED_KEY]
 {
     uint8_t row[5 + PAGE_MAX], *out = row;
     int found;
+    P2L_ASSERT(size <= PAGE_MAX);
     if (size == 0)
         return p2l_state_delete(state, SHARED, page, &found);
     *out++ = 0x92;

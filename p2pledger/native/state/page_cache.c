@@ -44,6 +44,7 @@ static int page_read(const struct p2l_page *page, struct p2l_store *store, struc
 static int page_install(struct p2l_page *page, struct fork *copy, int64_t memory_bytes)
 {
     struct fork *top = as_fork(page->top);
+    P2L_ASSERT(copy->node.hashed && top->node.hashed);
     if (memcmp(copy->hash, top->hash, 32) != 0 || copy->below != page->below || copy->node.extra != top->node.extra)
         return EBADMSG;
     pthread_mutex_lock(&page->cache->queue_lock);
@@ -67,12 +68,14 @@ int p2l_pages_load(const struct p2l_node *const *tops, size_t count)
     struct p2l_store store = {.net_bytes = 0};
     int error = cache->failure;
 
+    P2L_ASSERT(count > 0 && count <= P2L_MAX_LOADS);
     for (size_t i = 0; i < count; i++)
         __builtin_prefetch(page_of(tops[i]));
     /* The first pass only requests the pages that are not in the file cache, so that the disk reads them in parallel. */
     for (int may_wait = count == 1; may_wait < 2; may_wait++)
         for (size_t i = 0; i < count && error == 0; i++) {
             const int64_t before = store.net_bytes;
+            P2L_ASSERT(page_of(tops[i])->cache == cache && page_of(tops[i])->table == page_of(tops[0])->table);
             if (copies[i] != NULL)
                 continue;
             error = page_read(page_of(tops[i]), &store, &buffer, may_wait, &copies[i]);
@@ -120,6 +123,7 @@ void p2l_cache_evict(struct p2l_cache *cache, struct p2l_page_buffer *evicted)
         uint8_t *room = p2l_page_buffer_reserve(evicted, sizeof top->child);
         if (room == NULL)
             break;
+        P2L_ASSERT(page != &cache->queue && !fork_is_cold(page->top));
         __builtin_prefetch(top, 1);
         p2l_page_dequeue(page);
         if (page->level > 0 && has_loaded_page_below(page->top)) {

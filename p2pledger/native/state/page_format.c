@@ -75,8 +75,10 @@ static int node_write(struct encoder *encoder, const struct p2l_node *node, int 
     else
         out = page != NULL ? reference_write(encoder->fields, page, out) : number_write(out, 4u * node->mark + KIND_FORK);
     encoder->out->size = (size_t)(out - encoder->out->data);
+    P2L_ASSERT(encoder->out->size <= encoder->out->capacity);
     if (is_leaf(node) || page != NULL)
         return 1;
+    P2L_ASSERT(!fork_is_cold(node));
     encoder->fields->memory_bytes += sizeof(struct fork);
     return node_write(encoder, as_fork(node)->child[0], 0) && node_write(encoder, as_fork(node)->child[1], 0);
 }

@@ -6,6 +6,8 @@
 
 #include "state/page_log.h"
 
+#include "internal.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -221,6 +223,9 @@ int p2l_log_append(struct p2l_log *log, const struct p2l_page_buffer *page, uint
         error = segment_add(log, O_CREAT | O_EXCL);
     if (error != 0)
         return error;
+    P2L_ASSERT(page->size > 0);
+    P2L_ASSERT(log->first < log->end && log->end - log->first <= MAX_SEGMENTS);
+    P2L_ASSERT(!is_full || log->tail.size == 0);
     *location = (struct p2l_location){log->end - 1, is_full ? 0 : (uint32_t)size, (uint32_t)page->size, log->end - 1};
     pthread_rwlock_wrlock(&log->lock);
     if ((room = p2l_page_buffer_reserve(&log->tail, page->size)) != NULL) {
@@ -238,12 +243,14 @@ void p2l_log_pin(struct p2l_log *log, uint32_t segment)
 
 void p2l_log_unpin(struct p2l_log *log, uint32_t segment)
 {
+    P2L_ASSERT(segment_at(log, segment)->pins > 0);
     atomic_fetch_sub(&segment_at(log, segment)->pins, 1);
 }
 
 void p2l_log_relocate(struct p2l_log *log, struct p2l_location *location, struct p2l_location moved)
 {
     pthread_rwlock_wrlock(&log->lock);
+    P2L_ASSERT(moved.oldest <= moved.segment && moved.segment == log->end - 1);
     p2l_log_pin(log, moved.oldest);
     p2l_log_unpin(log, location->oldest);
     *location = moved;

@@ -37,6 +37,9 @@ static void page_write(struct writer *writer, struct p2l_node *top)
 
     if (writer->error != 0)
         return;
+    P2L_ASSERT(!is_leaf(top) && top->hashed);
+    P2L_ASSERT(page != NULL || !fork_is_cold(top));
+    P2L_ASSERT(page == NULL || (page->top == top && page->cache == cache && page->table == writer->table));
     writer->buffer.size = 0;
     fields.location.oldest = UINT32_MAX;
     if (!fork_is_cold(top))
@@ -45,6 +48,7 @@ static void page_write(struct writer *writer, struct p2l_node *top)
         cache->failure = writer->error;
     if (writer->error != 0 || (writer->error = p2l_log_append(cache->log, &writer->buffer, writer->segment_bytes, &at)) != 0)
         return;
+    P2L_ASSERT(at.size == writer->buffer.size && at.segment == p2l_log_end(cache->log) - 1);
     writer->written_bytes += at.size;
     if (at.oldest > fields.location.oldest)
         at.oldest = fields.location.oldest;
@@ -75,6 +79,7 @@ static struct fragment subtree_write(struct writer *writer, struct p2l_node *nod
     }
     if (page_of(node) != NULL)
         return (struct fragment){REFERENCE_BYTES, page_of(node)->level + 1u};
+    P2L_ASSERT(node->hashed && !fork_is_cold(node));
     child = as_fork(node)->child;
     __builtin_prefetch(child[1]);
     for (int side = 0; side < 2; side++) {
@@ -183,6 +188,7 @@ static int roots_encode(const struct p2l_state *state, struct p2l_page_buffer *r
     for (unsigned table = 0; table < P2L_TABLES; table++) {
         if (state->tops[table] == NULL)
             continue;
+        P2L_ASSERT(is_leaf(state->tops[table]) || page_of(state->tops[table]) != NULL);
         if (p2l_page_buffer_reserve(roots, 1) == NULL)
             return ENOMEM;
         roots->data[roots->size++] = (uint8_t)table;

@@ -49,6 +49,7 @@ static int leaf_has_value(const struct p2l_node *leaf, const uint8_t *value, siz
 
 static inline void node_retain(struct p2l_node *node)
 {
+    P2L_ASSERT(node->references > 0);
     atomic_fetch_add_explicit(&node->references, 1, memory_order_relaxed);
 }
 
@@ -98,6 +99,7 @@ static struct fork *fork_own(struct p2l_state *state, struct p2l_node **slot)
         *slot = &copy->node;
         p2l_node_release(&state->store, node);
     }
+    P2L_ASSERT(!node_shared(*slot) && !fork_is_cold(*slot));
     (*slot)->hashed = 0;
     return as_fork(*slot);
 }
@@ -221,6 +223,7 @@ int p2l_state_locate(const struct p2l_state *state, unsigned table, const uint8_
         node = fork_open(node) ? as_fork(node)->child[side] : NULL;
         *sides = (uint8_t)side;
     }
+    P2L_ASSERT(node == NULL || leaf_width(node) == state->widths[table]);
     path->table = table;
     path->key = key;
     path->leaf = node;
@@ -254,6 +257,8 @@ static int insert(struct p2l_state *state, const struct p2l_path *path, const ui
         }
         slot = &own->child[*sides++];
     }
+    P2L_ASSERT(difference >= 0);
+    P2L_ASSERT(is_leaf(*slot) || (*slot)->mark > difference);
     side = key_bit(key, (unsigned)difference);
     state->dirtied_bytes += (int64_t)(sizeof *fork + leaf_memory_size(fresh));
     fork->child[side] = fresh;
@@ -307,6 +312,7 @@ int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const
             return P2L_NO_MEMORY;
         slot = &own->child[*side];
     }
+    P2L_ASSERT(*slot == path->leaf);
     return leaf_change(state, path->table, slot, value, size);
 }
 
