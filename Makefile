@@ -1,10 +1,12 @@
 # Everything here prepares its own virtual environment: Python 3.11 or newer, gcc or clang, make and git are enough.
 #
 #   make demo    the main job: a consortium that settles trades     DEMO_ARGS='--seconds 60 --kill'
-#   make test    every test but the long ones, on all cores         PYTEST_ARGS='tests/engine/ledger -x'
-#   make test-slow  the long ones: walks, demonstrations, the commands of the tutorials; same PYTEST_ARGS
+#   make test    one case of each rule, interface and access check  PYTEST_ARGS='tests/engine/ledger -x'
+#   make test-slow  further cases, seeds and sizes, real clusters and the tutorials; same PYTEST_ARGS
 #   make test-all  both in one run
-#   make test-full  the same with every test at its full size, which CI does not run
+#   make test-full  the same with every test at its full size
+#   make test-changed  the slow tests of the folders that changed since a commit, by default HEAD   SINCE=origin/main
+#   make test-share  the slow and full-size tests of one CI run; by default this commit's   SHARE=3
 #   make test-docs  the commands of every page of the documentation  PYTEST_ARGS='-k netting'
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
@@ -39,6 +41,8 @@ comma := ,
 
 DEMO_ARGS ?=
 PYTEST_ARGS ?=
+SINCE ?= HEAD
+SHARE ?= $$($(BIN)/python -m tests.shares)
 FUZZ_SECONDS ?= 30
 BENCH_ARGS ?=
 FIGURES_ARGS ?=
@@ -85,7 +89,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign linearizability model tsan clang aarch64 lowest dist test-dist lock clean environment again
+.PHONY: help demo test test-slow test-all test-full test-changed test-share test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign linearizability model tsan clang aarch64 lowest dist test-dist lock clean environment again
 again:
 
 help:
@@ -111,6 +115,12 @@ test-all: $(TOOLS_STAMP)
 
 test-full: export P2PLEDGER_FULL_SIZE := 1
 test-full: test-all
+
+test-changed: $(TOOLS_STAMP)
+	$(BIN)/python -m tests.changed '$(SINCE)' $(PARALLEL) -o faulthandler_timeout=900 $(PYTEST_ARGS)
+
+test-share: $(TOOLS_STAMP)
+	$(BIN)/python -m pytest $(PARALLEL) --share=$(SHARE) -o faulthandler_timeout=900 $(PYTEST_ARGS)
 
 test-docs: $(TOOLS_STAMP)
 	P2PLEDGER_FULL_SIZE=1 $(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 tests/test_documented_commands.py $(PYTEST_ARGS)
@@ -161,11 +171,11 @@ clang: $(TOOLS_STAMP)
 sanitized-core: $(TOOLS_STAMP)
 	@$(call BUILD_COPY,sanitize,P2PLEDGER_SANITIZE=address$(comma)undefined)
 
-# Left out: the reference core and the emulated kernels (slow), which are not built with sanitizers. PYTEST_ARGS="-m ''" runs them.
+# Left out: the reference core and the emulated kernels, which are not built with sanitizers. PYTEST_ARGS="-m ''" runs them.
 sanitize: sanitized-core
 	cd build/sanitize/tree && export ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest $(CORE_TESTS) -q \
-	    -p no:cacheprovider $(PARALLEL) -m 'not reference_core and not slow' $(PYTEST_ARGS) && \
+	    -p no:cacheprovider $(PARALLEL) -m 'not reference_core and not emulated' $(PYTEST_ARGS) && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.fuzz --seconds $(FUZZ_SECONDS)
 
 # The tests above include the first 500 of these cases.

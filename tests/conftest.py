@@ -1,4 +1,4 @@
-"""What all tests share: how hypothesis draws its examples, how processes start, and the public data."""
+"""What all tests share: their selection, the settings of hypothesis, how processes start, and the public data."""
 
 import gc
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import forking, skips
+from tests import forking, shares, skips
 from tests.public_data import DATA, PublicData
 from tests.sizes import FULL_SIZE
 
@@ -53,14 +53,43 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--rewrite", action="store_true", help="write scenarios and conformance vectors as the code behaves now"
     )
+    parser.addoption(
+        "--share", choices=[*map(str, shares.SHARES), "all"], help="run the slow and full-size tests of a share"
+    )
+    parser.addoption("--record-durations", action="store_true", help="update tests/durations.txt")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    option = config.option
+    is_partial = option.share != "all" or option.keyword or option.markexpr or "::" in "".join(config.args)
+    if option.record_durations and is_partial:
+        raise pytest.UsageError("--record-durations needs --share=all, and whole files or folders")
+
+
+def _is_selected(item: pytest.Item, share: str | None) -> bool:
+    marks = {mark.name for mark in item.iter_markers()}
+    if share is None:
+        return FULL_SIZE or "full_size" not in marks
+    return any(share in ("all", str(each)) for each in shares.shares_with(item.nodeid, marks))
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    quick_cases = item.get_closest_marker("quick_cases")
+    if quick_cases and item.callspec.id not in quick_cases.args:
+        item.add_marker("slow")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out full-size tests unless asked for. The longest come first, so that no core waits for them at the end."""
-    if not FULL_SIZE:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("full_size")])
-        items[:] = [item for item in items if not item.get_closest_marker("full_size")]
+    """Select by size or share. The longest tests come first, so that no core waits for them at the end."""
+    selected = {item: _is_selected(item, config.option.share) for item in items}
+    config.hook.pytest_deselected(items=[item for item in items if not selected[item]])
+    items[:] = [item for item in items if selected[item]]
     items.sort(key=lambda item: (item.path.parent.name != "hosts", item.path.name != "test_documented_commands.py"))
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    share = config.option.share
+    return [] if share in (None, "all") else [f"share {share}; repeat it with: make test-share SHARE={share}"]
 
 
 def pytest_collection_finish() -> None:
@@ -68,10 +97,14 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int) -> None:
     if lines := skips.summary(report.longrepr[2] for report in terminalreporter.stats.get("skipped", ())):
         terminalreporter.section("skipped tests")
         terminalreporter.line("\n".join(lines))
+    config = terminalreporter.config
+    if config.option.record_durations and exitstatus == pytest.ExitCode.OK and not hasattr(config, "workerinput"):
+        # The category without a name has the reports of setups and teardowns.
+        shares.record_durations([*terminalreporter.stats.get("passed", ()), *terminalreporter.stats.get("", ())])
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -1,6 +1,6 @@
 """Long tests have a short size, which CI runs, and a full one: ``make test-full``, or P2PLEDGER_FULL_SIZE=1.
 
-A test or case that exists only at full size is marked ``full_size``; a shorter one must check the same behaviour.
+The long variant of another test is marked ``full_size``. It runs at full size, and in one of the shares of CI.
 """
 
 import os

@@ -19,18 +19,14 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cli.layout import former_spellings
-from tests.documented_commands import MARKED_BLOCK, commands, run_all
-
-REPOSITORY = Path(__file__).resolve().parent.parent
-DOCUMENTS = sorted([*REPOSITORY.glob("*.md"), *REPOSITORY.glob("docs/**/*.md")])
-RUN_ELSEWHERE = ("settlement-day.md",)  # tests/cli/test_settlement_day.py also checks its results.
+from tests.documented_commands import DOCUMENTS, MARKED_BLOCK, REPOSITORY, RUN_ELSEWHERE, commands, run_all
 
 
 def page_case(path: Path):
-    """The README and the tutorials run in CI, and all pages in ``make test-docs``."""
+    """``make test-slow`` runs the README and the tutorials, and ``make test-docs`` all pages."""
     name = path.relative_to(REPOSITORY).as_posix()
-    is_in_ci = name == "README.md" or name.startswith("docs/start/")
-    return pytest.param(path, id=name, marks=() if is_in_ci else pytest.mark.full_size)
+    is_tutorial = name == "README.md" or name.startswith("docs/start/")
+    return pytest.param(path, id=name, marks=() if is_tutorial else pytest.mark.full_size)
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-# The checks that need only Python, gcc and clang. Tests that need other programs or public data skip, and the run lists them.
+# The checks that need only Python and gcc. Tests that need other programs or public data skip, and the run lists them.
 name: checks
 
 on:
@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, lowest, test, test-slow, sanitize, clang]
+        target: [lint, lowest, test, test-share, sanitize]
         python: ["3.11"]
         include:
           - {target: test, python: "3.13"}
@@ -32,4 +32,5 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      - run: make ${{ matrix.target }} PYTHON=python
+      # With CI set, a test fails instead of skipping if it lacks a program that .ci/install provides.
+      - run: env -u CI make ${{ matrix.target }} PYTHON=python

@@ -28,6 +28,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      - run: make ${{ matrix.target }} PYTHON=python LOCKED=0
+      # With CI set, a test fails instead of skipping if it lacks a program that .ci/install provides.
+      - run: env -u CI make ${{ matrix.target }} PYTHON=python LOCKED=0
       - if: always()
         run: .venv/bin/python -m pip freeze --all

@@ -42,8 +42,9 @@ if "avx512" in LEVELS:
         if field_of(widest) == "52 bits":
             RUN_NATIVELY.add("avx512")
             LEVELS.append(WITHOUT_IFMA)
+_EMULATED_MARKS = [pytest.mark.emulated, pytest.mark.slow]
 EMULATED = [
-    pytest.param(name, marks=[pytest.mark.slow, *([pytest.mark.full_size] if kernels in RUN_NATIVELY else [])])
+    pytest.param(name, marks=[*_EMULATED_MARKS, pytest.mark.full_size] if kernels in RUN_NATIVELY else _EMULATED_MARKS)
     for name, kernels in KERNELS.items()
 ]
 

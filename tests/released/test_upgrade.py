@@ -62,7 +62,9 @@ trio.run(main)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", sized((RELEASED[0], RELEASED[-1]), full=RELEASED))
+@pytest.mark.parametrize(
+    "commit", [RELEASED[0], *(pytest.param(each, marks=pytest.mark.full_size) for each in RELEASED[1:-1]), RELEASED[-1]]
+)
 async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
     commit: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,0 +1,31 @@
+# Runs every share of .ci/run, so that each test runs at least once a day. Tests that need public data or a Kubernetes
+# control plane skip, and the run lists them.
+name: shares
+
+on:
+  schedule:
+    - cron: "43 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  share:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12 # .ci/install needs Debian's packages
+      options: --init --privileged # tests create namespaces
+    strategy:
+      fail-fast: false
+      matrix:
+        share: [1, 2, 3, 4, 5, 6]
+    steps:
+      - run: apt-get -qq update && apt-get -qq install -y build-essential ca-certificates curl git openssl procps
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the tests build the earlier releases
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$PWD"
+      - run: .ci/run ${{ matrix.share }}
