@@ -276,9 +276,11 @@ $(INSTALL_STAMP): $(PIP_STAMP) pyproject.toml setup.py $(CORE_SOURCES)
 	@touch $@
 
 # What only those need who change p2pledger: the extras of pyproject.toml. `pip install .[dev]` would build the core anew.
+# pip uses one core, so another compiles the package meanwhile. Otherwise every test process would do that.
 $(TOOLS_STAMP): $(INSTALL_STAMP)
 	@echo "make: installing the tools for tests"
 	@$(BIN)/python -c 'import tomllib; extras = tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]; \
 	  print(*(one for extra in extras.values() for one in extra if not one.startswith("p2pledger")), sep="\n")' > $(VENV)/tools.txt
-	@$(PIP) --build-constraint $(CONSTRAINTS) --requirement $(VENV)/tools.txt
+	@$(BIN)/python -m compileall -qq p2pledger & trap wait EXIT; \
+	  $(PIP) --build-constraint $(CONSTRAINTS) --requirement $(VENV)/tools.txt
 	@touch $@

@@ -24,6 +24,7 @@ EVERY_RUN = (
     "tests/released/test_comparison.py::",
     "tests/released/test_stored_data.py::",
     "tests/released/test_surface.py::",
+    "tests/test_build.py::test_the_compiled_core_",
     "tests/test_documented_commands.py::test_marked_commands_run[README.md]",
     "tests/test_shares.py::",
 )

@@ -62,6 +62,7 @@ def silent_address():
         yield f"127.0.0.1:{bound.getsockname()[1]}"
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_messages_cross_nodes_that_do_not_subscribe():
     async with chain(4) as (first, second, _, last):
@@ -88,6 +89,7 @@ async def test_a_python_built_against_old_kernel_headers_publishes(monkeypatch):
         assert (await news.receive()).data == b"hello"
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_every_node_of_a_mesh_with_cycles_gets_each_message_once():
     async with chain(5) as nodes:
@@ -102,6 +104,7 @@ async def test_every_node_of_a_mesh_with_cycles_gets_each_message_once():
     assert [[message async for message in each] for each in subscriptions] == [[]] * 5
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_the_largest_message_crosses_two_hops():
     async with chain(3) as (first, _, last):
@@ -152,6 +155,7 @@ async def test_messages_published_without_a_peer_are_reported_and_sent_later(cap
     assert "no peer is connected" in caplog.text
 
 
+@pytest.mark.quick_cases("trio-there2-here2-wrong_network")
 @pytest.mark.parametrize(
     ("there", "here", "code"),
     [
@@ -231,6 +235,7 @@ async def test_a_closed_subscription_ends_after_its_queued_messages():
             await subscription.receive()
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_leaving_the_block_sends_everything_and_frees_the_port_and_the_thread():
     threads = threading.active_count()
@@ -371,6 +376,7 @@ async def test_a_node_reports_that_it_calls_itself(caplog):
     assert (refusal.value.code, caplog.text.count(alias)) == ("own_key", 1)
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_workers_may_share_a_key():
     async with gossip.listen() as hub, chain(2, keypair=KEYPAIR, peers=[hub.address]) as workers:
@@ -382,6 +388,7 @@ async def test_workers_may_share_a_key():
         assert hub.peers == {KEYPAIR.public_key}
 
 
+@pytest.mark.quick_cases("trio")
 @on_both_loops
 async def test_a_program_sees_discovered_peers_and_disconnects_one():
     refused, calls = set(), []
@@ -406,6 +413,7 @@ async def test_a_program_sees_discovered_peers_and_disconnects_one():
             assert node.peers == {seed.key}
 
 
+@pytest.mark.slow
 async def test_a_stopping_origin_serves_peers_to_which_it_has_not_pushed(monkeypatch):
     monkeypatch.setattr("p2pledger.engine.gossip.broadcast.FAN_OUT", 1)
     async with chain(3) as (_, one, _), chain(3) as (_, other, _):
@@ -431,6 +439,7 @@ async def test_all_nodes_of_a_ring_publish_at_full_speed_without_loss(caplog):
     assert caplog.text == ""
 
 
+@pytest.mark.slow
 @on_both_loops
 async def test_a_hub_pushes_to_more_peers_than_a_ledger_node_links():
     async with gossip.listen() as hub, AsyncExitStack() as stack:

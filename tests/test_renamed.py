@@ -29,6 +29,7 @@ def test_star_imports_and_pickles_find_old_names():
         assert pickle.loads(f"c{module}\n{old}\n.".encode()) is present
 
 
+@pytest.mark.slow
 def test_every_old_member_stands_for_the_new_one():
     class Echo:
         def __getattr__(self, name):
@@ -76,6 +77,7 @@ def test_the_package_uses_no_old_name():
     assert not used, "\n" + "\n".join(used)
 
 
+@pytest.mark.slow
 def test_no_definition_takes_an_old_name():
     for module, owner, old, _ in ENTRIES:
         tree = parsed(PACKAGE / import_module(module).__file__)

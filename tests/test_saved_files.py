@@ -167,6 +167,7 @@ def is_parser(node: ast.AST) -> bool:
     return False
 
 
+@pytest.mark.slow
 def test_no_reader_bypasses_the_limits_of_the_parsers() -> None:
     found = {
         path.relative_to(PACKAGE).as_posix()
@@ -176,6 +177,7 @@ def test_no_reader_bypasses_the_limits_of_the_parsers() -> None:
     assert found == set(CALL_A_PARSER), "use primitives/text/parsers.py"
 
 
+@pytest.mark.slow
 def test_no_file_is_read_whole_before_its_size_is_checked() -> None:
     readers = {"decode_text", "parse_json_file", "parse_toml_file", "parse_json", "parse_toml", "contracts_in"}
     for path in mentioning("read_bytes"):

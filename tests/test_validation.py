@@ -99,6 +99,7 @@ def test_copies_execute_one_block_independently_in_threads():
     assert results == [chain.execute(block)] * 8
 
 
+@pytest.mark.slow
 def test_many_accounts_are_funded_within_small_limits():
     names = [f"account-{number}" for number in range(300)]
     limits = {"max_transaction_bytes": 1_000, "max_batch_bytes": 1_160, "block_bytes": 1_160}
@@ -250,6 +251,7 @@ def test_a_block_needs_all_its_batches_and_build_keeps_to_the_capacity():
     assert refusal.value.code == "too_large"
 
 
+@pytest.mark.slow
 def test_a_vote_changes_the_capacity_and_batches_are_cut_to_it():
     chain = sandbox()
     issuer, option = chain.account("issuer"), Option("count work", (SetParameter("block_work", 400_000).encode(),))

@@ -122,7 +122,6 @@ async def test_the_index_of_a_development_cluster_asks_its_node_too(tmp_path, mo
             await poll()
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("new_interpreters")
 async def test_a_stalled_index_of_an_open_network_names_no_omnibus_customer(tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text(STALLS)

@@ -147,7 +147,7 @@ class Interfaces:
                 saw(self.heights[number])
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("closed")
 @pytest.mark.parametrize(("is_closed", "rules"), [(False, 6), (True, 7)], ids=["open", "closed"])
 async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_path):
     members = [*REGULATORS, MemberPlan(VENUE, ("venue",))]

@@ -21,8 +21,6 @@ from tests.cluster.institutions.market import market_in
 from tests.market.small_market import key
 from tests.services.importing.firms import BUYER, SELLER, Firms
 
-pytestmark = pytest.mark.slow
-
 ANN, BEN = key("ann").public_key, key("ben").public_key
 
 
@@ -65,6 +63,7 @@ def importing(folder, quantities):
     return "import", folder / "trades.csv", "--party", "broker-1"
 
 
+@pytest.mark.slow
 def test_a_command_is_approved_once_and_the_trail_names_both_keys(cluster, clerks, p2pledger):
     (ann, ben), ledger = clerks, cluster.ledger()
     before = ledger.holdings("broker-2")[CASH]
@@ -83,6 +82,7 @@ def test_a_command_is_approved_once_and_the_trail_names_both_keys(cluster, clerk
     assert (f"keys {both} on approval request {request}" in trail, "NOT ENOUGH" in trail) == (True, False)
 
 
+@pytest.mark.slow
 def test_clerks_answer_a_counterpartys_draft_and_change_their_policy(cluster, clerks):
     (ann, ben), ledger = clerks, cluster.ledger()
     trade = ledger.draft("trade", seller="broker-2", buyer="broker-1", security=BOND, quantity=5, price=f"500 {CASH}")
@@ -96,6 +96,7 @@ def test_clerks_answer_a_counterpartys_draft_and_change_their_policy(cluster, cl
     assert ledger.recovery("broker-1").threshold == 1
 
 
+@pytest.mark.slow
 def test_an_import_is_interrupted_repeated_corrected_and_approved(cluster, clerks, tmp_path, monkeypatch, p2pledger):
     (ann, ben), ledger, send = clerks, cluster.ledger("broker-2"), ApprovalQueue._send
     assert p2pledger("network", "readers", "close", "-d", cluster.directory).code == 0
@@ -127,6 +128,7 @@ def test_an_import_is_interrupted_repeated_corrected_and_approved(cluster, clerk
     assert (again["approvals"], again["tables"]["trades"]["present"], len(again["drafts"])) == ({}, 1, 29)
 
 
+@pytest.mark.quick_cases("queued")
 @pytest.mark.parametrize("stage", ["queued", "drafted", "booked"])
 def test_a_clerk_cancels_an_imported_trade(cluster, clerks, tmp_path, stage):
     (ann, ben), ledger, words = clerks, cluster.ledger(), importing(tmp_path, [10**9])
@@ -144,6 +146,7 @@ def test_a_clerk_cancels_an_imported_trade(cluster, clerks, tmp_path, stage):
     assert ledger.approvals("broker-1") == ledger.drafts("broker-2") == []
 
 
+@pytest.mark.slow
 def test_one_decision_covers_more_drafts_than_may_be_open(cluster, clerks, tmp_path):
     (ann, ben), ledger = clerks, cluster.ledger()
     [request] = ann(*importing(tmp_path, [1] * 257))["approvals"]
@@ -152,6 +155,7 @@ def test_one_decision_covers_more_drafts_than_may_be_open(cluster, clerks, tmp_p
     assert ann("account", "approval", "approve", request)["status"] == "executed"
 
 
+@pytest.mark.slow
 def test_one_refused_step_of_many(cluster, tmp_path):
     with sync.connect(tmp_path / "ann") as ann, sync.connect(tmp_path / "ben") as ben:
         before = ben.holdings("broker-2")[CASH]
@@ -167,6 +171,7 @@ def test_one_refused_step_of_many(cluster, tmp_path):
         assert (ben.reject(done).status, ben.holdings("broker-2")[CASH]) == ("rejected", before + 1_000)
 
 
+@pytest.mark.slow
 def test_a_node_cannot_omit_a_step(cluster, tmp_path, monkeypatch):
     fetch = ApprovalQueue._fetch
 
@@ -181,6 +186,7 @@ def test_a_node_cannot_omit_a_step(cluster, tmp_path, monkeypatch):
             ann.approval(request.id)
 
 
+@pytest.mark.slow
 def test_clerks_pay_fees_from_their_own_accounts(tmp_path):
     with sync.Cluster(1, seed=7, processes=False, profile="public", engine="simplex") as cluster:
         ledger = cluster.ledger()
@@ -195,6 +201,7 @@ def test_clerks_pay_fees_from_their_own_accounts(tmp_path):
             assert ben.approve(ann.request_approval([payment(1)])).status == "executed"
 
 
+@pytest.mark.slow
 def test_clerks_of_an_institution_have_client_directories(tmp_path):
     with market_in(tmp_path) as market:
         market.init("A", "--role", "depository", "--register", "CSD")
@@ -210,6 +217,7 @@ def test_clerks_of_an_institution_have_client_directories(tmp_path):
         assert market.at("ben", "account", "approval", "approve", request["id"])["status"] == "executed"
 
 
+@pytest.mark.slow
 def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     (ann, ben), ledger = clerks, cluster.ledger()
     firms = Firms(cluster, tmp_path)
@@ -244,6 +252,7 @@ def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     assert firms.delivered() == 1 + 2 + 32
 
 
+@pytest.mark.slow
 def test_a_clerks_hint_works_for_each_step_of_a_day(cluster, clerks, tmp_path, p2pledger):
     (ann, ben), ledger = clerks, cluster.ledger()
     Firms(cluster, tmp_path).load(BUYER, "B,2,30").check()
@@ -269,6 +278,7 @@ def test_a_clerks_hint_works_for_each_step_of_a_day(cluster, clerks, tmp_path, p
     assert [each.missing for each in ledger.drafts(BUYER)] == [(BUYER,)]
 
 
+@pytest.mark.slow
 def test_an_approval_outlasts_a_file_draft_on_a_busy_network(tmp_path):
     with sync.Cluster(1, seed=7, processes=False, overrides={"replay_window": 100}) as cluster:
         hire_clerks(cluster, tmp_path)
@@ -308,6 +318,7 @@ def test_a_step_is_described_by_the_terms_that_it_signs(cluster, tmp_path):
             ben.approve(changed)
 
 
+@pytest.mark.slow
 def test_a_draft_is_queued_once_and_a_secret_never(cluster, clerks, tmp_path):
     (ann, ben), file = clerks, tmp_path / "rent.draft"
     ann("tx", "transfer", SELLER, BUYER, CASH, 1, "--draft", file)

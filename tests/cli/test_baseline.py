@@ -1,8 +1,11 @@
 """p2pledger bench sim baseline: custody transfer at T+1 and the ledger, side by side."""
 
+import pytest
+
 from tests.cli.commands import Command
 
 
+@pytest.mark.slow
 def test_both_times_stand_side_by_side_with_what_is_modelled(p2pledger: Command) -> None:
     done = p2pledger("sim", "baseline", "--trades", 10, "--seed", 7)
     assert done.code == 0, done.talk
@@ -12,6 +15,7 @@ def test_both_times_stand_side_by_side_with_what_is_modelled(p2pledger: Command)
     assert "nothing here was measured on machines" in done.data
 
 
+@pytest.mark.slow
 def test_for_programs_it_is_one_object(p2pledger: Command) -> None:
     done = p2pledger("sim", "baseline", "--trades", 10, "--seed", 7, "--json")
     values = done.values

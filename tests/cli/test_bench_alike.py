@@ -56,6 +56,7 @@ def test_a_summary_has_no_python_values(capsys):
     assert all(each in text for each in ("data 90 3.5", "65,536 90", "uplink 0.4", "bottleneck: uplink"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("busy", [0.0, 999.0])
 def test_a_busy_machine_is_reported_and_recorded(p2pledger, monkeypatch, busy):
     monkeypatch.setattr("p2pledger.lab.bench.machine.busy_cores", lambda: busy)
@@ -65,6 +66,7 @@ def test_a_busy_machine_is_reported_and_recorded(p2pledger, monkeypatch, busy):
     assert ("other programs" in Results.open(Path("out")).note) == bool(busy)
 
 
+@pytest.mark.slow
 def test_ctrl_c_keeps_the_finished_results(p2pledger, monkeypatch):
     def interrupted(*items):
         yield from items
@@ -100,6 +102,7 @@ def press_ctrl_c(*_):
     raise KeyboardInterrupt
 
 
+@pytest.mark.slow
 def test_ctrl_c_keeps_the_delays_of_links(interrupted, monkeypatch):
     monkeypatch.setattr("p2pledger.lab.bench.links._rate_mbit", press_ctrl_c)
     Path("links.toml").write_text('[network]\nbandwidth_mbit = 8\n[regions.london]\nnodes = ["ONE", "TWO"]\n')

@@ -16,8 +16,6 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.chain.parameters import Parameters
 from tests.cli.commands import Command, Done, environment, start_together
 
-pytestmark = pytest.mark.slow
-
 SHORT = ("--seconds", 0.5, "--warmup", 0)
 WORKLOADS = """
 from p2pledger import Reason, Transfer, asset_id
@@ -131,6 +129,7 @@ def asking(stack: ExitStack, cluster: sync.Cluster, *words: object) -> subproces
     return process
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("answer", "code"), [("1\n", "start_missed"), ("", "usage")])
 def test_a_start_that_is_past_or_missing_ends_the_load(cluster: sync.Cluster, answer: str, code: str) -> None:
     with ExitStack() as stack:
@@ -146,6 +145,7 @@ def test_runs_follow_a_fixed_start_at_equal_intervals(every_s: float | None, apa
     assert starts_ms == [10**13, 10**13 + apart_ms, 10**13 + 2 * apart_ms]
 
 
+@pytest.mark.slow
 def test_a_run_outlasts_the_replay_window(p2pledger: Command, tmp_path: Path) -> None:
     """The first 1,024 requests expire while the workload is still read. Most of the run is signed as it goes."""
     parameters = Parameters(replay_window=100, block_interval_ms=15)
@@ -155,6 +155,7 @@ def test_a_run_outlasts_the_replay_window(p2pledger: Command, tmp_path: Path) ->
     assert (done.code, outcomes(done)) == (0, {"committed": (900, 0), "bad_signature": (300, 300)})
 
 
+@pytest.mark.slow
 def test_two_generators_share_a_directory_and_nothing_else(p2pledger: Command, cluster: sync.Cluster) -> None:
     ledger = cluster.ledger()
     before = {member.name: ledger.holdings(member.name) for member in cluster.genesis.members}
@@ -179,6 +180,7 @@ def test_two_generators_share_a_directory_and_nothing_else(p2pledger: Command, c
     assert (alone.code, "missing generators: 2" in alone.data) == (1, True)
 
 
+@pytest.mark.slow
 def test_a_workload_has_its_own_accounts_and_invalid_requests(p2pledger: Command, cluster: sync.Cluster) -> None:
     words = ("--workload", "mine.py:mixed", "--rates", 40, *SHORT, "--out", "out", "--json")
     done = p2pledger("bench", "load", "-d", cluster.directory, *words)
@@ -189,6 +191,7 @@ def test_a_workload_has_its_own_accounts_and_invalid_requests(p2pledger: Command
     assert not ann.get("CNY@ICBC")  # The member's key has returned it, after the run.
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "expected"), [("mixed", MIXED), ("too_dear", {"committed": (0, 0), "insufficient_free": (20, 0)})]
 )
@@ -198,23 +201,27 @@ def test_bench_finality_takes_the_same_workloads(p2pledger: Command, workload: s
     assert (done.code, outcomes(done)) == (0, expected)
 
 
+@pytest.mark.slow
 def test_bench_storage_does_not_weigh_refused_trades(p2pledger: Command) -> None:
     done = p2pledger("bench", "storage", "--workload", "mine.py:too_dear", "--trades", 5, "-n", 1, "--runs", 1)
     assert (done.code, "insufficient_free" in done.talk) == (1, True)
 
 
+@pytest.mark.slow
 def test_a_load_that_is_all_refused_gives_the_reason(p2pledger: Command, cluster: sync.Cluster) -> None:
     done = p2pledger("bench", "load", "-d", cluster.directory, "--workload", "mine.py:too_dear", *SHORT, "--out", "out")
     assert (done.code, "insufficient_free 50" in done.data) == (0, True)
     assert "insufficient_free 50" in Path("out/rows.csv").read_text()
 
 
+@pytest.mark.slow
 def test_a_refusal_that_does_not_come_fails_the_run(p2pledger: Command, cluster: sync.Cluster) -> None:
     done = p2pledger("bench", "load", "-d", cluster.directory, "--workload", "mine.py:surprised", *SHORT, "--json")
     [row] = done.values["rows"]
     assert (done.code, row["faults"]) == (1, "50 transactions of the workload ended with ok instead of late")
 
 
+@pytest.mark.slow
 def test_the_member_pays_the_fees_and_a_permission_can_stop_the_set_up(p2pledger: Command, tmp_path: Path) -> None:
     with sync.Cluster(1, seed=7, directory=tmp_path / "cluster", profile="public", engine="poa") as own:
         done = p2pledger("bench", "load", "-d", own.directory, *SHORT, "--json")
@@ -228,6 +235,7 @@ def test_the_member_pays_the_fees_and_a_permission_can_stop_the_set_up(p2pledger
         assert "no issues" in error["why"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "what"),
     [

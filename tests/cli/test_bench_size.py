@@ -72,6 +72,7 @@ def size(p2pledger, network):
     return lambda options="": p2pledger("bench", "size", *options.split())
 
 
+@pytest.mark.slow
 def test_it_answers_in_80_columns_on_a_page_and_in_json(size, p2pledger, monkeypatch):
     for module in "shared.fitting", "measurement.bench_size":
         monkeypatch.setattr(f"p2pledger.cli.{module}.terminal_width", lambda: 80)
@@ -87,6 +88,7 @@ def test_it_answers_in_80_columns_on_a_page_and_in_json(size, p2pledger, monkeyp
     assert [round(found[name]["p50_ms"]) for name in ("latency", "outage")] == [220, 440]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lasting", "stated"), [(3_000, 2_600), (100, None)])
 def test_a_rate_that_does_not_last_is_not_stated(size, network, lasting, stated):
     network.lasting = lasting
@@ -111,6 +113,7 @@ def test_the_goal_is_judged(size, options, objective, words):
     assert words in done.values["verdict"]
 
 
+@pytest.mark.quick_cases("0.2")
 @pytest.mark.parametrize("mbit", [5, 0.2])
 def test_narrow_links_are_the_bottleneck(size, mbit):
     Path("links.toml").write_text(f"[network]\nbandwidth_mbit = {mbit}\n")
@@ -119,6 +122,7 @@ def test_narrow_links_are_the_bottleneck(size, mbit):
     assert 0.6 < found["sustained"]["offered_per_s"] * 400 / (mbit * 125_000) <= 0.8
 
 
+@pytest.mark.slow
 def test_all_runs_avoid_a_lucky_order_of_leaders(size, network):
     def distance_between_the_frankfurt_turns(seed):
         order = [seat.name for seat in Consortium.make(4, seed=seed).genesis.validator_set.members]
@@ -129,12 +133,14 @@ def test_all_runs_avoid_a_lucky_order_of_leaders(size, network):
     assert distance_between_the_frankfurt_turns(8) == 2 != distance_between_the_frankfurt_turns(seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("committed_per_s", [150, 100])
 def test_one_stall_is_not_the_peak(size, network, committed_per_s):
     network.change = lambda plan: {"committed_per_s": committed_per_s} if len(network.plans) == 1 else {}
     assert size("--json").values["peak_per_s"] == 10_000
 
 
+@pytest.mark.slow
 def test_poor_parameters_are_improved_unless_they_are_fixed(size, network):
     poor = {"block_bytes": 70_000, "max_batch_bytes": 70_000, "block_interval_ms": 200}
     Path("genesis.bin").write_bytes(Consortium.make(list("ABCD"), seed=1, overrides=poor).genesis.encode())
@@ -163,6 +169,7 @@ def test_ctrl_c_keeps_the_findings_so_far(size, network, monkeypatch):
     assert "other programs used" in page
 
 
+@pytest.mark.slow
 def test_an_incorrect_run_gives_no_answer(size, network):
     network.change = lambda plan: {"faults": ("supply differs",)} if plan.parameters["block_bytes"] < 2**20 else {}
     done = size()
@@ -232,6 +239,7 @@ def test_more_validators_than_the_cores_allow_are_predicted(size, monkeypatch):
     assert "measured on 4 local validators" in Path("out/report.html").read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_a_goal_that_only_short_runs_meet_is_missed(size, network):
     slow = {"latencies": Histogram.of(10_000_000, [3_500_000] * 100)}
     network.change = lambda plan: slow if plan.seconds > 30 else {}
@@ -250,6 +258,7 @@ def test_the_rate_within_the_goal_comes_from_a_long_run(size, network, slow_from
     assert ("block size", 2**22) in [(row["phase"], row["block_bytes"]) for row in found["rows"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("medians_ms", [(900, 100, 300), (300, 100, 900)])
 def test_neither_tracing_nor_one_slow_minute_sets_the_latency(size, network, medians_ms):
     left = list(medians_ms)
@@ -262,6 +271,7 @@ def test_neither_tracing_nor_one_slow_minute_sets_the_latency(size, network, med
     assert round(size("-n 3 --json").values["latency"]["p50_ms"], -1) == 300
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("p99s_ms", "objective"), [((5_000, 200, 5_000), "missed"), ((200, 5_000, 200), "met")])
 def test_the_goal_follows_the_majority_of_the_three_runs(size, network, p99s_ms, objective):
     left = list(zip((100, 105, 110), p99s_ms, strict=True))
@@ -276,29 +286,34 @@ def test_the_goal_follows_the_majority_of_the_three_runs(size, network, p99s_ms,
     assert size("-n 3 --json --objective 1000").values["objective"] == objective
 
 
+@pytest.mark.slow
 def test_the_requested_rate_is_held_if_no_higher_one_lasts(size, network):
     network.lasting = 1_000
     found = size("--json").values
     assert (found["objective"], found["sustained"]["offered_per_s"]) == ("met", 200)
 
 
+@pytest.mark.slow
 def test_a_few_trades_in_flight_are_no_backlog(size, network):
     network.change = lambda plan: {"committed_per_s": 8.8} if plan.arrivals == "poisson:10" else {}
     found = size("--rate 10 --json").values
     assert (found["objective"], found["peak_per_s"]) == ("met", 10_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("index_cores", "bottleneck"), [(0, "unknown"), (1.5, "processors")])
 def test_idle_processors_are_not_the_bottleneck(size, network, index_cores, bottleneck):
     network.change = lambda plan: {"committed_per_s": min(rate_of(plan), 500), "cores": {"index": index_cores}}
     assert size("--json").values["bottleneck"] == bottleneck
 
 
+@pytest.mark.slow
 def test_a_late_generator_is_named_beside_its_latency(size, network):
     network.change = lambda plan: {"lag_p99_ms": 150}
     assert "generator was late" in size("--json").values["findings"]["Latency"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reason", "objective"), [("insufficient_free", "met"), ("expired", "missed")])
 def test_refusals_are_stated_and_those_of_overload_miss_the_goal(size, network, reason, objective):
     half = {"submitted": 1_000, "committed": 500, "rejected": {reason: 500}}
@@ -313,6 +328,7 @@ def test_a_workload_that_is_refused_altogether_says_why(size, network):
     assert "insufficient_free" in size().talk
 
 
+@pytest.mark.slow
 def test_a_workload_that_runs_out_leads_to_the_findings_so_far(size, network):
     Path("few.csv").write_text("seller,buyer,asset,quantity,money,price\n" + 3 * FILE_TRADE)
     network.change = lambda plan: trades_for(plan, 4) if plan.seconds > 30 else {}
@@ -320,6 +336,7 @@ def test_a_workload_that_runs_out_leads_to_the_findings_so_far(size, network):
     assert ("only 3 trades" in talk, "--seconds" in talk, "out/report.html" in talk) == (True, False, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("topic", ["Sustained rate", "Largest useful block"])
 def test_an_interrupted_search_states_no_result(size, network, monkeypatch, topic):
     def interrupt(plan):
@@ -335,6 +352,7 @@ def test_an_interrupted_search_states_no_result(size, network, monkeypatch, topi
     assert "block_interval_ms=5" in findings["Settings"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [4, 7])
 def test_one_slow_link_stays_one_slow_link(size, network, count):
     Path("links.toml").write_text('[[links]]\nbetween = ["CCDC", "CSDC"]\nlatency_ms = 40\n')
@@ -349,6 +367,7 @@ def test_one_narrow_uplink_does_not_replace_the_round_trips():
     assert has_latency(Topology.parse("[regions.tokyo]\n[regions.london]\n"))
 
 
+@pytest.mark.slow
 def test_the_proposal_has_all_terms_of_elastic_capacity(size, network):
     Path("<b>.bin").write_bytes(Consortium.make(4, seed=1).genesis.encode())
     proposal = size("--from <b>.bin --set elastic=1 --json --out out").values["proposal"]
@@ -368,6 +387,7 @@ def test_a_network_cannot_lose_a_third_of_its_weight(size, count, halts):
     assert ("halts without CSDC" in found["findings"]["One validator lost"]) == halts
 
 
+@pytest.mark.slow
 def test_a_member_without_a_seat_is_not_told_to_propose(size, p2pledger, monkeypatch):
     p2pledger("node", "init", "Broker", "--kind", "client", "-d", "broker")
     plan = NetworkPlan(4, "", {"block_interval_ms": 200}, "the genesis", tuple("ABCD"), dict.fromkeys("ABCD", 1))
@@ -377,6 +397,7 @@ def test_a_member_without_a_seat_is_not_told_to_propose(size, p2pledger, monkeyp
     assert "no node in broker reports round trips" in done.talk
 
 
+@pytest.mark.slow
 def test_a_long_run_that_missed_the_goal_gets_no_second_try(size, network):
     slow = iter([{"latencies": Histogram.of(10_000_000, [3_500_000] * 100)}])
     network.change = lambda plan: next(slow, {}) if plan.seconds > 30 else {}

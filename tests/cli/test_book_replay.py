@@ -103,6 +103,7 @@ def test_the_exit_code_says_whether_the_ledger_agrees_with_the_file(replay, row,
     assert done.exit_code == code, done.stderr
 
 
+@pytest.mark.slow
 def test_an_order_that_needs_several_blocks_keeps_its_row_and_its_place(replay):
     asks = "".join(f"new,S{number},sell,10,1\n" for number in range(300))
     done = replay(

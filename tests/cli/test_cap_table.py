@@ -157,7 +157,6 @@ def test_an_import_that_began_without_records_continues_without_them(tmp_path, m
         assert (report.is_complete, "TX_WARRANT_ISSUANCE" in str(report.omitted)) == (True, True)
 
 
-@pytest.mark.slow
 def test_vowel_signs_tell_stakeholders_apart(tmp_path):
     names = "राम शर्मा", "रीमा शर्मा"
 

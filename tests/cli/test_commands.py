@@ -24,6 +24,7 @@ COMMANDS = [
 ]  # fmt: skip
 
 
+@pytest.mark.slow
 def test_every_command_explains_itself() -> None:
     """In one process: starting twenty interpreters would only test patience."""
     from typer.testing import CliRunner

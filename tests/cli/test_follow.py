@@ -5,6 +5,7 @@ import pytest
 from tests.cli.commands import Command
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "what"),
     [

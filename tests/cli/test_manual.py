@@ -134,6 +134,7 @@ def test_a_file_that_the_pages_use_is_printed_unchanged(p2pledger: Command, name
     assert p2pledger("docs", name).data == (REPOSITORY / name).read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_a_search_prints_commands_that_show_the_words(p2pledger: Command) -> None:
     commands = p2pledger("docs", "--search", "Generator", "lag").data.splitlines()[::2]
     assert "p2pledger docs docs/operating/benchmarks#how-to-read-the-results" in commands
@@ -141,6 +142,7 @@ def test_a_search_prints_commands_that_show_the_words(p2pledger: Command) -> Non
     assert [p2pledger("docs", "-s", *words).code for words in ((), ("xyzzy(",))] == [2, 2]
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("is_installed", [True, False])
 def test_a_terminal_gets_formatted_text_in_a_pager(monkeypatch, capsys, tmp_path, is_installed) -> None:
     pager = f"cat > {tmp_path}/paged" if is_installed else "no-such-pager"
@@ -154,6 +156,7 @@ def test_a_terminal_gets_formatted_text_in_a_pager(monkeypatch, capsys, tmp_path
     assert "\n$ p2pledger bench gossip --load 1000@100 --nodes 3 --seconds 2 --runs 1 --out gossip\n" in text
 
 
+@pytest.mark.quick_cases("Replica.status")
 @pytest.mark.parametrize("title", ["Replica.status", "ReplicaStatus"])
 def test_headings_with_the_same_anchor_are_told_apart(p2pledger: Command, title: str) -> None:
     commands = p2pledger("docs", "--search", title).data.splitlines()[::2]

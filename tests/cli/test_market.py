@@ -46,6 +46,7 @@ def test_an_option_shows_its_meaning_and_default(p2pledger: Command, spelling: s
     assert line in " ".join(p2pledger(*spelling.split(), "--help").data.split())
 
 
+@pytest.mark.slow
 def test_no_help_of_an_operation_has_markup() -> None:
     for kind in OPERATIONS.values():
         made = operation_command(operation_name(kind))
@@ -67,6 +68,7 @@ def test_wrong_usage_is_told_with_what_was_meant(p2pledger: Command, arguments: 
         assert what in done.talk
 
 
+@pytest.mark.slow
 def test_fields_are_judged_before_anything_is_sent(p2pledger: Command, place: tuple[str, str]) -> None:
     fields = {"source": "broker-1", "target": "broker-2", "asset": SHARE, "amount": "5"}
     for name, text, hint in (
@@ -81,6 +83,7 @@ def test_fields_are_judged_before_anything_is_sent(p2pledger: Command, place: tu
         assert hint in done.talk
 
 
+@pytest.mark.slow
 def test_a_calendar_knows_its_zone_and_a_refused_day_names_the_next_one(
     p2pledger: Command, place: tuple[str, str]
 ) -> None:
@@ -199,6 +202,7 @@ def test_somebody_new_signs_with_his_own_key(p2pledger: Command, place: tuple[st
         assert (refused["reason"], refused["object"]) == ("unauthorised", "")
 
 
+@pytest.mark.slow
 def test_who_may_do_what_and_which_rule_says_so(p2pledger: Command, place: tuple[str, str]) -> None:
     question = ("permissions", "explain", "--what", "describe", "--asset", "CND100000017@CCDC", "--who")
     refused = p2pledger(*question, "CSDC", *place)
@@ -261,6 +265,7 @@ def test_the_other_views_in_words_and_as_json(p2pledger: Command, place: tuple[s
     assert json.dumps(report)
 
 
+@pytest.mark.slow
 def test_a_block_shows_what_was_done_in_it(p2pledger: Command, place: tuple[str, str]) -> None:
     sent = p2pledger(
         "market", "place-offer", "--by", "broker-3", "--gives", SHARE, "--gives-amount", 2, "--takes", CASH,

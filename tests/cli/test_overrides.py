@@ -18,7 +18,6 @@ from tests.cli.commands import Command
 from tests.cluster.nodes import sized_nodes
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", ["demo", "cluster up --no-explorer", "bench finality", "bench capacity", "bench storage"]
 )
@@ -154,6 +153,7 @@ def test_the_demonstration_runs_with_more_validators_than_brokers(p2pledger: Com
         assert p2pledger("demo", "-n", 3, "--seconds", 0.2, "--rate", 50, "--json").values["committed"] == 10
 
 
+@pytest.mark.slow
 def test_the_sample_securities_trade_under_accredited_issuers():
     with Cluster(1, processes=False, overrides={"accredited_issuers": 1}) as cluster:
         ledger, sale = cluster.ledger(), {"seller": "broker-1", "buyer": "broker-2", "price": "1 CNY@ICBC"}

@@ -25,8 +25,6 @@ from p2pledger.primitives.errors import InvalidInput
 from tests.market.features.programs import assembly as asm
 from tests.services.web.conftest import served
 
-pytestmark = pytest.mark.slow
-
 
 class Dynamic(bytes):
     """The coding of a dynamic value, which stands in the tail."""
@@ -214,6 +212,7 @@ def desk(ledger):
     return ledger.deploy_program("broker-1", compile_source(DESK.encode(), "desk")).check().made
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "cases"), [("words", WORDS), ("others", OTHERS)])
 def test_every_type_goes_in_and_comes_out(name, cases, ledger, run, web, tmp_path):
     members = "\n".join(f"    m{at}: {each.type}" for at, each in enumerate(cases))
@@ -247,6 +246,7 @@ def test_every_type_goes_in_and_comes_out(name, cases, ledger, run, web, tmp_pat
     assert name == "words" or "m3=5, m4=-18707220957835557353007165858768422651595.9365500928" in shown
 
 
+@pytest.mark.slow
 def test_defaults_tuples_flags_and_indexed_values(desk, ledger, run):
     said = run("call", "broker-2", desk, "tag", "x", "SELL|HOLD", "rate=-2.25").data
     hashes = [f"0x{core.keccak256(each).hex()}" for each in (b"x", b"\1")]
@@ -267,6 +267,7 @@ def test_defaults_tuples_flags_and_indexed_values(desk, ledger, run):
         assert says in run("call", "broker-2", desk, *words, code=2).talk
 
 
+@pytest.mark.slow
 def test_nested_lists_as_long_as_a_call_may_be(desk, ledger, web):
     rows = [[at] * 8 for at in range(50)] + [[1] * 7]
     called = ledger.call_program("broker-2", desk, "grid", [rows]).check()
@@ -281,6 +282,7 @@ def test_nested_lists_as_long_as_a_call_may_be(desk, ledger, web):
         ledger.call_program("broker-2", desk, "grid", [[*rows, []]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rules", "index"), [(6, False), (5, False), (5, True)])
 def test_a_long_result_is_proved_or_omitted_but_never_guessed(rules, index):
     with sync.Cluster(1, seed=7, processes=False, index=index, rules=rules) as cluster:
@@ -300,6 +302,7 @@ def test_a_long_result_is_proved_or_omitted_but_never_guessed(rules, index):
             ledger.do("deploy_program", by="broker-1", name="later", bytecode=later).check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answer", [ConnectionLost("the index has stopped"), bytes(288)])
 def test_an_index_that_fails_or_contradicts_the_receipt_only_omits_the_result(answer, desk, ledger, monkeypatch):
     async def view(*_):
@@ -321,6 +324,7 @@ def test_an_index_that_fails_or_contradicts_the_receipt_only_omits_the_result(an
     assert (stamped.result, stamped.is_result_omitted) == (None, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [
@@ -374,6 +378,7 @@ LAX_FILES = Path(__file__).parents[1] / "released" / "lax_units.json"
 """The code and the ABI file that release 0.3.0 made of that source."""
 
 
+@pytest.mark.slow
 def test_a_released_program_with_units_that_are_now_refused_is_published_and_verified(ledger, run, tmp_path):
     (file := tmp_path / "lax.vy").write_text(LAX_UNITS)
     assert "gives fee two units" in run("deploy", "broker-1", file, code=2).talk

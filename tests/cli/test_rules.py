@@ -13,9 +13,8 @@ from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.services.importing.market import Market
 from tests.cli.commands import Command
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Command, tmp_path: Path) -> None:
     place, file = ("--directory", tmp_path / "ledger"), tmp_path / "rules.json"
     up = p2pledger("cluster", "up", "--detach", "--no-explorer", "--seed", 7, "--validators", 2, "--rules", 1, *place)
@@ -58,6 +57,7 @@ def test_a_version_of_the_rules_from_its_proposal_to_the_nodes(p2pledger: Comman
         assert p2pledger("cluster", "down", *place).code == 0
 
 
+@pytest.mark.slow
 def test_the_disclosure_states_a_scheduled_version(p2pledger: Command, tmp_path: Path) -> None:
     place, file = ("--directory", tmp_path / "ledger"), tmp_path / "rules.json"
     options = ("--detach", "--no-explorer", "--index", "--validators", 1, "--rules", 4)
@@ -78,6 +78,7 @@ async def test_a_network_without_blocks_has_the_rules_of_its_genesis(tmp_path: P
     assert (standing.height, standing.in_force) == (0, 4)
 
 
+@pytest.mark.slow
 async def test_the_last_block_of_version_1_is_followed_by_the_version_of_the_file(tmp_path: Path) -> None:
     directory = tmp_path / "ledger"
     async with Cluster(1, seed=7, directory=directory, rules=1, processes=False, overrides={"epoch_blocks": 1}):

@@ -8,7 +8,7 @@ from p2pledger.oversight.verification.rules_advice import RISKS, retention_check
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("4")
 @pytest.mark.parametrize("version", [4, 5, 6, NEWEST_RULES])
 async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
     async with Cluster(1, directory=tmp_path / "net", rules=version, opening=False, processes=False):

@@ -11,12 +11,11 @@ from p2pledger.cli.output import table
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from tests.cli.commands import Command
 
-pytestmark = pytest.mark.slow
-
 NAME = "上海 Ωé 😀"
 ESCAPED = r"\u4e0a\u6d77 \u03a9\u00e9 \ud83d\ude00"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "shown"),
     [
@@ -36,6 +35,7 @@ def test_a_name_is_printed_whatever_the_terminal_can_show(
     assert p2pledger_process("keys", "show", path, "--json", **settings).values["name"] == NAME
 
 
+@pytest.mark.slow
 def test_bytes_that_are_no_text_are_told_as_such(p2pledger_process: Command, tmp_path: Path) -> None:
     done = p2pledger_process("keys", "new", tmp_path / "key.json", "--name", os.fsdecode("Zürich".encode("cp1252")))
     assert done.code == 2

@@ -55,12 +55,14 @@ def test_every_operation_has_one_visible_place() -> None:
     )
 
 
+@pytest.mark.slow
 def test_no_field_of_an_operation_hides_behind_another_option() -> None:
     for path in (path for path, entry in entries_below() if entry.operation):
         options = [option for each in command_at(path).params for option in each.opts]
         assert len(options) == len(set(options)), path
 
 
+@pytest.mark.slow
 def test_a_former_spelling_is_hidden_and_takes_the_same_options() -> None:
     for former, present in former_spellings().items():
         old, new = command_at(former), command_at(present)

@@ -14,8 +14,6 @@ from p2pledger.primitives.responses.views import BreakLine, OrderLine, OrderReco
 from tests.cli.commands import Command
 from tests.cli.market import BOND, CASH, Place, instruct
 
-pytestmark = pytest.mark.slow
-
 
 def where_it_is_noon(p2pledger: Command, place: Place) -> tuple[str, str]:
     """Today, and a calendar whose midnight is half a day away: a trade for today does not become one for yesterday."""
@@ -36,6 +34,7 @@ def money_of(p2pledger: Command, place: Place, who: str) -> Decimal:
     return next(Decimal(line["free"]).scaleb(-2) for line in held if line["asset"] == CASH)
 
 
+@pytest.mark.slow
 def test_a_code_is_told_with_its_meaning_and_both_values(p2pledger: Command, place: Place) -> None:
     mine = instruct(p2pledger, place, "broker-5", "broker-6", "W-1", "10125.50", "2099-01-05")
     theirs = instruct(p2pledger, place, "broker-6", "broker-5", "W-1", "10152.50", "2099-01-05")
@@ -68,6 +67,7 @@ def test_each_code_is_explained(p2pledger: Command) -> None:
     assert p2pledger("instruction", "codes", "--json").values["codes"]["FUTU"] == "awaiting the settlement date"
 
 
+@pytest.mark.slow
 def test_who_lacks_what_is_said_by_refusals_and_tasks(p2pledger: Command, place: Place) -> None:
     price = money_of(p2pledger, place, "broker-8") + 2_000_000
     trade = instruct(p2pledger, place, "broker-7", "broker-8", "W-2", str(price), *where_it_is_noon(p2pledger, place))
@@ -95,6 +95,7 @@ def told_due(p2pledger: Command, place: Place) -> int:
     return int(p2pledger("instruction", "show", "W-2", "--json", *place).values["line"]["due_ms"])
 
 
+@pytest.mark.slow
 def test_a_block_shows_what_an_instruction_settled_in_it(p2pledger: Command, place: Place) -> None:
     instruct(p2pledger, place, "broker-7", "broker-8", "W-3", "120", *where_it_is_noon(p2pledger, place))
     digest = p2pledger("instruction", "show", "W-3", "--json", *place).values["digest"]
@@ -113,6 +114,7 @@ def test_a_block_shows_what_an_instruction_settled_in_it(p2pledger: Command, pla
     assert p2pledger("block", "show", 0, "--json", *place).values["settled"] == []
 
 
+@pytest.mark.slow
 def test_a_block_shows_what_changed_hands_when_an_offer_was_used_up(p2pledger: Command, place: Place) -> None:
     offer = ("--by", "broker-7", "--gives", BOND, "--gives-amount", 5, "--takes", CASH, "--takes-amount", "500.25")
     placed = p2pledger(
@@ -169,6 +171,7 @@ def test_a_break_is_listed_with_both_totals(held: int, difference: str) -> None:
     assert row.split() == [BOND, "2026-03-02", "2026-03-03", "990", f"{held:,}", difference, "open"]
 
 
+@pytest.mark.slow
 def test_a_reconciliation_that_does_not_agree_says_so_and_is_listed(p2pledger: Command, young_place: Place) -> None:
     mirror = "CND100000017@CCDC"
     described = p2pledger(

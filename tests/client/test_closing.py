@@ -17,8 +17,6 @@ from tests.client.external_signer import SIGNER
 from tests.client.styles import close, first, in_each_style, linked_clusters, listed, result, using
 from tests.polling import await_until
 
-pytestmark = pytest.mark.slow
-
 SMALL = {"validators": 1, "seed": 11, "processes": False}
 
 
@@ -45,6 +43,7 @@ async def leaving_nothing():
     await await_until(lambda: resources() - before, lambda leaked: leaked == set(), timeout_s=20, interval_s=0.02)
 
 
+@pytest.mark.quick_cases("aio")
 @in_each_style
 async def test_a_connection_closes_its_outbox_and_its_streams(library, cluster, tmp_path):
     async with leaving_nothing() as kept:
@@ -65,6 +64,7 @@ async def test_a_failed_connection_leaks_no_resources(library, tmp_path):
                 pass
 
 
+@pytest.mark.quick_cases("trio")
 @in_each_style
 async def test_a_connection_stops_the_signers_of_its_key_files(library, cluster, tmp_path):
     keypair = cluster.consortium.keypair("broker-5")
@@ -79,6 +79,7 @@ async def test_a_connection_stops_the_signers_of_its_key_files(library, cluster,
         (await result(ledger.transfer("broker-5", "broker-6", "CNY@ICBC", "0.07"))).check()
 
 
+@pytest.mark.slow
 @in_each_style
 async def test_a_stream_frees_its_sessions_when_it_ends_or_is_closed_or_dropped(library, cluster):
     async with using(library.connect(cluster.directory, member="broker-3")) as ledger, leaving_nothing() as kept:
@@ -92,6 +93,7 @@ async def test_a_stream_frees_its_sessions_when_it_ends_or_is_closed_or_dropped(
             assert (await result(past.assets())).height == 1
 
 
+@pytest.mark.slow
 @in_each_style
 async def test_a_cluster_closes_each_ledger_and_client_at_its_end_or_before(library):
     async with leaving_nothing() as kept, using(library.Cluster(**SMALL)) as cluster:
@@ -111,6 +113,7 @@ async def test_a_cluster_closes_each_ledger_and_client_at_its_end_or_before(libr
     await close(staying)
 
 
+@pytest.mark.slow
 @in_each_style
 async def test_linked_clusters_and_their_connections_close(library):
     async with leaving_nothing() as kept, using(linked_clusters(library, **SMALL)) as pair:
@@ -121,6 +124,7 @@ async def test_linked_clusters_and_their_connections_close(library):
         assert await result(pair.ledgers["cash"].holdings("broker-2"))
 
 
+@pytest.mark.slow
 def test_closing_ends_a_call_that_would_never_return():
     async def main():
         async with leaving_nothing(), aio.Cluster(opening=False, **SMALL) as cluster:
@@ -133,6 +137,7 @@ def test_closing_ends_a_call_that_would_never_return():
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_a_relayer_ends_with_its_ledgers():
     async def main():
         async with aio.LinkedClusters(relay=False, **SMALL) as pair:
@@ -150,6 +155,7 @@ def test_a_relayer_ends_with_its_ledgers():
     asyncio.run(main())
 
 
+@pytest.mark.slow
 async def test_a_client_that_is_closed_while_it_reconnects_keeps_no_session(cluster):
     async def reconnect():
         with suppress(ConnectionLost):

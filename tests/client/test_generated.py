@@ -13,6 +13,7 @@ from p2pledger import aio, sync
 from scripts.generate.client import API, NOT_WRAPPED, methods_in, subclasses_in
 
 
+@pytest.mark.quick_cases("folder1-Views-client/api/views/base.py")
 @pytest.mark.parametrize(
     ("folder", "base", "path"),
     [(API, "LedgerBase", "client/api/ledger_base.py"), (API / "views", "Views", "client/api/views/base.py")],

@@ -103,6 +103,7 @@ def by_institution(tmp_path):
         yield {"directory": str(tmp_path / "broker-1"), "keys": [str(other)]}
 
 
+@pytest.mark.quick_cases("sync-by_institution")
 @pytest.mark.parametrize(
     ("program", "way"),
     [
@@ -113,7 +114,6 @@ def by_institution(tmp_path):
         ("trio", "by_host"),
     ],
 )
-@pytest.mark.slow
 def test_connecting_and_trading_import_no_node(request, program, way):
     options = request.getfixturevalue(way)
     everything = json.loads(run(f"import json, sys\nOPTIONS = {options!r}\n{PROGRAMS[program]}"))

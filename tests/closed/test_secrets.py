@@ -39,8 +39,6 @@ from tests.closed.secret_market import HIDDEN, VARIANTS, VAULT, Planted, plant
 from tests.market.market_world import BASE_CASH, BOND, CASH, ROLES, account
 from tests.market.small_market import key
 
-pytestmark = pytest.mark.slow
-
 ACCOUNTS = [VAULT, *map(account, ("alice", "broker", "carol", "sse", "regulator"))]
 KNOWN = {each.hex() for each in (VAULT, HIDDEN, *map(account, ROLES))}
 OF_THE_MACHINE = {"/status", "/network"}
@@ -164,6 +162,7 @@ def answers(planted: Planted, reader: str) -> dict[str, str]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outsider", ["carol", "operator"])
 def test_an_outsider_cannot_tell_the_networks_apart(networks: list[Planted], outsider: str) -> None:
     one, other = (answers(each, outsider) for each in networks)
@@ -173,6 +172,7 @@ def test_an_outsider_cannot_tell_the_networks_apart(networks: list[Planted], out
         assert VAULT.hex() in one["/trades {}"], "she gets her own trades"
 
 
+@pytest.mark.slow
 def test_a_regulator_finds_every_secret_by_the_same_questions(networks: list[Planted]) -> None:
     found = answers(networks[0], "regulator")
     asked, answered = (

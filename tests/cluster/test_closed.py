@@ -8,8 +8,6 @@ from p2pledger import Cluster
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.cluster.readers import decision
 
-pytestmark = pytest.mark.slow
-
 CASH = "CNY@ICBC"
 
 

@@ -83,6 +83,7 @@ def failing():
         sys.set_int_max_str_digits(before)
 
 
+@pytest.mark.slow
 def test_trio_settles_and_a_second_run_has_the_state(lone):
     async def pay():
         async with run_node(lone, member="broker-1") as node:
@@ -101,6 +102,7 @@ def test_trio_settles_and_a_second_run_has_the_state(lone):
         assert [trio.run(pay), trio.run(pay)] == [10_000_001, 10_000_002]
 
 
+@pytest.mark.slow
 def test_asyncio_settles(lone):
     async def pay():
         async with aio.run_node(lone) as node:
@@ -126,6 +128,7 @@ def settings():
     )
 
 
+@pytest.mark.slow
 def test_a_blocking_node_leaves_the_process_as_it_is(lone, capfd):
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (1_000, limits[1]))
@@ -147,7 +150,7 @@ def test_a_blocking_node_leaves_the_process_as_it_is(lone, capfd):
         assert node.ledger.holdings("broker-2")[MONEY] == 10_000_001
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("institution")
 @pytest.mark.parametrize("kind", ["cluster", "institution"])
 def test_the_signer_of_the_node_key_ends_with_the_node(kind, request, tmp_path):
     with market_in(tmp_path) as market:
@@ -167,6 +170,7 @@ def test_the_signer_of_the_node_key_ends_with_the_node(kind, request, tmp_path):
             assert node.ledger.client.status()
 
 
+@pytest.mark.slow
 def test_a_failure_cancels_a_block_of_trio(lone):
     async def host():
         async with run_node(lone) as node:
@@ -192,6 +196,7 @@ def test_a_failure_cancels_a_block_of_asyncio(lone):
         asyncio.run(host())
 
 
+@pytest.mark.slow
 def test_a_failure_reaches_a_blocking_host(lone):
     with failing() as spoil, sync.run_node(lone) as node:
         spoil()
@@ -202,6 +207,7 @@ def test_a_failure_reaches_a_blocking_host(lone):
                 call()
 
 
+@pytest.mark.slow
 def test_an_error_of_the_host_passes_unwrapped(lone):
     async def host(opening):
         async with opening(lone):
@@ -244,6 +250,7 @@ def test_a_cancellation_at_any_time_frees_everything(lone, pair):
         assert node.ledger.transfer(*PAYMENT).ok
 
 
+@pytest.mark.slow
 def test_a_node_without_a_quorum_says_whom_it_misses(pair):
     with nothing_left(), pytest.raises(TimedOut, match=r"did not get ready within 0\.7 s.*missing: B"):
         sync.run_node(pair.home / "A", ready_within_s=0.7)
@@ -271,11 +278,13 @@ def test_what_cannot_run_is_refused_by_name(lone, pair, tmp_path):
     assert refusal_of(tmp_path / "two") == "usage"
 
 
+@pytest.mark.slow
 async def test_asyncio_s_entry_point_is_refused_in_trio(lone):
     with pytest.raises(InvalidInput, match="inside a running asyncio event loop"):
         await aio.run_node(lone).__aenter__()
 
 
+@pytest.mark.slow
 def test_a_cluster_whose_clock_is_ahead_goes_on_from_there(tmp_path):
     with sync.Cluster(1, directory=tmp_path / "lone", processes=False) as cluster:
         cluster.advance(timedelta(days=3))
@@ -285,7 +294,6 @@ def test_a_cluster_whose_clock_is_ahead_goes_on_from_there(tmp_path):
     assert "clock_behind" not in (tmp_path / "lone/nodes/CCDC/node.log").read_text()
 
 
-@pytest.mark.slow
 def test_a_validator_and_an_observer_take_part_in_a_network_of_processes(pair):
     async def host():
         async with aio.run_node(pair.home / "A") as bank:
@@ -311,6 +319,7 @@ def test_a_validator_and_an_observer_take_part_in_a_network_of_processes(pair):
     assert pair.healthy("A")["state"] == "voting"
 
 
+@pytest.mark.slow
 def test_connect_finds_the_node_by_its_cluster_s_directory(lone):
     async def pay():
         async with aio.run_node(lone), aio.connect(lone, member="broker-1") as ledger:
@@ -339,6 +348,7 @@ def test_trio_s_entry_points_are_refused_in_asyncio(lone):
             assert refusal.value.code == "wrong_loop"
 
 
+@pytest.mark.slow
 def test_an_interrupted_restore_is_finished_before_the_node_runs(lone, monkeypatch):
     with sync.Cluster(directory=lone, processes=False) as cluster:
         cluster.snapshot("opening")

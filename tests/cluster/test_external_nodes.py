@@ -16,8 +16,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import AdmitReader, SeatValidator
 from tests.cluster.votes import CASH, SHORT_EPOCHS, enact, pay
 
-pytestmark = pytest.mark.slow
-
 KEY = development_keypair(1, "node", "Delta")
 
 
@@ -51,6 +49,7 @@ async def test_a_restore_is_refused_while_an_outside_observer_follows(tmp_path):
         assert (await ledger.holdings("broker-1"))[CASH] == before
 
 
+@pytest.mark.slow
 async def test_an_outside_validator_is_neither_restored_nor_left_behind_in_time(tmp_path):
     directory = tmp_path / "cluster"
     async with Cluster(1, directory=directory, processes=False, overrides=SHORT_EPOCHS) as cluster:

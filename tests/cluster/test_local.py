@@ -92,6 +92,7 @@ async def test_a_cluster_settles_survives_a_kill_and_goes_on_where_it_stopped(tm
             assert await held(client, cluster, "broker-1") == 1_000_000 - 123
 
 
+@pytest.mark.slow
 async def test_a_misspelt_name_comes_with_a_suggestion_and_errors_stay_single(tmp_path: Path) -> None:
     """One validator, because this is about the face of the class, not about consensus."""
     with pytest.raises(ZeroDivisionError):  # noqa: PT012
@@ -141,6 +142,7 @@ def test_no_node_survives_its_parent(tmp_path: Path) -> None:
     assert state.orphaned_nodes == ()
 
 
+@pytest.mark.slow
 async def test_a_second_interruption_kills_what_was_asked_to_stop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -221,7 +223,6 @@ async def test_one_damaged_node_does_not_keep_the_others_from_running(tmp_path: 
             pass
 
 
-@pytest.mark.slow
 async def test_a_node_that_dies_while_the_ledger_is_opened_says_why(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -88,6 +88,7 @@ def test_damaged_lines_keep_their_place_and_print_no_control_characters(director
     assert str(entries[3]) == '2020-09-13T12:26:42.000Z CSDC info     tick second=2 name="a\\nb"'
 
 
+@pytest.mark.slow
 def test_memory_does_not_grow_with_the_log(directory):
     write(directory, "CCDC", *(line(second, padding="x" * 2_000) for second in range(2_000)))
     with MergedLog(directory, (), LogFilter()) as log:
@@ -108,7 +109,6 @@ def test_bad_arguments_are_refused(directory):
         LogFilter.of("info", (), "", "yesterday")
 
 
-@pytest.mark.slow
 def test_a_blocking_program_follows_until_the_entry_that_it_wants():
     with sync.Cluster(1, processes=False, opening=False) as cluster, ThreadPoolExecutor(1) as thread:
         first = cluster.logs(events=["ready"])

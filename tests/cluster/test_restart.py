@@ -93,7 +93,7 @@ def test_too_few_reports_are_a_risk_and_the_lost_block_is_refused_afterwards() -
     assert refusal(relabelled, network.genesis.hash) == "abandoned_block"
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("5-1")
 @pytest.mark.parametrize(("epoch_blocks", "rules"), [(3, 5), (4, 4), (5, 1), (1_000, 4)])
 def test_a_second_restart_and_a_newcomer_and_proofs_of_every_height(epoch_blocks: int, rules: int) -> None:
     network = Survivors.founded(epoch_blocks, rules)
@@ -115,6 +115,7 @@ def test_a_second_restart_and_a_newcomer_and_proofs_of_every_height(epoch_blocks
         assert check_finality(network.proof(1, height), network.genesis.hash).header.height == height
 
 
+@pytest.mark.slow
 def test_a_restart_directly_above_a_restart() -> None:
     network = Survivors.founded(4)
     network.stop(*range(6))
@@ -217,6 +218,7 @@ def empty_child(final, **changes) -> Block:
     return Block(header, ())
 
 
+@pytest.mark.slow
 def test_the_replaced_validators_cannot_finalise_a_block_above_a_restart() -> None:
     network = Survivors.founded()
     network.stop(*range(6))

@@ -19,8 +19,6 @@ from tests.engine.server.small_node import genesis_of
 from tests.market.small_market import header
 from tests.polling import await_until
 
-pytestmark = pytest.mark.slow
-
 AHEAD_MS = 5 * 3_600_000
 
 
@@ -36,6 +34,7 @@ async def wait_state(directory: Path, name: str, state: str) -> NodeState:
     return await await_until(read_node, lambda node: node.state == state, interval_s=0.05)
 
 
+@pytest.mark.slow
 async def test_a_cluster_whose_clocks_were_set_ahead_goes_on_from_there(tmp_path: Path) -> None:
     """At the machine's time every validator would take the blocks of the others for ones of the future."""
     async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES) as cluster:
@@ -70,6 +69,7 @@ def test_a_block_that_was_not_final_at_the_stop_sets_the_clocks_too(tmp_path: Pa
     assert AHEAD_MS - 600_000 < ledger_ahead_ms([tmp_path]) <= AHEAD_MS
 
 
+@pytest.mark.slow
 async def test_a_restart_without_a_quorum_names_the_missing_and_the_node_gets_ready_with_them(tmp_path: Path) -> None:
     async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES) as cluster:
         for name in ("CSDC", "VENUE-A", "VENUE-B"):
@@ -96,6 +96,7 @@ def test_who_is_missing_depends_on_the_engine() -> None:
     assert waits_for("node-0", genesis_of(1), {}) == ""
 
 
+@pytest.mark.slow
 async def test_whoever_looks_at_the_cluster_reads_why_a_node_is_dead(tmp_path: Path) -> None:
     async with Cluster(2, seed=7, directory=tmp_path, opening=False) as cluster:
         identity = cluster.node("CSDC").identity
@@ -104,6 +105,7 @@ async def test_whoever_looks_at_the_cluster_reads_why_a_node_is_dead(tmp_path: P
         assert "was ended by SIGKILL" in (await wait_state(tmp_path, "CSDC", "failed")).failure
 
 
+@pytest.mark.slow
 async def test_a_disk_that_takes_nothing_leaves_the_other_nodes_alone(tmp_path: Path) -> None:
     """Its own reason is told at once, and the cluster goes on when there is room again."""
     async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES) as cluster:

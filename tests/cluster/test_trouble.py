@@ -13,8 +13,6 @@ from p2pledger.cluster.processes import NodeFailed
 from tests.polling import await_until
 from tests.sizes import sized
 
-pytestmark = pytest.mark.slow
-
 CANNOT_WRITE = r"(chain|votes)\.db(-records)? cannot be read or written"
 GIFT = ("broker-1", "broker-2", "CND100000017@CSDC", 1)
 
@@ -23,6 +21,7 @@ async def until_it_starts(cluster: Cluster, name: str) -> None:
     await await_until(lambda: cluster.node(name).state, lambda state: state == "starting", interval_s=0.01)
 
 
+@pytest.mark.slow
 async def test_a_program_hears_that_the_nodes_cannot_write(tmp_path: Path) -> None:
     async with (
         Cluster(sized(2, full=4), seed=7, directory=tmp_path / "ledger") as cluster,
@@ -44,6 +43,7 @@ async def test_a_program_hears_that_the_nodes_cannot_write(tmp_path: Path) -> No
                 pass
 
 
+@pytest.mark.slow
 async def test_who_waits_for_a_node_hears_that_others_were_killed(tmp_path: Path) -> None:
     async with Cluster(4, seed=7, directory=tmp_path / "ledger") as cluster:
         first, second, third, _ = cluster.nodes

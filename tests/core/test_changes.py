@@ -30,6 +30,7 @@ def some_key(rng: random.Random, width: int) -> bytes:
     return bytes(key)
 
 
+@pytest.mark.quick_cases("portable")
 def test_changes_are_those_that_a_comparison_of_all_rows_finds(core: ModuleType) -> None:
     """Between any two of many versions: parents, children, cousins, and states that were made apart."""
     rng = random.Random(11)
@@ -154,6 +155,7 @@ def test_only_plain_transactions_have_such_movements(core: ModuleType) -> None:
     assert [(one.transaction, one.operation, one.code) for one in found] == [(0, 0, 1), (0, 1, 2), (0, 2, 3), (2, 0, 1)]
 
 
+@pytest.mark.quick_cases("portable")
 def test_movements_lead_from_the_holdings_before_to_those_after(core: ModuleType) -> None:
     """The rows that changed, recounted from the movements alone."""
     rng, names = random.Random(3), ("a", "b", "c")

@@ -57,6 +57,7 @@ def test_chunks_are_the_released_ones_and_lead_to_the_root(
     assert branch.root() == version.root()
 
 
+@pytest.mark.slow
 def test_both_cores_refuse_the_same_chunks() -> None:
     chance = random.Random(1)
     good = msgpack.packb((3, [(b"abc", b""), (b"abd", b"x"), (b"xyz", b"yy")]))

@@ -35,6 +35,7 @@ def test_a_wrong_choice_is_refused_by_name() -> None:
     assert "P2PLEDGER_CORE must be one of compiled, reference or unset, not 'fastest'" in told.stderr
 
 
+@pytest.mark.slow
 def test_a_demanded_compiled_core_that_is_missing_is_an_error() -> None:
     hide = "import sys; sys.modules['p2pledger._core'] = None; "
     told = run("compiled", hide + "import p2pledger.core")
@@ -57,6 +58,7 @@ import p2pledger.core
     assert "rebuild it with `make environment`" in told.stderr
 
 
+@pytest.mark.slow
 def test_the_compiled_core_runs_where_it_is_built(compiled: ModuleType) -> None:
     told = run(None, "from p2pledger import core; print(core.compiled, core.description())")
     assert told.stdout.startswith("True compiled core, level ")

@@ -41,6 +41,7 @@ static int answer(unsigned leaf, unsigned *a, unsigned *b, unsigned *c, unsigned
 NODES = "\nvoid *chosen_nodes(void) { return (void *)p2l_hashing()->nodes; }\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("processor", PROCESSORS)
 def test_kernels_are_chosen_by_the_features_that_they_need(tmp_path: Path, processor: str) -> None:
     features, level, signatures, nodes = PROCESSORS[processor]

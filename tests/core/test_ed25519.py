@@ -52,11 +52,13 @@ def check(native: Native, cases: list[curve.Case]) -> None:
     assert len(got) == len(expected)
 
 
+@pytest.mark.slow
 def test_the_pool_has_both_verdicts() -> None:
     valid = sum(case.valid for case in curve.pool())
     assert 60 < valid < len(curve.pool()) - 60
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES)
 def test_any_mixture_of_any_size(native: Native, size: int) -> None:
     rng = random.Random(size)
@@ -64,6 +66,7 @@ def test_any_mixture_of_any_size(native: Native, size: int) -> None:
         check(native, rng.choices(curve.pool(), k=size))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES)
 def test_valid_batches_and_one_bad_signature_in_them(native: Native, size: int) -> None:
     rng = random.Random(size)
@@ -75,12 +78,14 @@ def test_valid_batches_and_one_bad_signature_in_them(native: Native, size: int) 
         check(native, [*batch[:place], rng.choice(bad), *batch[place + 1 :]])
 
 
+@pytest.mark.slow
 def test_every_case_alone_and_eight_times(native: Native) -> None:
     for case in curve.pool():
         check(native, [case])
         check(native, [case] * 8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 8, 9, 16, 17, 33, 64, 100])
 def test_equal_signatures_fill_one_bucket(native: Native, size: int) -> None:
     for case in curve.pool()[:: sized(21, full=7)]:
@@ -98,6 +103,7 @@ def test_all_pairs_of_small_order(native: Native) -> None:
     assert native.verify_batch(keys, wrong, [b"Zcash"] * 196) == bytes(196)
 
 
+@pytest.mark.slow
 def test_errors_that_cancel_in_a_plain_sum_are_found(native: Native) -> None:
     """S of one is too large by what S of the other is too small: without coefficients the sum would hold."""
     for count in (2, 16, 40, 100):
@@ -111,6 +117,7 @@ def test_errors_that_cancel_in_a_plain_sum_are_found(native: Native) -> None:
             check(native, bent)
 
 
+@pytest.mark.quick_cases("portable")
 def test_torsion_that_only_the_cofactored_equation_forgives(native: Native) -> None:
     rng = random.Random(8)
     cases = [curve.torsion_case(rng, b"%d" % i, error=i == 7) for i in range(20)]
@@ -136,6 +143,7 @@ def test_halves_and_alternations_of_bad_signatures(native: Native) -> None:
             check(native, [bad[i] if pattern[i] else good for i in range(size)])
 
 
+@pytest.mark.slow
 def test_a_large_batch_with_distinct_keys(built: ModuleType) -> None:
     """Larger windows than in the small batches; more than one slice; every level on the same batch."""
     count = 1500
@@ -269,6 +277,7 @@ def test_tables_compare_both_coordinates_of_the_nonce(native: Native) -> None:
         check(native, [curve.Case(key, nonce[:31] + bytes([nonce[31] ^ 0x80]) + scalar, b"", False)])
 
 
+@pytest.mark.slow
 def test_tables_change_no_verdict(built: ModuleType) -> None:
     """Keys of small or mixed order, keys that are no points, and nonces that are not canonical."""
     for case in curve.pool():
@@ -277,6 +286,7 @@ def test_tables_change_no_verdict(built: ModuleType) -> None:
         check(built, [case])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("built", sized(["portable"], full=LEVELS), indirect=True)
 def test_a_displaced_key_takes_its_table_with_it(built: ModuleType) -> None:
     """There are 256 places. A key that inherited a table would accept the signatures of the table's owner."""
@@ -290,6 +300,7 @@ def test_a_displaced_key_takes_its_table_with_it(built: ModuleType) -> None:
     assert not is_confirmed_by_tables(built, [curve.Case(neutral, signature, b"", True)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("built", sized(["portable"], full=LEVELS), indirect=True)
 def test_more_keys_than_are_kept(built: ModuleType) -> None:
     """Those that come once neither push out those that stay, nor are taken for them.
@@ -416,6 +427,7 @@ OPERATIONS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_field_operations_at_the_extremes(native: Native, operation: str) -> None:
     number, kind, expected = OPERATIONS[operation]

@@ -363,6 +363,7 @@ def locked(state: Any) -> tuple[dict[bytes, int], dict[bytes, int]]:
     return {key: amount for key, amount in said.items() if amount}, sums
 
 
+@pytest.mark.slow
 def test_random_workloads_end_alike_and_conserve_supply(compiled: ModuleType) -> None:
     seen: dict[int, int] = {}
     taken: list[int] = []
@@ -436,6 +437,7 @@ def test_blocks_around_the_size_of_a_window(compiled: ModuleType) -> None:
         assert results[0] == results[1]
 
 
+@pytest.mark.quick_cases("portable")
 def test_the_last_operation_of_the_longest_transaction_has_a_number(core: ModuleType) -> None:
     """The numbers of operations have 16 bits, in receipts and in REPLAY, whose row is here as long as it can be."""
     most, height = WHOLE, MAX - 1
@@ -452,6 +454,7 @@ def test_the_last_operation_of_the_longest_transaction_has_a_number(core: Module
         core.scan_batch(b.batch([simple([[1, A, B, GOLD, 1]] * (most + 1))]), b.NETWORK, limits)
 
 
+@pytest.mark.slow
 def test_a_large_state_changes_like_a_small_one(compiled: ModuleType) -> None:
     """Thousands of holdings: many paths go down together, some end in new rows, some in rows that go."""
     names = [f"holder {i}" for i in range(2000)]
@@ -489,6 +492,7 @@ def test_a_large_state_changes_like_a_small_one(compiled: ModuleType) -> None:
     assert results[0] == results[1]
 
 
+@pytest.mark.slow
 def test_runs_between_other_writes_hash_what_those_left(compiled: ModuleType) -> None:
     """A run hashes what it wrote, if it was much; rows beside them that others wrote have no hashes yet."""
     names = [f"holder {i}" for i in range(700)]

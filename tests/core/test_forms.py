@@ -73,6 +73,7 @@ def is_read(data: bytes) -> bool:
         return False
 
 
+@pytest.mark.quick_cases("reveal_secret")
 @pytest.mark.parametrize("kind", OPERATIONS.values(), ids=operation_name)
 def test_every_operation_is_read_alike_at_and_beyond_the_limits_of_its_form(
     compiled: ModuleType, kind: type[Operation]

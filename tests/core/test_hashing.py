@@ -55,6 +55,7 @@ def test_levels(core: ModuleType) -> None:
             core.set_level(wrong)
 
 
+@pytest.mark.slow
 def test_the_environment_forces_a_level(compiled: ModuleType) -> None:
     def run(level: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -166,6 +167,7 @@ def check_sizes(core: ModuleType) -> None:
             assert core.merkle_root(leaves) == _reference.merkle_root(leaves)
 
 
+@pytest.mark.quick_cases("portable")
 def test_every_size_around_the_ends_of_blocks(core: ModuleType) -> None:
     check_sizes(core)
 

@@ -173,6 +173,7 @@ print(resident() - before)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif("libasan" in os.environ.get("LD_PRELOAD", ""), reason="sanitizers need memory of their own")
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_a_million_holdings_with_their_accounts_fit_in_340_mb(compiled: ModuleType) -> None:
@@ -234,6 +235,7 @@ def test_allocations_crossings_and_named_refusals_in_bulk(compiled: ModuleType) 
     fail_each_allocation(compiled, work, until_it_succeeds(compiled, work))
 
 
+@pytest.mark.slow
 def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
     """Each finds its counterpart. Some are taken back, since their transaction fails at its end; the others settle.
     Between them lots of an offer are taken."""

@@ -24,6 +24,7 @@ def test_roots_of_the_certificate_transparency_test_set(core: ModuleType) -> Non
     assert core.merkle_root(leaves).hex() == "5dc9da79a70659a9ad559cb701ded9a2ab9d823aad2f4960cfe370eff4604328"
 
 
+@pytest.mark.quick_cases("portable")
 def test_every_leaf_of_every_size_is_proved(core: ModuleType) -> None:
     for size in SIZES:
         leaves = [b"leaf %d" % i for i in range(size)]
@@ -36,6 +37,7 @@ def test_every_leaf_of_every_size_is_proved(core: ModuleType) -> None:
             assert core.merkle_verify_hash(root, sha256(b"\0" + leaf).digest(), index, size, proof)
 
 
+@pytest.mark.slow
 def test_sizes_around_the_runs_in_which_leaves_are_taken(core: ModuleType) -> None:
     """Runs of 1,024 leaves; receipts are encoded 128 at a time."""
     hashes = [sha256(b"%d" % i).digest() for i in range(2500)]

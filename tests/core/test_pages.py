@@ -58,6 +58,7 @@ def draw_reads(rng):
     yield "export_chunk", table, key, 9_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit_bytes", [0, 60_000, ALL])
 def test_every_version_answers_as_in_memory(compiled, tmp_path, limit_bytes):
     cache, rng = open_cache(compiled, tmp_path, limit_bytes), random.Random(limit_bytes)
@@ -81,6 +82,7 @@ def test_every_version_answers_as_in_memory(compiled, tmp_path, limit_bytes):
     assert cache.statistics()[0] == 0
 
 
+@pytest.mark.slow
 def test_a_write_follows_the_changes_and_a_read_loads_one_path(compiled, tmp_path):
     cache, rng = open_cache(compiled, tmp_path, ALL), random.Random(1)
     version = with_rows(cache.open_state(), rng, 20_000)
@@ -112,6 +114,7 @@ def test_pages_outside_the_file_cache_are_read_or_reported(compiled, tmp_path):
         rows_of(cut)
 
 
+@pytest.mark.slow
 def test_memory_and_files_stay_bounded_under_random_updates(compiled, tmp_path):
     cache, rng = open_cache(compiled, tmp_path, 200_000), random.Random(2)
     version = with_rows(cache.open_state(), rng, 10_000, spread=2_000)
@@ -135,6 +138,7 @@ def test_an_old_version_survives_compaction(compiled, tmp_path):
     assert bytes_in(tmp_path) < held_bytes / 4
 
 
+@pytest.mark.slow
 def test_a_flipped_bit_never_changes_an_answer(compiled, tmp_path):
     cache, rng = open_cache(compiled, tmp_path, ALL), random.Random(4)
     version = with_rows(cache.open_state(), rng, 250)
@@ -188,6 +192,7 @@ def test_a_failed_write_loses_no_row_and_can_be_repeated(compiled, tmp_path):
     assert rows_of(open_cache(compiled, tmp_path, 0, segments).open_state(roots)) == rows_of(plain)
 
 
+@pytest.mark.slow
 def test_threads_read_write_and_compact_at_once(compiled, tmp_path):
     cache = open_cache(compiled, tmp_path, 50_000, None)
     newest = [

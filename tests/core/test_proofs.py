@@ -46,12 +46,14 @@ def assert_refused(core, proofs):
         assert core.verify_proofs([*valid, *proofs, *valid]) == b"\1" * 8 + bytes(len(proofs)) + b"\1" * 8
 
 
+@pytest.mark.quick_cases("portable")
 def test_valid_proofs(core):
     assert core.verify_proofs(valid_proofs()) == b"\1" * 8
     assert core.verify_proofs((int(kind), memoryview(data)) for kind, data in valid_proofs()[:3]) == b"\1" * 3
     assert core.verify_proofs([]) == b""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ProofKind)
 def test_changing_any_single_field_fails(core, kind):
     proof = valid_proofs()[kind]
@@ -75,17 +77,20 @@ def test_changing_any_single_byte_fails(compiled):
         assert compiled.verify_proofs([(kind, data), *changed]) == b"\1" + bytes(len(places))
 
 
+@pytest.mark.quick_cases("portable")
 def test_false_statements_fail_although_the_prover_follows_the_protocol(core):
     outside = [(2**32, 0, 0, 0), (0, -1, 0, 0), (0, 0, 2**32 + 5, 0), (0, 0, 1, -1)]
     assert_refused(core, [zero_proof(value=1), *map(range_proof, outside)])
 
 
+@pytest.mark.quick_cases("portable")
 def test_statements_of_another_shape_fail_although_their_equations_hold(core):
     lengths = bytes([32] * 4 + [0] * 4)
     tails = [bytes([64, 32, 16, 16, 0, 0, 0, 0]), b"\1", valid_proofs()[0][1][:32] + lengths]
     assert_refused(core, [range_proof(tail=tail) for tail in tails])
 
 
+@pytest.mark.quick_cases("portable")
 def test_where_the_identity_is_refused_and_where_not(core):
     """All these equations hold."""
     assert_refused(
@@ -108,6 +113,7 @@ def test_where_the_identity_is_refused_and_where_not(core):
     assert core.verify_proofs(without_blinders) == b"\1\1"
 
 
+@pytest.mark.quick_cases("portable")
 def test_errors_in_two_equations_of_a_proof_do_not_cancel(core):
     cheats = [validity_proof(errors=errors) for errors in itertools.permutations((1, -1, 0))]
     for errors in ((1, -1), (1, 1), (1, 0), (0, 1)):
@@ -137,6 +143,7 @@ def test_more_range_proofs_than_an_unreduced_sum_has_room_for(compiled):
     assert compiled.verify_proofs([valid_proofs()[ProofKind.RANGE]] * 1030) == b"\1" * 1030
 
 
+@pytest.mark.slow
 @pytest.mark.reference_core
 def test_both_cores_prove_the_same_inner_product(compiled):
     rng = random.Random(1)
@@ -154,6 +161,7 @@ def test_lack_of_memory_is_an_error_and_no_verdict(compiled):
     assert verdicts == [b"\1" * 8]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["proofs", "proof_batches", "ristretto", "transcript"])
 def test_a_short_run_of_the_fuzzer(compiled, target):
     with at_level(compiled.level()):

@@ -42,6 +42,7 @@ def test_merging_and_finding_select_what_a_list_gives(core, seed):
         assert core.find_record(packed(records), start, last) == (versions[-1] if versions else None)
 
 
+@pytest.mark.quick_cases("portable-100000", "portable-30", "portable-700")
 @pytest.mark.parametrize("limit", [30, 700, 100_000])
 def test_pages_keep_their_limit_and_expand_to_the_records(core, limit):
     draw = random.Random(limit)
@@ -99,6 +100,7 @@ def test_changes_and_subtrees_are_those_of_the_state(core):
     assert sum(any(hashed) for _, _, hashed in core.read_records(every)) == 5
 
 
+@pytest.mark.slow
 def test_damaged_bytes_are_refused_alike(compiled):
     def result(core, name, *arguments):
         with suppress(ValueError):

@@ -111,6 +111,7 @@ def core(request):
         yield chosen
 
 
+@pytest.mark.quick_cases("portable")
 def test_small_multiples_of_the_generator(core):
     for n in range(16):
         expected = MULTIPLES[32 * n : 32 * n + 32]
@@ -143,6 +144,7 @@ def test_elements_from_uniform_bytes(core):
         assert core.ristretto_from_hash(DERIVED[at : at + 64]) == DERIVED[at + 64 : at + 96]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2, 3, 16, 17, 65, 1025])
 def test_sums_of_multiples_of_points_with_known_logarithms(core, count):
     rng = random.Random(count)
@@ -158,6 +160,7 @@ def test_sums_of_multiples_of_points_with_known_logarithms(core, count):
         assert core.ristretto_from_edwards(expected) == found
 
 
+@pytest.mark.quick_cases("portable")
 def test_tables_of_generators_give_what_their_points_give(core):
     generators, rng = core.ristretto_generators(), random.Random(1)
     assert hashlib.sha256(generators).hexdigest()[:32] == "3e7ecc8fc451a8147fa21978bbacd9d6"
@@ -181,6 +184,7 @@ def test_points_of_the_curve_belong_to_an_element_if_their_small_order_divides_f
         assert core.ristretto_from_edwards(base) == G
 
 
+@pytest.mark.quick_cases("portable")
 def test_logarithms_of_32_bits(core):
     values = [0, 1, 2**16 - 1, 2**16, 2**16 + 1, 2**17, 2**22 + 2**16, 2**32 - 1]
     assert [core.ristretto_log(point(value)) for value in values] == values
@@ -218,6 +222,7 @@ def test_the_known_answer_of_merlin(core):
     assert transcript.challenge_bytes(b"challenge", 32).hex() == expected
 
 
+@pytest.mark.slow
 @pytest.mark.reference_core
 def test_transcripts_agree_wherever_a_block_ends(compiled):
     def challenges(core, size):

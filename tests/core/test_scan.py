@@ -307,6 +307,7 @@ def test_batch_heads(core: ModuleType) -> None:
     assert outcome(core, b"\x92\x96" + head[1:] + b"\xdd\xff\xff\xff\xff" + bytes(100))[0] == "truncated"
 
 
+@pytest.mark.quick_cases("portable")
 def test_every_cut_is_refused(core: ModuleType) -> None:
     data = b.batch(b.one_of_each())
     for end in range(len(data)):
@@ -347,6 +348,7 @@ def mutants(seed: int, count: int) -> list[bytes]:
     return found
 
 
+@pytest.mark.slow
 def test_mutants_are_judged_alike_and_what_passes_is_canonical(compiled: ModuleType) -> None:
     passed = 0
     codes = set()
@@ -363,6 +365,7 @@ def test_mutants_are_judged_alike_and_what_passes_is_canonical(compiled: ModuleT
     assert codes >= {"unknown_version", "wrong_network", "signatures_unsorted"}
 
 
+@pytest.mark.slow
 def test_every_byte_changed_is_judged_alike(compiled: ModuleType) -> None:
     data = b.batch([b.one_of_each()[1]])
     for at in range(len(data)):

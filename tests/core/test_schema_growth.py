@@ -231,6 +231,7 @@ def test_codes_of_two_bytes_are_charged_their_own_work(scan):
     assert scan([item])[0][4] == len(item) + 383_000 + sum(len(encode(each)) for each in operations)
 
 
+@pytest.mark.slow
 def test_random_and_damaged_encodings_are_read_alike(scan):
     rng, items = random.Random(25), []
     for kind, _ in itertools.product((WiderLock, Gather), range(300)):

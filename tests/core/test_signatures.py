@@ -58,6 +58,7 @@ def test_a_batch_has_one_flag_for_each(verify_batch: Verify) -> None:
     assert verify_batch(b"", b"", []) == b""
 
 
+@pytest.mark.slow
 def test_every_bit_counts(verify_batch: Verify) -> None:
     key, signature = sign(bytes(32), b"message")
     for bit in range(0, 512, 7):
@@ -123,6 +124,7 @@ def test_there_are_14_encodings_of_small_order_points() -> None:
         assert (x, y) == (0, z)
 
 
+@pytest.mark.slow
 def test_small_order_points_are_accepted(verify_batch: Verify) -> None:
     """The 196 cases of the ZIP 215 test set: S = 0 with every small-order A and R satisfies the cofactored equation."""
     pairs = [(a, r) for a in SMALL_ORDER for r in SMALL_ORDER]
@@ -155,6 +157,7 @@ def times_base(scalar: int) -> tuple[int, int, int, int]:
     return running
 
 
+@pytest.mark.slow
 def test_the_equation_is_cofactored(verify_batch: Verify) -> None:
     """Keys and nonces with a part of small order: [S]B = R + [k]A holds only after multiplying by eight."""
     rng = random.Random(7)
@@ -213,6 +216,7 @@ def test_what_libsodium_accepts_is_valid() -> None:
         assert _reference.verify_zip215(key, signature, message)
 
 
+@pytest.mark.slow
 def test_rfc_8032_known_answers(shared_data) -> None:
     lines = (shared_data / "vectors/rfc_sign.input.txt").read_text().splitlines()
     keys, signatures, messages = [], [], []
@@ -228,6 +232,7 @@ def test_rfc_8032_known_answers(shared_data) -> None:
         assert not _reference.verify_zip215(keys[i], signatures[i], messages[i] + b"\0")
 
 
+@pytest.mark.slow
 def test_wycheproof(verify_batch: Verify, shared_data) -> None:
     """C2SP/wycheproof. Case 151 is marked invalid and is the one that ZIP 215 accepts."""
     suite = json.loads((shared_data / "vectors/wycheproof_ed25519_test.json").read_text())

@@ -5,6 +5,8 @@ import threading
 from types import ModuleType
 from typing import Any
 
+import pytest
+
 from p2pledger import _reference
 from p2pledger._reference import BranchInUse, StateReleased
 from tests.core import builders as b
@@ -25,6 +27,7 @@ def transfers(core: ModuleType, names: list[str], count: int, seed: int) -> Any:
     return core.scan_batch(b.batch(transactions), b.NETWORK, b.LIMITS)
 
 
+@pytest.mark.slow
 def test_readers_see_frozen_versions_beside_a_writer(core: ModuleType) -> None:
     names = [f"holder {i}" for i in range(40)]
     branch = core.empty_state(b.WIDTHS).branch()
@@ -94,6 +97,7 @@ def test_readers_see_frozen_versions_beside_a_writer(core: ModuleType) -> None:
     )
 
 
+@pytest.mark.quick_cases("portable")
 def test_versions_are_released_on_many_threads(core: ModuleType) -> None:
     """Three threads branch from one version, commit and release; all of them give back the same shared nodes."""
     branch = core.empty_state({2: 4}).branch()
@@ -118,6 +122,7 @@ def test_versions_are_released_on_many_threads(core: ModuleType) -> None:
     assert roots == {version.root()}
 
 
+@pytest.mark.quick_cases("portable")
 def test_a_branch_torn_at_by_two_threads_refuses_one_and_stays_whole(core: ModuleType) -> None:
     branch = core.empty_state({2: 4}).branch()
     refusals = []

@@ -31,6 +31,7 @@ def test_the_empty_state(core: ModuleType) -> None:
     assert not core.state_verify(state.root(), 0, b"k", b"", proof)
 
 
+@pytest.mark.quick_cases("portable")
 def test_roots_follow_the_definition(core: ModuleType) -> None:
     rng = random.Random(5)
     branch = core.empty_state(TABLES).branch()
@@ -107,6 +108,7 @@ def check_reads(state: Any, contents: dict[bytes, bytes], rng: random.Random) ->
         assert state.get(1, key) == contents.get(key)
 
 
+@pytest.mark.slow
 @given(history=HISTORIES)
 def test_histories_of_versions_against_dicts(history: list[Any]) -> None:
     """Every version keeps its contents whatever happens on branches of it and of others."""
@@ -147,6 +149,7 @@ def test_histories_of_versions_against_dicts(history: list[Any]) -> None:
             version.release()
 
 
+@pytest.mark.slow
 def test_a_long_walk_with_wide_keys(compiled: ModuleType) -> None:
     """Both implementations side by side, many branches, keys of all widths, among them neighbours in the last bit.
 
@@ -192,6 +195,7 @@ def test_a_long_walk_with_wide_keys(compiled: ModuleType) -> None:
                 version.release()
 
 
+@pytest.mark.quick_cases("portable")
 def test_as_deep_as_keys_can_be(core: ModuleType) -> None:
     """Keys that each differ from the next in one bit more: a single chain of 1,024 forks, the worst there is."""
     branch = core.empty_state({7: 128}).branch()
@@ -280,6 +284,7 @@ def bent(proof: Proof, rng: random.Random) -> Proof:
     return Proof(leaf, tuple(path_list), tuple(table_list))
 
 
+@pytest.mark.quick_cases("portable")
 def test_bent_proofs_fail(core: ModuleType) -> None:
     rng = random.Random(8)
     version = filled(core)
@@ -296,6 +301,7 @@ def test_bent_proofs_fail(core: ModuleType) -> None:
         assert not core.state_verify(root, 2, key, None if expected else value, changed)
 
 
+@pytest.mark.quick_cases("portable")
 def test_absence_cannot_be_claimed_by_another_leaf(core: ModuleType) -> None:
     """A proof for a far-away leaf must not show that a key is absent: the sides have to agree at every branch."""
     version = filled(core)
@@ -389,6 +395,7 @@ def test_generations_are_unique_and_ascend(core: ModuleType) -> None:
     assert generations == sorted(set(generations))
 
 
+@pytest.mark.quick_cases("portable")
 def test_a_branch_outlives_its_parent(core: ModuleType) -> None:
     version = filled(core)
     rows, root = version.scan(2), version.root()

@@ -91,6 +91,7 @@ def test_malformed_bytes_and_wrong_arguments(core: ModuleType) -> None:
         core.verify_columns(b"columns")
 
 
+@pytest.mark.quick_cases("portable")
 def test_roots_over_many_transactions(core: ModuleType) -> None:
     """Around the run of 1,024 leaves."""
     one = b.pack(b.signed(b.body([[1, b.account("a"), b.account("b"), b.asset("XAU"), 1]], b.account("a")), ["a"]))

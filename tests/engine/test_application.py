@@ -19,6 +19,7 @@ def test_four_nodes_replicate_another_application_and_never_load_the_market(tmp_
     assert lines == ["unknown_query", "3 3 3 3 ", "unknown_query", "6 6 6 6 ", "[]"]
 
 
+@pytest.mark.slow
 def test_no_module_of_the_engine_loads_the_market_or_a_client():
     script = """
 import importlib, pkgutil, sys, p2pledger.engine as engine

@@ -52,6 +52,7 @@ async def test_a_socket_stays_ready_until_it_is_read_and_reports_its_end(each_sy
     assert received == [b"a", b"b", b""]
 
 
+@pytest.mark.slow
 async def test_a_thread_wakes_the_poller_and_wakeups_merge(each_system):
     with closing(Poller()) as poller, trio.fail_after(60):
         async with trio.open_nursery() as nursery:

@@ -98,7 +98,7 @@ def test_a_feature_keeps_its_rules_tasks_and_views_in_its_folder(feature):
     assert not elsewhere
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("faults")
 @each_feature
 def test_a_feature_imports_only_from_those_before_it(feature):
     later = {folder_of(each).name for each in FEATURES[FEATURES.index(feature) + 1 :]}

@@ -37,7 +37,6 @@ def test_every_reason_of_a_receipt_has_somebody_who_refuses_by_it() -> None:
     assert [name for name, text in parts if "Refused by" not in text] == ["ok", "restricted"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", RULES, ids=operation_name)
 def test_what_a_rule_says_it_refuses_is_there(kind: type[Operation]) -> None:
     names = {name for _, name, _ in REASONS}

@@ -35,6 +35,7 @@ headers = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(headers, st.lists(hashes, max_size=40, unique=True), st.sampled_from([b"", bytes(64)]))
 def test_a_block_round_trips(header: Header, digests: list[bytes], seal: bytes) -> None:
     block = Block(replace(header, batches_root=core.merkle_root(digests)), tuple(digests), seal)
@@ -44,6 +45,7 @@ def test_a_block_round_trips(header: Header, digests: list[bytes], seal: bytes) 
     assert again.height == header.height
 
 
+@pytest.mark.slow
 @given(headers, headers)
 def test_the_id_commits_to_every_field(first: Header, second: Header) -> None:
     assert (first == second) is (first.id == second.id)
@@ -52,6 +54,7 @@ def test_the_id_commits_to_every_field(first: Header, second: Header) -> None:
     assert replace(first, proof=first.proof + b"p").id != first.id
 
 
+@pytest.mark.slow
 @given(headers, st.binary(max_size=MAX_PROOF_BYTES))
 def test_the_bytes_of_a_header_end_with_its_proof(header: Header, proof: bytes) -> None:
     """So that a search for a nonce need not encode it again."""

@@ -72,6 +72,7 @@ def test_integer_encoding_changes_at_width_boundaries(edge: int) -> None:
     assert encode(edge) == reference_encode(edge)
 
 
+@pytest.mark.quick_cases("65535")
 @pytest.mark.parametrize("length", [0, 31, 32, 255, 256, 65_535, 65_536])
 def test_length_encoding_changes_at_width_boundaries(length: int) -> None:
     for value in (b"x" * length, "x" * length):

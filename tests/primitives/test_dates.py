@@ -13,6 +13,7 @@ from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text, time_
 EPOCH = date(1970, 1, 1)
 
 
+@pytest.mark.slow
 def test_every_day_of_1970_to_2110_and_around_the_turns_of_centuries() -> None:
     turns = [*range(51_200), *((date(year, 2, 20) - EPOCH).days + more for year in range(2100, 9999, 100)
                                   for more in range(20))]  # fmt: skip

@@ -134,6 +134,7 @@ def test_ranges_of_one_key_that_share_a_height_convict_it(
     assert isinstance(found, Equivocator) is guilty, found
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(1, 4), st.booleans()), min_size=2, max_size=8), st.data())
 def test_a_producer_that_confirms_from_above_its_greatest_height_is_never_convicted(
     steps: list[tuple[int, bool]], data: st.DataObject
@@ -168,6 +169,7 @@ def test_forged_and_foreign_seals_convict_nobody() -> None:
     assert check_both_orders(sealed_header(one), ballot(NOTARISE)) == "mixed_kinds"
 
 
+@pytest.mark.slow
 def test_bytes_that_are_no_statements_are_malformed() -> None:
     good = ballot(NOTARISE)
     for bad in (b"", b"\xc0", encode((1, 2)), encode(()), good + b"\0", bytes(MAX_STATEMENT_BYTES + 1), encode("x")):

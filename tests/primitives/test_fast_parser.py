@@ -27,7 +27,7 @@ def parse_both_ways(name, fields, names=NAMES):
     return fast
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("activate_rules", "end_repo", "send_quote", "set_permission", "set_policy")
 @pytest.mark.parametrize("kind", OPERATIONS.values(), ids=operation_name)
 def test_every_operation_parses_alike(kind):
     name, rng = operation_name(kind), random.Random(kind.code)

@@ -94,6 +94,7 @@ def test_real_messages_are_read(decoder: Decoder) -> None:
         assert decoder.through(original) == original
 
 
+@pytest.mark.quick_cases("message")
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)
 def test_corrupted_messages_are_refused_with_a_reason_or_mean_exactly_their_bytes(decoder: Decoder) -> None:
     dice, accepted, refused = random.Random(decoder.name), 0, 0
@@ -110,6 +111,7 @@ def test_corrupted_messages_are_refused_with_a_reason_or_mean_exactly_their_byte
     assert accepted > 0  # some changes, of an amount for instance, make another good message
 
 
+@pytest.mark.quick_cases("vote")
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)
 def test_every_prefix_of_a_message_is_refused(decoder: Decoder) -> None:
     for original in decoder.originals:
@@ -118,6 +120,7 @@ def test_every_prefix_of_a_message_is_refused(decoder: Decoder) -> None:
                 decoder.through(original[:length])
 
 
+@pytest.mark.slow
 def test_noise_is_refused() -> None:
     dice = random.Random(1)
     for _ in range(2_000):
@@ -209,6 +212,7 @@ def test_the_core_and_python_accept_the_same_texts(text: bytes) -> None:
         assert (columns.count == 1) is good
 
 
+@pytest.mark.quick_cases("certificate")
 @pytest.mark.parametrize(
     ("decode", "originals"),
     [

@@ -36,6 +36,7 @@ def test_a_name_is_16_bytes_and_round_trips(instrument: str, register: str) -> N
     assert asset_text(asset) == text
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(instruments, register_codes), min_size=2, max_size=8))
 def test_the_registers_of_one_instrument_are_neighbours(pairs: list[tuple[str, str]]) -> None:
     keys = sorted({asset_id(f"{instrument}@{register}") for instrument, register in pairs})

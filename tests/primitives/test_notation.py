@@ -31,7 +31,7 @@ CHANGES = f.ListOf("changes", f.Record("change", OffsetChange), ascending=True)
 PAIR = f.Row("pair", (f.AssetName("asset"), f.Amount("amount")))
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("activate_rules", "instruct", "set_calendar", "subscribe", "vest_record")
 @pytest.mark.parametrize("kind", OPERATIONS.values(), ids=f.operation_name)
 def test_every_operation_is_written_and_read_back(kind: type[f.Operation]) -> None:
     for seed in range(20):

@@ -23,15 +23,18 @@ def market_modules_after(code):
     return subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
 
 
+@pytest.mark.slow
 def test_core_operations_import_none_of_the_market():
     code = "one = OPERATIONS_BY_NAME['pay'](bytes(32), bytes(32), 5); assert t.read_operation(one.values()) == one"
     assert market_modules_after(code) == []
 
 
+@pytest.mark.slow
 def test_a_market_module_does_not_import_the_others():
     assert market_modules_after("import p2pledger.primitives.market.escrow") == ["p2pledger.primitives.market.escrow"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "code",
     [

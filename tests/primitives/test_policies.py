@@ -14,6 +14,7 @@ A, B, C, D = (bytes([number]) * 32 for number in range(4))
 keys = st.binary(min_size=32, max_size=32)
 
 
+@pytest.mark.slow
 @given(st.dictionaries(keys, st.integers(1, 2**32 - 1), min_size=1, max_size=MAX_POLICY_KEYS), st.data())
 def test_a_policy_is_satisfied_by_weight(weights: dict[bytes, int], data: st.DataObject) -> None:
     threshold = data.draw(st.integers(1, sum(weights.values())))

@@ -52,6 +52,5 @@ def test_a_number_outside_its_bounds_is_refused(value):
 
 @given(st.text() | st.integers() | st.booleans() | st.lists(st.text()))
 @example("\x7f\0\n\U0001f600")
-@pytest.mark.slow
 def test_a_written_value_is_read_back(value):
     assert tomllib.loads(f"key = {toml_value(value)}") == {"key": value}

@@ -104,6 +104,7 @@ def test_signatures_are_sorted_unique_and_no_part_of_the_id() -> None:
     assert ids == {body.id}
 
 
+@pytest.mark.slow
 @given(bodies, bodies)
 def test_different_bodies_have_different_ids(first: Transaction, second: Transaction) -> None:
     assert (first == second) is (first.id == second.id) is (first.encode() == second.encode())

@@ -45,6 +45,7 @@ def test_quorums_are_safe_and_live_for_any_total_weight(total: int) -> None:
     assert total - f >= quorum
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(1, 9), min_size=1, max_size=7))
 def test_any_two_quorums_of_weighted_validators_share_an_honest_one(weights: list[int]) -> None:
     """By counting all pairs of quorums, not by the formula."""

@@ -50,6 +50,7 @@ def test_months_count_from_the_start_also_after_a_short_month():
     assert list(schedule((start, fixed), 2, "2023-01-05")) == ["2023-02-28", "2023-03-30"]
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(st.integers(1, 10**7), st.integers(1, 48), st.integers(0, 48), st.sampled_from(Allocation))
 def test_a_cliff_gathers_exactly_the_instalments_before_it(quantity, months, cliff, allocation):

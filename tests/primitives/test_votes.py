@@ -63,6 +63,7 @@ def test_malformed_votes_are_refused(values: tuple[object, ...]) -> None:
         Vote.decode(encode(values))
 
 
+@pytest.mark.slow
 @given(kinds, st.sets(st.integers(0, 3), min_size=1))
 def test_a_certificate_is_valid_from_a_quorum_on(kind: VoteKind, signers: set[int]) -> None:
     certificate = samples.certificate(kind, tuple(signers))

@@ -111,7 +111,9 @@ def replay(recording: Recording, executor: str) -> list[str]:
 def replay_case(release: str, size: str, executor: str):
     """The compiled core always replays everything. The newest release's chains have every released rules version."""
     is_short = executor == "compiled" or (size == "quick" and release == RELEASED[-1])
-    marks = [pytest.mark.slow] * ((size, executor) != ("quick", "compiled")) + [pytest.mark.full_size] * (not is_short)
+    marks = [] if is_short else [pytest.mark.full_size]
+    if (release, size, executor) != (RELEASED[-1], "quick", "compiled"):
+        marks.append(pytest.mark.slow)
     return pytest.param(release, size, executor, marks=marks)
 
 

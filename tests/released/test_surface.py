@@ -15,6 +15,7 @@ from tests.released import surface
 from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, load_description
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASED)
 def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
     record = load_description(commit, "surface")

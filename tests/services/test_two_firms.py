@@ -187,7 +187,6 @@ async def test_no_trade_settles_twice(cluster, tmp_path, p2pledger, seed):
         assert (await buyer.holdings(BUYER))[BOND] == expected
 
 
-@pytest.mark.slow
 def test_the_command_warns_of_a_rival_or_refuses(cluster, p2pledger):
     def run(*words):
         return p2pledger("instruction", *words, "--directory", cluster.directory)

@@ -123,6 +123,7 @@ def test_the_package_says_that_it_is_typed() -> None:
     assert (PACKAGE / "py.typed").exists()
 
 
+@pytest.mark.slow
 def test_a_command_that_asks_a_node_does_not_load_the_market() -> None:
     script = "import sys, p2pledger.client.access.remote; print(*[name for name in sys.modules if '.features' in name])"
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "\n"

@@ -47,6 +47,7 @@ def test_an_old_path_hides_no_module_of_its_package() -> None:
         assert beside == home or not (path.with_suffix(".py").exists() or (path / "__init__.py").exists()), old
 
 
+@pytest.mark.quick_cases("bench.worker")
 @pytest.mark.parametrize(
     "old",
     ["server.index.__main__", "web.__main__", "rscoin.__main__", "bench.worker", "bench.links", "data.sql_worker"],
@@ -57,6 +58,7 @@ def test_python_finds_the_code_of_an_old_entry_point(old: str) -> None:
     assert done.stdout.strip() == find_spec(present_path(f"p2pledger.{old}")).origin
 
 
+@pytest.mark.quick_cases("signers.example---may-take")
 @pytest.mark.parametrize(("old", "option"), [("server", "--control-fd"), ("signers.example", "--may-take")])
 def test_a_documented_entry_point_runs_under_its_old_path(old: str, option: str) -> None:
     command = [sys.executable, "-m", f"p2pledger.{old}", "--help"]
@@ -164,6 +166,7 @@ def output_of(script: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.slow
 def test_two_threads_import_one_old_path() -> None:
     """The second thread starts while the first is loading the present module."""
     script = """
@@ -212,6 +215,7 @@ def test_a_star_import_gives_a_released_name_that_moved(module: str, name: str) 
     assert name in found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["cluster.local.Cluster", "relay.linked.LinkedLedgers", "primitives.market.orders"])
 def test_a_module_that_came_with_the_client_is_still_an_attribute(path: str) -> None:
     output_of(f"import p2pledger.sync; p2pledger.{path}")

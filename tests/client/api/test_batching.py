@@ -15,13 +15,12 @@ from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 from p2pledger.primitives.responses.queries import PartyAnswer
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, register, requests_of, send_transfer
 
-pytestmark = pytest.mark.slow
-
 
 def trade(ledger, seller="broker-1", buyer="broker-2", **more):
     return ledger.trade(seller, buyer, BOND, 1, price=f"1.00 {CASH}", **more)
 
 
+@pytest.mark.slow
 async def test_a_call_with_known_names_makes_one_read_and_one_submission():
     async with local_cluster() as cluster:
         ledger = await cluster.ledger()
@@ -44,6 +43,7 @@ async def test_a_call_with_known_names_makes_one_read_and_one_submission():
         assert not requests
 
 
+@pytest.mark.slow
 async def test_a_lone_call_waits_for_no_timer():
     async with local_cluster() as cluster:
         ledger = await cluster.ledger()
@@ -56,6 +56,7 @@ async def test_a_lone_call_waits_for_no_timer():
                 assert requests == {"several": 1}
 
 
+@pytest.mark.slow
 async def test_concurrent_calls_share_reads_and_submissions():
     async with local_cluster() as cluster:
         setup = await cluster.ledger()
@@ -78,6 +79,7 @@ async def test_concurrent_calls_share_reads_and_submissions():
         assert [await bonds(ledger, name) for name in names] == [32] * 8
 
 
+@pytest.mark.slow
 async def test_a_refusal_a_cancellation_or_a_timeout_concerns_one_call():
     async with local_cluster() as cluster:
         ledger = await cluster.ledger()
@@ -139,6 +141,7 @@ async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
         assert await bonds(ledger, "broker-2") == before + 2
 
 
+@pytest.mark.slow
 async def test_the_queue_is_bounded(monkeypatch):
     monkeypatch.setattr(batching, "MAX_QUEUED", 8)
     async with local_cluster() as cluster:
@@ -162,6 +165,7 @@ async def test_the_queue_is_bounded(monkeypatch):
         assert max(map(len, sent)) == 4
 
 
+@pytest.mark.slow
 async def test_closing_the_client_ends_its_shared_requests():
     async with local_cluster() as cluster, trio.open_nursery() as nursery:
 
@@ -179,6 +183,7 @@ async def test_closing_the_client_ends_its_shared_requests():
             await trio.sleep(0.05)
 
 
+@pytest.mark.slow
 async def test_idempotency_key_holds_across_concurrent_calls_and_a_restart(tmp_path, monkeypatch):
     async with local_cluster(directory=tmp_path / "cluster") as cluster:
         options = {"member": "broker-1", "outbox": tmp_path / "outbox"}
@@ -203,6 +208,7 @@ async def test_idempotency_key_holds_across_concurrent_calls_and_a_restart(tmp_p
             assert await bonds(ledger, "broker-2") == before + 100 + amount
 
 
+@pytest.mark.slow
 async def test_every_call_settles_once_while_its_node_is_lost():
     async with local_cluster(4) as cluster:
         ledger = await cluster.ledger()
@@ -219,6 +225,7 @@ async def test_every_call_settles_once_while_its_node_is_lost():
         assert ledger.client.times_lost
 
 
+@pytest.mark.slow
 async def test_a_vote_is_not_submitted_among_trades():
     async with local_cluster() as cluster:
         client, people = await cluster.client(), cluster.consortium
@@ -230,6 +237,7 @@ async def test_a_vote_is_not_submitted_among_trades():
         assert requests["submit"] == 3 + 1
 
 
+@pytest.mark.slow
 async def test_queries_are_sent_singly_to_a_node_without_batched_queries(monkeypatch):
     def lacking(*_):
         raise NoAnswer("unknown_query", "there is no query 'several'")

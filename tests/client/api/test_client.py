@@ -62,6 +62,7 @@ from tests.engine.server.small_node import (
 # --- a real node ----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_a_client_trades_and_runs_every_query(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)
@@ -100,6 +101,7 @@ async def test_a_client_trades_and_runs_every_query(tmp_path: Path) -> None:
         assert row.proof
 
 
+@pytest.mark.slow
 async def test_a_client_waits_for_the_next_block_without_polling(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         heights: list[int] = []
@@ -178,6 +180,7 @@ async def test_concurrent_views_each_read_one_state_version(tmp_path: Path) -> N
             assert caught.value.code == code
 
 
+@pytest.mark.slow
 async def test_operations_are_signed_sent_and_waited_for_in_one_call(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)
@@ -292,6 +295,7 @@ async def test_another_event_loop_is_refused_and_nothing_hangs(tmp_path: Path) -
             await ledger.holdings("bank")
 
 
+@pytest.mark.slow
 async def test_a_holding_is_proved_by_rows_of_one_state(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)
@@ -561,6 +565,7 @@ async def test_only_followers_receive_progress_updates(mock_clock: MockClock) ->
     assert [message.wanted for message in node.heard if isinstance(message, Follow)] == [True, False]
 
 
+@pytest.mark.slow
 async def test_a_slow_subscriber_is_notified_of_missed_updates(mock_clock: MockClock) -> None:
     node = FakeNode(accept_all)
     async with client_of(node) as client:
@@ -577,6 +582,7 @@ async def test_a_slow_subscriber_is_notified_of_missed_updates(mock_clock: MockC
         assert caught.value.code == "settlements_overflow"
 
 
+@pytest.mark.slow
 async def test_errors_in_the_with_block_propagate_unchanged(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server]:
         with pytest.raises(ZeroDivisionError):

@@ -127,6 +127,7 @@ def test_the_format_is_the_documented_one() -> None:
     assert sha256(data).hexdigest() == "28bce9574b0d675a21548b2575d33f15245100676b61527d9325c623aa54c23a"
 
 
+@pytest.mark.slow
 async def test_a_ledger_creates_signs_and_settles_drafts(tmp_path: Path) -> None:
     genesis = genesis_of(1, parameters=Parameters(replay_window=20))
     async with running(make_directory(tmp_path, genesis, 0)) as [server], connect(server, genesis) as client:

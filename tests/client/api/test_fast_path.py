@@ -14,7 +14,6 @@ from p2pledger.primitives.schema.forms import Salt, operation_name
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, register, requests_of, transfer_call
 from tests.primitives.written_fields import mutate, written_fields
 
-pytestmark = pytest.mark.slow
 ORDER = {"by": "broker-1", "book": "BOND@VENUE-A", "side": "buy", "quantity": 2, "price": "1.00"}
 
 
@@ -32,6 +31,7 @@ async def prepare(ledger, call):
     return [encode(each.values()) for each in intent.operations], intent.payer, [*intent.keypairs]
 
 
+@pytest.mark.slow
 async def test_every_operation_is_prepared_alike(monkeypatch):
     async with Cluster(["VENUE-A"], seed=7, index=False, processes=False) as cluster:
         ledger, calls = await cluster.ledger(), []
@@ -60,6 +60,7 @@ async def test_every_operation_is_prepared_alike(monkeypatch):
             assert one == other, call
 
 
+@pytest.mark.slow
 async def test_a_bulk_call_reads_each_name_once_and_keeps_none_for_the_next():
     async with Cluster(["VENUE-A"], seed=7, index=False, processes=False) as cluster:
         ledger, other = await cluster.ledger(), await cluster.ledger()
@@ -92,6 +93,7 @@ async def test_concurrent_orders_each_get_their_own_order_back():
         assert outcomes[0].order == await ledger.trading_order(outcomes[0].made)
 
 
+@pytest.mark.slow
 async def test_both_paths_know_a_sub_accounts_key_and_its_brokers_current_policy(monkeypatch):
     async with Cluster(1, seed=7, index=False, processes=False) as cluster:
         ledger, other, own = await cluster.ledger(), await cluster.ledger(), {"account": "broker-1"}

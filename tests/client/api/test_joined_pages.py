@@ -51,6 +51,7 @@ async def test_a_truncated_list_is_completed_unless_the_node_is_old(has_pages, c
     assert (await Local(house(), has_pages).breaks(with_closed=True)).statement.lines == lines[:count]
 
 
+@pytest.mark.quick_cases("losses-arguments1")
 @pytest.mark.parametrize(("name", "arguments"), [("investor", (ALICE, ALICE)), ("losses", (NET, ALICE))])
 async def test_an_investor_and_losses_come_in_pages_too(name, arguments, monkeypatch):
     client = Local(market()[0])

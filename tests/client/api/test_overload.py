@@ -33,6 +33,7 @@ class OverloadedNode:
         return [Submitted(message.request, codes, 500 * any(codes)), *told]
 
 
+@pytest.mark.slow
 async def test_a_busy_node_gets_one_window_after_each_pause_and_votes_at_once(mock_clock):
     node = OverloadedNode(Reason.BUSY, [*[Issue(CASH, BANK, 1)] * 1_000, CastVote(BANK, bytes(32), (1,))])
     *trades, vote = node.ids
@@ -91,6 +92,7 @@ async def test_a_transaction_that_waits_for_a_busy_node_is_not_sent_after_a_rest
     assert has_timed_out or isinstance(result, WentBack)
 
 
+@pytest.mark.slow
 async def test_calls_that_time_out_in_a_window_leave_its_room_to_later_ones(mock_clock):
     node = OverloadedNode(Reason.BUSY, [Issue(CASH, BANK, 1)] * 400)
     mock_clock.autojump_threshold = 0.05

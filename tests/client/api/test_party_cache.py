@@ -26,8 +26,6 @@ from tests.cli.conftest import p2pledger as p2pledger
 from tests.client.api.market_calls import BOND, CASH, local_cluster, register, send_transfer, transfer_call
 from tests.services.fix.gateway.market import VENUE, Site, opening, session
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def views(monkeypatch):
@@ -55,6 +53,7 @@ async def add_investors(cluster):
     return max(each.name for each in parties)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("closed", [False, True])
 async def test_lookups_agree_with_the_whole_directory(tmp_path, views, closed):
     async with local_cluster(directory=tmp_path / "net") as cluster:
@@ -141,6 +140,7 @@ async def test_calls_and_commands_read_only_their_own_parties(tmp_path, views, p
         assert views["directory"]
 
 
+@pytest.mark.slow
 async def test_services_read_only_their_own_parties(tmp_path, views, p2pledger):
     async with Cluster([VENUE], seed=7, directory=tmp_path / "net", index=True, processes=False) as cluster:
         ledger, fund, lei = await cluster.ledger(), await add_investors(cluster), "5493001KJTIIGC8Y1R12"

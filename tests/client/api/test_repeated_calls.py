@@ -17,7 +17,6 @@ from p2pledger.primitives.chain.transactions import Issue
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, send_transfer
 from tests.engine.server import small_node
 
-pytestmark = pytest.mark.slow
 OFFER = {"by": "broker-1", "gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1}
 
 
@@ -42,6 +41,7 @@ def let_next_transaction_expire(ledger, other, monkeypatch):
     ledger.client.before_submit = make_blocks
 
 
+@pytest.mark.slow
 async def test_concurrent_repeats_of_a_call_with_a_duration_share_its_outcome():
     async with local_cluster() as cluster:
         ledger = await ledger_with_running_clock(cluster)
@@ -49,6 +49,7 @@ async def test_concurrent_repeats_of_a_call_with_a_duration_share_its_outcome():
         assert first == second
 
 
+@pytest.mark.slow
 async def test_a_call_with_a_duration_can_be_repeated_after_it_has_expired(monkeypatch):
     async with local_cluster() as cluster:
         ledger = await ledger_with_running_clock(cluster)
@@ -57,6 +58,7 @@ async def test_a_call_with_a_duration_can_be_repeated_after_it_has_expired(monke
         assert (await offer(ledger)).ok
 
 
+@pytest.mark.slow
 async def test_a_repeat_that_waits_for_an_expiring_call_does_not_lack_keys(monkeypatch):
     async with local_cluster() as cluster:
         ledger = await cluster.ledger()
@@ -77,6 +79,7 @@ async def test_a_repeat_that_waits_for_an_expiring_call_does_not_lack_keys(monke
         assert isinstance(second, p2pledger.Outcome), second
 
 
+@pytest.mark.slow
 async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(tmp_path, monkeypatch):
     def full(*arguments):
         raise OSError(errno.ENOSPC, "No space left on device")

@@ -34,6 +34,7 @@ def is_valid(leg, net):
     return balances and core.verify_proofs(proofs) == b"\1\1\1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("inputs", "outputs", "net"),
     [
@@ -49,6 +50,7 @@ def test_a_leg_verifies_and_balances(inputs, outputs, net):
     assert [spent.note for spent in leg.inputs] == sorted(held(*inputs))
 
 
+@pytest.mark.slow
 def test_equal_legs_share_no_proof_element():
     inputs = held(10)
     first, second = (prove_leg(inputs, notes(4, 6), KEYS) for _ in range(2))
@@ -86,6 +88,7 @@ def test_wrong_legs_are_refused_with_a_reason():
         assert refusal.value.code == code
 
 
+@pytest.mark.slow
 def test_cheap_legs_are_valid():
     entry, made = cheap_leg({}, [(TICKET, 4), (TICKET, 6)], KEYS)
     other = new_ticket(seed_of("other"), b"\1" * 32)

@@ -76,7 +76,6 @@ async def test_two_payments_at_once_share_one_note_and_one_keeper_settles_both_l
         assert await desk.ledger.holdings(B, confidential=True) == {BOND: 5, SHARE: 6}
 
 
-@pytest.mark.slow
 async def test_a_party_signs_only_the_agreed_trade(monkeypatch):
     async with open_desk(BOND, CNY) as desk:
         (await desk.ledger.enter_pool(A, BOND, 100)).check()

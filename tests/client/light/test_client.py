@@ -55,7 +55,7 @@ LIES: dict[str, Any] = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("bad_proof")
 @pytest.mark.parametrize("code", LIES)
 async def test_a_false_response_is_reported(tmp_path: Path, code: str) -> None:
     async with started(grown(tmp_path), make_peer=lying("proofs", LIES[code])) as server, client_of(server) as client:

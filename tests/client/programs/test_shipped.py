@@ -15,7 +15,7 @@ def recompiled(name):
     return compile_source((TEMPLATE_FOLDER / f"{name}.vy").read_bytes(), name)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("blank")
 @pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED_TEMPLATES])
 def test_a_shipped_template_is_what_its_source_compiles_to(name):
     assert compile_file(TEMPLATE_FOLDER / f"{name}.vy") == recompiled(name)

@@ -25,6 +25,7 @@ async def test_a_marker_that_cannot_be_written_does_not_hide_a_divergence(ledger
     assert caplog.text.count("replica.v1.snapshot could not be marked as diverged") == 2
 
 
+@pytest.mark.slow
 def test_a_failure_under_asyncio_waits_for_a_shield_and_then_cancels_each_wait(cluster, channel):
     steps = []
 

@@ -105,7 +105,6 @@ async def keep_appending(ledger):
         await ledger.market.append_entry(**CHANNEL, by="bank", data="")
 
 
-@pytest.mark.slow
 async def test_pruned_entries_are_reported_and_a_snapshot_replaces_them(tmp_path):
     async with network(tmp_path, 1, snapshot_every=9, keep_blocks=20) as connect, connect() as ledger:
         async with replicate(ledger, Journal(), **CHANNEL, by="bank", directory=tmp_path / "replica") as replica:
@@ -127,6 +126,7 @@ async def test_pruned_entries_are_reported_and_a_snapshot_replaces_them(tmp_path
                 assert (await replica.read()).lines == [*LINES, b"four", b"five"]
 
 
+@pytest.mark.slow
 async def test_each_entry_arrives_on_an_idle_network_at_any_place_in_an_epoch(tmp_path):
     async with (
         network(tmp_path, 1) as connect,
@@ -160,6 +160,7 @@ async def test_a_trusted_node_needs_no_certificate_and_gives_the_same_state(tmp_
             assert verifying.export() == exported
 
 
+@pytest.mark.slow
 async def test_trust_needs_a_ledger_with_one_node(tmp_path):
     async with network(tmp_path, 2) as connect, connect() as ledger:
         with pytest.raises(InvalidInput, match="uses one node"):

@@ -31,6 +31,7 @@ def test_all_entry_points_take_the_same_arguments():
     assert [*Options.__annotations__] == [name for name, _ in own]
 
 
+@pytest.mark.slow
 def test_threads_write_and_read_whole_states(ledger, channel):
     class Yielding(Journal):
         begun = 0
@@ -59,6 +60,7 @@ def test_threads_write_and_read_whole_states(ledger, channel):
         replica.read()
 
 
+@pytest.mark.slow
 def test_a_failure_is_raised_by_calls_by_closing_and_by_the_next_start(ledger, channel, tmp_path):
     def start():
         return sync.replicate(ledger, Faulty(), **channel, by="broker-1", directory=tmp_path)
@@ -80,6 +82,7 @@ def test_closing_the_ledger_first_saves_the_replica(cluster, ledger, channel, tm
         assert vars(replica.machine) == {"lines": [b"a"], "entries": []}
 
 
+@pytest.mark.slow
 def test_a_shared_directory_passes_to_the_next_replica_of_its_channel(ledger, channel, tmp_path):
     options = {**channel, "by": "broker-1", "directory": tmp_path, "share_directory": True}
     ledger.market.open_channel(owner="broker-1", channel="foreign").check()
@@ -97,6 +100,7 @@ def test_a_shared_directory_passes_to_the_next_replica_of_its_channel(ledger, ch
         assert vars(replica.machine) == {"lines": [b"a", b"b"], "entries": []}
 
 
+@pytest.mark.quick_cases("thread")
 @pytest.mark.parametrize("start", [replicate, aio.replicate], ids=["loop", "thread"])
 def test_different_tasks_open_use_and_close_a_replica(ledger, channel, start):
     """Each ``run`` is a task, as are the setup, the test and the teardown in pytest-asyncio."""
@@ -118,6 +122,7 @@ def test_different_tasks_open_use_and_close_a_replica(ledger, channel, start):
         assert not asyncio.all_tasks(runner.get_loop())
 
 
+@pytest.mark.slow
 def test_asyncio_cancellation_passes_both_ways(ledger, channel, tmp_path):
     async def serve(data, timeout_s):
         async with (

@@ -43,6 +43,7 @@ def test_messages_in_an_outage_give_only_advice_that_applies(outage):
             replica.submit(b"b", once=once, timeout_s=0.01)
 
 
+@pytest.mark.slow
 def test_an_oversized_entry_is_reported_with_its_length(ledger, channel):
     with pytest.raises(InvalidInput, match="has 32,769 bytes, not 0 to 32,768 bytes"):
         ledger.market.append_entry(**channel, by="broker-1", data=bytes(32_769))
@@ -69,6 +70,7 @@ def test_closing_ends_the_calls_of_other_threads(outage, pay):
             call.result()
 
 
+@pytest.mark.slow
 def test_a_task_goes_on_after_another_has_closed_its_replica(ledger, channel):
     async def serve():
         async with anyio.create_task_group():
@@ -80,6 +82,7 @@ def test_a_task_goes_on_after_another_has_closed_its_replica(ledger, channel):
     asyncio.run(serve())
 
 
+@pytest.mark.slow
 def test_an_exit_in_apply_fails_the_replica_and_spares_the_ledger(ledger, channel):
     class Exiting(Journal):
         def apply(self, entry):

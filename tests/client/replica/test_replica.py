@@ -30,6 +30,7 @@ CASH = "CNY@ICBC"
 WRITERS = ["broker-2", "broker-3"]
 
 
+@pytest.mark.slow
 async def test_replicas_apply_concurrent_entries_in_one_order(ledger, channel):
     results = {}
 
@@ -65,6 +66,7 @@ async def test_a_backlog_of_many_pages_arrives_whole(ledger, channel):
         assert follower.machine.lines == writer.machine.lines
 
 
+@pytest.mark.slow
 async def test_a_repeat_returns_the_first_result_at_any_replica(ledger, channel, tmp_path):
     async with replicate(ledger, Journal(), **channel, by="broker-2", directory=tmp_path) as replica:
         async with trio.open_nursery() as nursery:
@@ -82,6 +84,7 @@ async def test_a_repeat_returns_the_first_result_at_any_replica(ledger, channel,
         assert await replica.submit(b"a", once="A") == b"3", "each author has its own keys"
 
 
+@pytest.mark.slow
 async def test_an_entry_and_its_payment_settle_together(ledger, channel):
     buyer, shop = await account_id(ledger, "broker-2"), await account_id(ledger, "broker-1")
     before = (await ledger.holdings("broker-2"))[CASH]
@@ -105,6 +108,7 @@ async def test_an_entry_and_its_payment_settle_together(ledger, channel):
     assert (await ledger.holdings("broker-2"))[CASH] == before - 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("amount", [5, 6])
 async def test_a_repeat_at_a_replica_that_lags_pays_nothing(cluster, ledger, channel, monkeypatch, amount):
     read, append, is_refused, feeds = feed.Feed.read, LedgerLink.append, trio.Event(), []
@@ -141,6 +145,7 @@ async def test_a_repeat_at_a_replica_that_lags_pays_nothing(cluster, ledger, cha
     assert (await ledger.holdings("broker-2"))[CASH] == before - 5
 
 
+@pytest.mark.slow
 async def test_a_refused_payment_does_not_use_its_key(ledger, channel):
     async with replicate(ledger, Journal(), **channel, by="broker-3") as replica:
         too_dear = Payment("broker-1", CASH, (await ledger.holdings("broker-3"))[CASH] + 1)
@@ -152,6 +157,7 @@ async def test_a_refused_payment_does_not_use_its_key(ledger, channel):
         assert await replica.submit(b"", once="funded", pay=too_dear) == b"2"
 
 
+@pytest.mark.slow
 async def test_a_machine_serves_one_replica(ledger, channel):
     class Slotted:
         __slots__ = ()
@@ -166,6 +172,7 @@ async def test_a_machine_serves_one_replica(ledger, channel):
     assert machine.lines == [b"a"]
 
 
+@pytest.mark.slow
 async def test_bad_arguments_of_submit_are_reported(ledger, channel):
     async with replicate(ledger, Journal(), **channel, by="broker-2") as replica:
         for name, value in (("once", 5), ("pay", ("broker-1", CASH, 1)), ("pay", ()), ("timeout_s", "1")):
@@ -188,6 +195,7 @@ async def test_a_paid_key_of_an_earlier_channel_is_refused(ledger, channel):
     assert raised.value.code == "name_reused"
 
 
+@pytest.mark.slow
 async def test_a_read_sees_every_earlier_write_and_concurrent_reads_share_an_entry(ledger, channel):
     async with replicate(ledger, Journal(), **channel, by="broker-2") as replica:
         for number in range(1, 4):
@@ -204,6 +212,7 @@ async def test_a_read_sees_every_earlier_write_and_concurrent_reads_share_an_ent
         await replica.read()
 
 
+@pytest.mark.slow
 async def test_a_restart_continues_from_the_snapshot_and_survives_damage(ledger, channel, tmp_path, caplog):
     async def restarted(**options):
         async with replicate(ledger, Journal(), **channel, by="broker-1", directory=tmp_path, **options) as replica:
@@ -233,6 +242,7 @@ async def test_a_restart_continues_from_the_snapshot_and_survives_damage(ledger,
     assert path.read_bytes() == whole
 
 
+@pytest.mark.slow
 async def test_a_fault_stops_the_replica_and_its_state_is_not_saved(ledger, channel, tmp_path):
     options = {**channel, "by": "broker-1", "directory": tmp_path, "save_every_s": 0.001}
 
@@ -256,6 +266,7 @@ class Skewed(Journal):
         return super().snapshot() + b" "
 
 
+@pytest.mark.slow
 async def test_only_the_replica_that_differs_from_the_majority_stops(ledger, channel, tmp_path):
     options, stopped = {**channel, "checkpoint_every": 2}, []
 
@@ -354,7 +365,7 @@ async def test_replicas_continue_after_a_restore_has_undone_a_change_of_validato
             assert saved.position == 20
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("changes3-unknown_channel", "changes4-usage", "changes6-usage")
 @pytest.mark.parametrize(
     ("changes", "code"),
     [

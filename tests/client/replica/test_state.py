@@ -20,6 +20,7 @@ def once(number):
     return IDEMPOTENT_COMMAND_TAG + number.to_bytes(16)
 
 
+@pytest.mark.slow
 def test_an_author_displaces_only_its_own_oldest_keys():
     state, restored = (ReplicaState(Journal(), b"channel", 10**6) for _ in range(2))
     advance(state, ALICE, once(0))

@@ -73,6 +73,7 @@ def test_a_card_is_applied_or_refused(market: Market, network, options, changes,
     assert (None if done.code else asked(market)) == changes
 
 
+@pytest.mark.slow
 def test_a_register_does_not_spoil_the_admission_under_older_rules(market: Market) -> None:
     market.init("A", "--role", "depository")
     market.draft(["A"], "--set", "voted_powers=0")

@@ -239,6 +239,7 @@ def test_other_engines_are_refused(market: Market) -> None:
     assert (done.code, "a network under poa cannot be restarted" in done.talk) == (2, True)
 
 
+@pytest.mark.slow
 def test_a_founder_does_not_accept_a_restart_that_came_with_the_network_file(market: Market) -> None:
     market.init("Alpha", *KEEPER)
     market.init("Client", "--kind", "client", "--role", "broker")

@@ -7,6 +7,7 @@ from tests.cluster.institutions.market import Market, p2pledger
 from tests.polling import wait_until
 
 
+@pytest.mark.quick_cases("replay_window=1")
 @pytest.mark.parametrize(
     "setting", ["max_transaction_bytes=200", "replay_window=1", "lane_bytes=100", "block_interval_ms=20000"]
 )

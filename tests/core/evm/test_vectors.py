@@ -85,6 +85,7 @@ def cases(shared_data):
     return found
 
 
+@pytest.mark.slow
 def test_the_compiled_core_passes_all_cases(compiled, cases):
     for line in cases:
         check(json.loads(line), compiled.run_program)

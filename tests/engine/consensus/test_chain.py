@@ -518,6 +518,7 @@ def test_a_rival_that_is_still_heavier_after_catching_up_stops_the_node() -> Non
     )
 
 
+@pytest.mark.quick_cases("silence")
 @pytest.mark.parametrize("excuse", ["silence", "unlinked blocks", "blocks in real time", "a growing rival"])
 def test_only_catching_up_defers_the_verdict(excuse: str) -> None:
     harness, rest, rival = behind_a_minority()
@@ -535,6 +536,7 @@ def test_a_flood_of_orphans_does_not_cancel_a_deferred_verdict(monkeypatch: pyte
     assert not harness.engine.has_seen_block(rival[-1].id)
 
 
+@pytest.mark.slow
 def test_a_node_makes_no_blocks_while_a_rival_is_heavier() -> None:
     harness, rest, _ = behind_a_minority(keypair=KEYS[0])
     assert not kinds([*harness.feed(*rest[:100]), *harness.wait(1_000)], BuildBlock)
@@ -589,6 +591,7 @@ def produce_chain(toy: FakeLedger, slots: range, keys: Sequence[Keypair]) -> lis
     return blocks
 
 
+@pytest.mark.quick_cases("True-stranger-dpos")
 @pytest.mark.parametrize("engine", ["pos", "dpos", "poa"])
 @pytest.mark.parametrize("forger", [Keypair.from_seed(b"x" * 32), KEYS[0]], ids=["stranger", "member"])
 @pytest.mark.parametrize("comes_first", [True, False])

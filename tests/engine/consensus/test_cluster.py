@@ -136,6 +136,7 @@ def test_resending_recovers_lost_messages(kind: str) -> None:
     assert at_rest(world)
 
 
+@pytest.mark.slow
 def test_a_node_that_missed_everything_catches_up_from_one_certificate() -> None:
     deaf = True
 

@@ -367,6 +367,7 @@ def test_random_schedules_agree_and_progress(engine: str, block: int) -> None:
             raise AssertionError(f"seed {seed}: {error}") from error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["dpos", "poa"])
 def test_twins_leave_evidence(engine: str) -> None:
     found = 0

@@ -132,6 +132,7 @@ def test_the_next_turn_is_the_delegates_next_slot() -> None:
 # --- worlds ---------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_all_take_their_turns_and_blocks_are_final_within_two_rounds() -> None:
     world = ChainWorld("dpos", 7, seed=1)
     world.start()

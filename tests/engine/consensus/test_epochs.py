@@ -90,6 +90,7 @@ def changing_members(epoch: int) -> list[int]:
     return [[0, 1, 2, 3], [0, 1, 2, 3], [0, 1, 2, 3, 4], [1, 3, 4], [0, 2, 4]][min(epoch, 4)]
 
 
+@pytest.mark.slow
 def test_four_validators_become_five_become_three() -> None:
     world = World(5, epoch_blocks=4, members=changing_members)
     world.start()
@@ -121,6 +122,7 @@ def test_an_epoch_ends_at_full_speed() -> None:
     assert [seat.timer for seat in world.seats] == [None] * 4
 
 
+@pytest.mark.quick_cases("2")
 @pytest.mark.parametrize("n", [1, 2, 3, 4])
 def test_every_height_may_be_an_epoch(n: int) -> None:
     world = World(n, epoch_blocks=1)
@@ -132,6 +134,7 @@ def test_every_height_may_be_an_epoch(n: int) -> None:
     assert [seat.timer for seat in world.seats] == [None] * n
 
 
+@pytest.mark.slow
 def test_weights_change_with_the_epoch_too() -> None:
     """One heavy validator: it and any other are a quorum, the three light ones are none."""
     world = World(4, epoch_blocks=3, weights=[1, 1, 1, 6], members=lambda epoch: range(4) if epoch % 2 else range(3))
@@ -155,6 +158,7 @@ def block_of(world: World, message: Message) -> Block | None:
     return next((seat.blocks[name] for seat in world.seats if name in seat.blocks), None)
 
 
+@pytest.mark.slow
 def test_a_boundary_block_whose_finalise_votes_are_lost_is_closed_by_empty_blocks_that_vanish() -> None:
     def lossy(world: World, source: Seat, target: Seat, message: Message) -> int | None:
         block = block_of(world, message)
@@ -177,6 +181,7 @@ def test_a_boundary_block_whose_finalise_votes_are_lost_is_closed_by_empty_block
         assert first.header.view > seat.blocks[first.header.parent].header.view
 
 
+@pytest.mark.quick_cases("7")
 @pytest.mark.parametrize("seed", range(12))
 def test_a_boundary_block_that_is_notarised_while_its_view_is_nullified_around_it(seed: int) -> None:
     """What concerns the boundary height is slower than the timeout, for a while and in all directions."""
@@ -265,6 +270,7 @@ def test_a_crash_after_every_single_write_across_boundaries(victim: int, down_ms
         crash_run(victim, crash_at_persist, down_ms)
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("audience", [0, 1, 2])
 def test_an_adversary_that_withholds_at_the_boundary_delays_it_and_no_more(audience: int) -> None:
     """Seat 0 keeps what it says of heights from the boundary on, in the old epoch, from all but a few."""

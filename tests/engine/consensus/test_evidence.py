@@ -84,6 +84,7 @@ def test_a_conflicting_proposal_and_certificate_convict_the_leader() -> None:
     assert accusers(world, villain) == [3]
 
 
+@pytest.mark.quick_cases("audience0")
 @pytest.mark.parametrize("audience", [[0], [2], [0, 2], [3]])
 def test_a_leader_that_withholds_its_block_from_most_delays_its_own_view_and_no_other(audience: list[int]) -> None:
     """Sent to too few: they pass it on with their own votes, so either it gets notarised or the view is nullified."""

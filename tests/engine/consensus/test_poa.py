@@ -225,6 +225,7 @@ def slow_lossy_link(world: ChainWorld, source: Seat, target: Seat, message: Mess
     return None if world.random.random() < 0.1 else world.random.randint(1, 2 * SLOT_MS)
 
 
+@pytest.mark.quick_cases("3")
 @pytest.mark.parametrize("seed", range(6))
 def test_slow_links_cause_forks_but_safety_holds(seed: int) -> None:
     world = ChainWorld("poa", 4, seed=seed, link=slow_lossy_link)

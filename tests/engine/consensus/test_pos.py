@@ -140,6 +140,7 @@ def test_winning_resets_coin_age_even_for_large_stakes() -> None:
         assert not seat.offences
 
 
+@pytest.mark.quick_cases("1")
 @pytest.mark.parametrize("seed", range(4))
 def test_a_short_partition_heals_and_the_chain_with_more_coin_age_wins(seed: int) -> None:
     world = ChainWorld("pos", 4, seed=seed, link=partition_until(9_000, 1))
@@ -155,6 +156,7 @@ def test_a_short_partition_heals_and_the_chain_with_more_coin_age_wins(seed: int
     assert min(seat.finals[-1].height for seat in world.seats) > DEPTH
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("before_ms", [0, 30_000])
 def test_a_partition_beyond_the_finality_depth_ends_with_the_alarm(before_ms: int) -> None:
     """Also where rows of the other half have made blocks before, and where they never have."""
@@ -189,6 +191,7 @@ def long_range_chain(world: ChainWorld, length: int) -> list[Any]:
     return blocks
 
 
+@pytest.mark.slow
 def test_a_long_range_attacker_is_neither_followed_nor_believed() -> None:
     """Its branch is valid in every lot, forks at the genesis and is longer than finality is deep: a quarter of the
     stake gathered less coin-age than the others, so it is not even an alarm."""
@@ -208,6 +211,7 @@ def test_a_long_range_attacker_is_neither_followed_nor_believed() -> None:
     assert victim.engine.counters["lighter_rival"] > 0
 
 
+@pytest.mark.slow
 def test_a_rival_with_forged_draws_has_no_weight() -> None:
     world = ChainWorld("pos", 4, seed=2)
     assert isinstance(world.toy, FakePosLedger)
@@ -232,6 +236,7 @@ def test_stake_modifiers_chain_the_draws() -> None:
     assert len(first) == 32
 
 
+@pytest.mark.quick_cases("11")
 @pytest.mark.parametrize("crash_at", range(1, 12, 2))
 def test_a_producer_that_crashes_after_any_write_never_seals_two_blocks_for_a_slot(crash_at: int) -> None:
     world = ChainWorld("pos", 3, seed=crash_at)
@@ -336,6 +341,7 @@ def test_a_rival_tree_weighs_as_much_as_its_heaviest_path(paths) -> None:
     assert RULE.rival_weight(tree, past, toy.standing()) == 5 * 1 + 7 * 2 + 5 * 2 + 7 * 2
 
 
+@pytest.mark.slow
 def test_a_program_with_the_released_five_field_standing_still_gets_the_alarm(monkeypatch) -> None:
     standing = FakePosLedger.standing
 

@@ -57,6 +57,7 @@ def test_the_weight_is_the_expected_number_of_hashes() -> None:
     assert weight_of_target(2**256 // 1_000_000 - 1) == 1_000_000
 
 
+@pytest.mark.quick_cases("4-63-0-0.13")
 @pytest.mark.parametrize(("depth", "blocks", "low", "high"), [(4, 100, 0.6, 1), (4, 63, 0, 0.13), (60, 100, 0, 0.13)])
 def test_a_rival_with_harder_targets_gets_its_work_counted_once_that_cannot_be_luck(
     depth: int, blocks: int, low: float, high: float
@@ -183,6 +184,7 @@ def test_a_miner_resumes_from_its_stored_head() -> None:
 # --- worlds ---------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.quick_cases("5")
 @pytest.mark.parametrize("seed", range(6))
 def test_after_a_short_partition_the_half_with_more_work_wins(seed: int) -> None:
     world = ChainWorld("pow", 4, seed=seed, link=partition_until(5_000, 1))
@@ -200,6 +202,7 @@ def test_after_a_short_partition_the_half_with_more_work_wins(seed: int) -> None
     assert heavy.id in {block.id for block in world.chain(world.seats[0])} or heavy.height <= 3
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("seed", range(4))
 def test_a_partition_beyond_the_finality_depth_ends_with_the_alarm(seed: int) -> None:
     world = ChainWorld("pow", 4, seed=seed, link=partition_until(40_000, 2))

@@ -27,7 +27,7 @@ def live(world: World) -> list[int]:
     return [seat.index for seat in world.seats if seat.engine is not None]
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("1")
 @pytest.mark.parametrize("n", SIZES)
 def test_with_f_silent_there_is_finality_after_three_delays(n: int) -> None:
     silent = max_faulty_weight(n)
@@ -40,7 +40,7 @@ def test_with_f_silent_there_is_finality_after_three_delays(n: int) -> None:
     assert disagreement(up) is None
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("1")
 @pytest.mark.parametrize("n", SIZES)
 def test_with_f_plus_one_silent_finality_stops_and_safety_holds(n: int) -> None:
     silent = max_faulty_weight(n) + 1
@@ -68,6 +68,7 @@ def test_with_f_plus_one_silent_finality_stops_and_safety_holds(n: int) -> None:
     assert disagreement(up) is None
 
 
+@pytest.mark.quick_cases("30")
 @pytest.mark.parametrize("n", [30, 100])
 def test_large_clusters_have_finality_after_three_delays_and_check_votes_in_batches(
     n: int, monkeypatch: pytest.MonkeyPatch

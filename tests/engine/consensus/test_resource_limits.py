@@ -113,6 +113,7 @@ def test_a_rival_that_grows_block_by_block_is_not_weighed_each_time() -> None:
     assert 0 < harness.engine.counters["lighter_rival"] <= 100
 
 
+@pytest.mark.slow
 def test_unconnected_blocks_do_not_trigger_a_scan_of_all_orphans(monkeypatch: pytest.MonkeyPatch) -> None:
     harness = ChainHarness()
     looked: list[int] = []

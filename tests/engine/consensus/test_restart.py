@@ -70,6 +70,7 @@ def test_a_crash_after_every_single_write(n: int, victim: int, down_ms: int) -> 
         run_with_crash(n, 11, victim, crash_at_persist, down_ms)
 
 
+@pytest.mark.quick_cases("1")
 @pytest.mark.parametrize("seed", range(12))
 def test_a_crash_during_random_network_faults(seed: int) -> None:
     run_with_crash(4, seed, seed % 4, 1 + seed * 2, 50 + 150 * seed)
@@ -98,6 +99,7 @@ def test_the_crash_check_detects_lost_writes() -> None:
         run_until_caught()
 
 
+@pytest.mark.quick_cases("True")
 @pytest.mark.parametrize("is_held", [True, False])
 def test_a_finalise_vote_needs_its_stored_notarisation(is_held: bool) -> None:
     """Why the certificate that a finalise vote rests on is on the disk before the vote.

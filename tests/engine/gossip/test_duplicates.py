@@ -1,5 +1,6 @@
 """Sequence numbers are recognised again, whatever their order and whichever limit is reached."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -16,6 +17,7 @@ from p2pledger.engine.gossip.envelope import Envelope
 from p2pledger.engine.gossip.streams import Streams
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 30), max_size=100))
 def test_duplicate_detection_agrees_with_a_set(numbers):
     run, seen = ReceivedSequences(), set()
@@ -29,6 +31,7 @@ def envelope(number, time_ms=0):
     return Envelope(number.to_bytes(32), bytes(8), 0, time_ms, (), ())
 
 
+@pytest.mark.slow
 def test_too_many_gaps_close_the_oldest():
     run, evens = ReceivedSequences(), range(0, 2 * (MAX_GAPS + 2), 2)
     assert all(map(run.add, evens))
@@ -63,6 +66,7 @@ def test_a_run_is_forgotten_only_when_its_envelopes_have_expired_for_good():
     assert runs.is_expired(envelope(0, 1_000), 1_000), "the clock was set back"
 
 
+@pytest.mark.slow
 def test_the_losses_of_forgotten_streams_stay_counted():
     streams = Streams(bytes(40), DuplicateFilter(), 0)
     for number in range(1, 2 * MAX_RUNS + 1):

@@ -134,6 +134,7 @@ def test_losses_before_the_first_connection_are_reported():
     assert late.counters.missing == 10
 
 
+@pytest.mark.slow
 def test_a_new_node_is_not_sent_every_run_that_has_ended():
     network = Network()
     hub = network.add()

@@ -133,6 +133,7 @@ def test_a_rejected_message_is_removed_and_the_rest_relayed():
     assert next_node.receive(envelope, session=1) == [b"bad"], "removal does not suppress it on another path"
 
 
+@pytest.mark.slow
 def test_a_filtering_relay_does_not_suppress_a_long_burst_on_a_slower_path():
     node = Node()
     bursts = [signed(*[b""] * 500, first=first) for first in range(0, 10_000, 500)]

@@ -32,6 +32,7 @@ def test_500_nodes_with_churn_get_everything_at_a_bounded_cost():
     assert max(len(node.mesh.peers) for node in staying) <= MAX_LINKS
 
 
+@pytest.mark.slow
 def test_a_full_mesh_carries_one_copy_to_each_node():
     network = Network()
     nodes = linked(network, 24, 24)
@@ -42,6 +43,7 @@ def test_a_full_mesh_carries_one_copy_to_each_node():
     assert nodes[0].pushed_frames <= (FAN_OUT + 2) * 40
 
 
+@pytest.mark.slow
 def test_a_tree_grows_around_a_silent_node():
     network = Network(delay_ms=(1, 2))
     origin, *others = discovered(network, 30)
@@ -80,6 +82,7 @@ def test_a_restarted_seed_is_found_again():
     assert_delivered_once(nodes, published)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(sized(2, full=20)))
 def test_nodes_find_each_other_through_a_balancer(seed):
     network, balancer = Network(seed), ("10.0.0.2", 7400)

@@ -51,7 +51,7 @@ def run_faults(seed, discovers, behind_ms):
     return owed, published
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("2-False-5000")
 @pytest.mark.parametrize("behind_ms", sized([5_000], full=[0, 5_000]))
 @pytest.mark.parametrize(
     ("seed", "discovers"),

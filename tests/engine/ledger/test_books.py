@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import ClassVar
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -84,6 +85,7 @@ KEYS = st.integers(0, 60).map(lambda number: bytes((number // 8, number % 8)) + 
 FLOWS = st.dictionaries(KEYS, st.integers(0, 3), max_size=40)
 
 
+@pytest.mark.slow
 @given(below=FLOWS, above=FLOWS, prefix=st.binary(max_size=1).map(lambda data: bytes(byte % 8 for byte in data)),
        after=st.none() | KEYS)  # fmt: skip
 def test_iteration_merges_state_and_pending_writes_in_key_order(

@@ -131,6 +131,7 @@ def test_a_voted_fee_is_charged_but_not_for_attestations(world: World) -> None:
     assert world.books.native_balance(ALICE) == 40
 
 
+@pytest.mark.slow
 def test_both_cores_charge_every_operation_by_the_table() -> None:
     chance, signed, wanted = random.Random(1), [], []
     for kind in OPERATIONS.values():

@@ -168,6 +168,7 @@ def test_nonconsecutive_headers_are_refused() -> None:
     assert check_refused(replace(good, headers=(b"\x90",))) == "malformed"
 
 
+@pytest.mark.slow
 def test_corrupted_proof_files_are_refused() -> None:
     """Whatever bytes are changed: never another block than the true one, and never another error than a fault."""
     data, dice = CHAIN.proof(11, certified=13).encode(), random.Random(6)

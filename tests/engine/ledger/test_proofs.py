@@ -55,6 +55,7 @@ def test_a_proof_holds_under_its_own_root_only() -> None:
             proofs.verify(root, data)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [HOLDING_KEY, holding_key(BOND, STRANGER)], ids=["presence", "absence"])
 def test_a_mutated_proof_proves_nothing_else(key: bytes) -> None:
     """Every single bit of a real proof flipped, and thousands of wilder changes: never another statement."""

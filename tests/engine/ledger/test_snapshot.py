@@ -85,6 +85,7 @@ def test_missing_duplicated_and_swapped_chunks_are_refused() -> None:
                 import_chunks(exchanged, root=version.root())
 
 
+@pytest.mark.slow
 def test_mutated_chunks_are_refused() -> None:
     version, dice = founded().version, random.Random(3)
     chunks = list(export_chunks(version, chunk_bytes=500))

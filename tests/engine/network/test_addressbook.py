@@ -234,6 +234,7 @@ def _full_book(told: int = 3_000) -> AddressBook:
     return book
 
 
+@pytest.mark.slow
 def test_a_reloaded_address_book_behaves_the_same() -> None:
     book = _full_book()
     again = AddressBook.decode(book.encode())
@@ -243,6 +244,7 @@ def test_a_reloaded_address_book_behaves_the_same() -> None:
     assert choices[:50] == choices[50:]
 
 
+@pytest.mark.slow
 def test_a_damaged_book_is_refused() -> None:
     data = _full_book(100).encode()
     chance = random.Random(2)
@@ -283,6 +285,7 @@ def _attacked(groups: int, sources: int) -> tuple[AddressBook, list[Endpoint]]:
     return book, nodes
 
 
+@pytest.mark.slow
 def test_one_source_group_fills_only_its_own_buckets() -> None:
     book, nodes = _attacked(groups=64, sources=1)
     there = sum(is_hostile(endpoint) for endpoint in book)
@@ -292,6 +295,7 @@ def test_one_source_group_fills_only_its_own_buckets() -> None:
     assert all(node in book for node in nodes[::2])
 
 
+@pytest.mark.slow
 def test_many_addresses_in_few_groups_do_not_dominate_dialling() -> None:
     """What counts is in how many buckets an attacker is: with four groups it is in few, however much it tells."""
     book, nodes = _attacked(groups=4, sources=4)
@@ -304,6 +308,7 @@ def test_many_addresses_in_few_groups_do_not_dominate_dialling() -> None:
     assert sum(node in book for node in nodes) >= 285
 
 
+@pytest.mark.slow
 def test_a_responsive_attacker_evicts_no_responsive_peer() -> None:
     """The worst that an attacker can be: it is met at all its addresses. Honest nodes that answer tests stay tried."""
     book, nodes = _attacked(groups=8, sources=8)

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from p2pledger.engine.ledger.elections.pos import stakes_of
 from p2pledger.primitives.chain import genesis
 from p2pledger.primitives.chain import transactions as tx
@@ -10,6 +12,7 @@ from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork
 OWNER, KEY = ACCOUNTS["A"], NODE_KEYS[0].public_key
 
 
+@pytest.mark.slow
 def test_the_chain_continues_after_staking_a_tenth_and_withdrawing():
     start = chain_genesis("pos", 1, slot_ms=1_000, coin_age_cap=30, finality_depth=30, difficulty_window=45)
     stakes, money = (genesis.Stake(OWNER, 250_000, KEY),), (genesis.Money(OWNER, 100_000),)

@@ -31,6 +31,7 @@ def intercept(network: SmallNetwork, is_dropped: Callable[[int, Message], bool])
     )
 
 
+@pytest.mark.quick_cases("announces one block at a time")
 @pytest.mark.parametrize("trick", ["repeats the piece", "announces one block at a time"])
 def test_an_unconnected_piece_does_not_block_sync_from_other_peers(trick: str) -> None:
     network = SmallNetwork(chain_genesis("pos", slot_ms=1_000))
@@ -80,6 +81,7 @@ def test_a_node_in_doubt_does_not_wait_long_for_withheld_batches(
     assert (network.peers[LATE].final_height >= height) is is_in_doubt
 
 
+@pytest.mark.slow
 def test_a_node_catches_up_where_finality_is_deeper_than_two_pieces() -> None:
     network = SmallNetwork(chain_genesis("pos", finality_depth=40))
     while not network.peers[LATE].final_height:
@@ -141,6 +143,7 @@ def test_peers_whose_batches_came_late_are_asked_again(monkeypatch: pytest.Monke
     assert network.peers[LATE].final_height >= height
 
 
+@pytest.mark.slow
 def test_a_rival_far_ahead_is_fetched_while_the_own_chain_grows() -> None:
     network = SmallNetwork(chain_genesis("pos", slot_ms=50))
     network.run(2_000)
@@ -154,6 +157,7 @@ def test_a_rival_far_ahead_is_fetched_while_the_own_chain_grows() -> None:
     assert [(number, halt.code) for number, halt in network.halted] == [(LATE, "finality_violated")]
 
 
+@pytest.mark.slow
 def test_silent_peers_of_an_idle_network_are_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
     network = founded("poa")
     network.crash(LATE)

@@ -100,6 +100,7 @@ def test_trades_submitted_to_all_nodes_settle_once_and_all_nodes_agree(engine: s
     assert not network.ended
 
 
+@pytest.mark.slow
 def test_authorities_idle_when_all_blocks_are_final() -> None:
     network = founded("poa")
     network.run(ROUND_MS)
@@ -211,6 +212,7 @@ def template(network: SmallNetwork, **changes: object) -> Block:
     return Block(replace(block.header, proposer=NODE_KEYS[1].public_key, **changes), block.digests)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "code"),
     [
@@ -300,6 +302,7 @@ def sent_to(network: SmallNetwork, number: int, session: int, message: Message) 
     return [decode_message(effect.payload) for effect in effects if isinstance(effect, Send)]
 
 
+@pytest.mark.slow
 def test_a_branch_is_served_newest_first_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(heaviest, "MAX_BRANCH_PIECE_BLOCKS", 16)
     network = founded("dpos")
@@ -314,6 +317,7 @@ def test_a_branch_is_served_newest_first_and_bounded(monkeypatch: pytest.MonkeyP
     assert answer == Branch(())
 
 
+@pytest.mark.slow
 def test_requests_over_the_rate_limit_are_ignored_until_it_refills() -> None:
     network = founded("dpos")
     head = head_of(network, 0)
@@ -435,6 +439,7 @@ def test_in_a_public_network_a_transaction_pays_its_fee_and_producers_are_reward
     assert codes == {body.id: Reason.OK, free.id: Reason.FEE_TOO_LOW}
 
 
+@pytest.mark.slow
 def test_batches_of_unknown_makers_share_one_memory_bound() -> None:
     network = SmallNetwork(public_genesis(lane_bytes=300_000))
     trade = network.transfer()
@@ -449,6 +454,7 @@ def test_batches_of_unknown_makers_share_one_memory_bound() -> None:
     assert network.peers[0].status().batches_dropped > 0
 
 
+@pytest.mark.slow
 def test_a_producers_promise_is_persisted_before_its_block_is_sent(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -45,6 +45,7 @@ def test_clocks_that_were_wrong_while_the_ledger_was_idle_leave_no_trace(network
     assert -200 <= settle(network) <= 0
 
 
+@pytest.mark.slow
 def test_clocks_that_are_wrong_one_after_another_do_not_move_a_busy_ledger(network: SmallNetwork):
     for number in range(4):
         set_clocks(network, DAY_MS, number)
@@ -55,6 +56,7 @@ def test_clocks_that_are_wrong_one_after_another_do_not_move_a_busy_ledger(netwo
     assert settle(network, 1_000) >= -1_000
 
 
+@pytest.mark.slow
 def test_a_ledger_that_is_ahead_continues_and_is_caught_up_by_the_clocks(network: SmallNetwork):
     set_clocks(network, 60_000)
     assert settle(network) > 59_000
@@ -106,6 +108,7 @@ def test_a_block_that_was_shown_too_early_gives_its_child_no_head_start(network:
     assert node.clock.is_ahead(network.now_ms + DRIFT_MS + 2, parent, network.now_ms, DRIFT_MS)
 
 
+@pytest.mark.slow
 def test_a_validator_whose_clock_is_behind_still_votes(network: SmallNetwork):
     network.crash(3)
     set_clocks(network, -DAY_MS, 1)

@@ -36,6 +36,7 @@ def test_consecutive_hung_leaders_are_skipped_after_two_timeouts(wire_version):
     assert latency_ms(network, alive) < 4 * TIMEOUT_MS  # Doubling for each of them would take 15.
 
 
+@pytest.mark.slow
 def test_a_hung_leader_is_remembered_in_the_next_epoch():
     network = SmallNetwork(genesis_of(4, Parameters(epoch_blocks=6)))
     network.found()
@@ -68,6 +69,7 @@ def test_a_leader_reachable_only_through_relays_regains_its_full_timeout():
         assert peer.node.view - view == peer.final_height - height >= 7
 
 
+@pytest.mark.quick_cases("3-1200")
 @pytest.mark.parametrize(("wire_version", "delay_ms"), [(1, 1_200), (3, 1_200), (3, 2_500)])
 def test_views_that_are_notarised_just_after_their_timeout_lengthen_it(wire_version, delay_ms):
     """No validator may finalise such a view, and it ends without a nullification."""

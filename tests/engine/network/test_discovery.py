@@ -290,6 +290,7 @@ class Network:
         return reached == self.alive
 
 
+@pytest.mark.slow
 def test_every_node_finds_enough_peers_and_the_seed_is_not_a_hub() -> None:
     network = Network(60, degree=4)
     network.run(NOW_MS + 2 * MINUTE_MS)

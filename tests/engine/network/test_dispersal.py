@@ -94,6 +94,7 @@ def forge_pieces(data, relay, maker=MAKER, digest=bytes(32)):
 # --- the choice of the path -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_the_validators_share_the_load_of_one_maker():
     network = network_of()
     overheard = network.capture_traffic()
@@ -113,6 +114,7 @@ def test_the_validators_share_the_load_of_one_maker():
     assert network.is_quiet
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "count"), [(4, 2 * BURST), (6, 2 * BURST), (10, 1), (10, 80)])
 def test_small_networks_and_light_loads_keep_the_direct_path(size, count):
     network = network_of(size)
@@ -123,6 +125,7 @@ def test_small_networks_and_light_loads_keep_the_direct_path(size, count):
     assert not traffic(overheard, BatchHead | Piece)
 
 
+@pytest.mark.slow
 def test_a_maker_with_a_small_share_of_the_load_sends_directly():
     network = network_of()
     for maker in (1, 2, 3):
@@ -137,6 +140,7 @@ def test_a_maker_with_a_small_share_of_the_load_sends_directly():
     assert not traffic(overheard, BatchHead)
 
 
+@pytest.mark.slow
 def test_older_nodes_get_whole_batches_and_no_new_message():
     network = network_of(old=(3, 7))
     overheard = network.capture_traffic()
@@ -148,6 +152,7 @@ def test_older_nodes_get_whole_batches_and_no_new_message():
     assert len(set(network.heights())) == 1
 
 
+@pytest.mark.slow
 def test_pieces_go_to_observers_but_not_through_them_and_never_to_clients():
     network, observer, client = network_of(), 101, 102
     for number in range(10):
@@ -186,6 +191,7 @@ def test_withholding_relays_are_suspended_for_longer_each_time():
         network.run(1_000 * seconds)
 
 
+@pytest.mark.slow
 def test_a_third_of_the_validators_cannot_have_a_relay_suspended():
     network = network_of()
     drop_pieces(network, lambda sender, receiver: sender != MAKER and receiver in (2, 5, 8))
@@ -207,6 +213,7 @@ def test_trades_settle_although_no_relay_forwards():
         assert_settled_in_order(network, transfers)
 
 
+@pytest.mark.slow
 def test_a_whole_batch_does_not_overtake_one_in_pieces():
     network = network_of()
     drop_pieces(network, lambda sender, receiver: sender == 2)
@@ -248,6 +255,7 @@ def test_a_node_that_gets_no_piece_fetches_the_batch_from_others():
     assert network.is_quiet
 
 
+@pytest.mark.slow
 def test_a_hung_leader_does_not_make_everybody_resend_whole_batches():
     network = network_of()
     node = network.peers[MAKER].node
@@ -265,6 +273,7 @@ def test_a_hung_leader_does_not_make_everybody_resend_whole_batches():
     assert_settled_in_order(network, transfers)
 
 
+@pytest.mark.slow
 def test_a_batch_that_nobody_received_is_requested_after_its_head_is_resent():
     network = network_of()
     network.is_dropped = lambda sender, receiver, payload: True
@@ -279,6 +288,7 @@ def test_a_batch_that_nobody_received_is_requested_after_its_head_is_resent():
     assert not network.ended
 
 
+@pytest.mark.slow
 def test_a_proposal_that_overtakes_the_pieces_causes_no_fetch():
     network = network_of()
 
@@ -295,6 +305,7 @@ def test_a_proposal_that_overtakes_the_pieces_causes_no_fetch():
     assert not traffic(overheard, WantBatches | WantPieces)
 
 
+@pytest.mark.slow
 def test_a_maker_that_restarts_with_pieces_under_way_loses_no_batch():
     network = network_of()
     drop_pieces(network, lambda sender, receiver: sender in (2, 5))
@@ -333,6 +344,7 @@ def test_pieces_travel_while_makers_and_relays_change_seats():
 # --- blame and bounds -------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.quick_cases("change2-True")
 @pytest.mark.parametrize("is_early", [False, True])
 @pytest.mark.parametrize("change", [{"data": b"y" * PART_BYTES}, {"data": b""}, {"data": bytes(9_000)}])
 def test_a_bad_piece_is_blamed_on_its_sender(change, is_early):
@@ -344,6 +356,7 @@ def test_a_bad_piece_is_blamed_on_its_sender(change, is_early):
     assert ended_sessions(network) == {(1, 2, "bad_piece")}
 
 
+@pytest.mark.slow
 def test_pieces_may_overtake_their_heads():
     network = network_of()
 
@@ -376,6 +389,7 @@ def test_a_maker_cannot_frame_a_relay():
     assert ended_sessions(network) == {(2, MAKER, "bad_piece")}
 
 
+@pytest.mark.slow
 def test_pieces_that_make_no_batch_are_blamed_on_the_maker():
     network = network_of(found=False)
     head, pieces = forge_pieces(b"x" * 3 * PART_BYTES, relay=2)
@@ -409,6 +423,7 @@ def test_protocol_violations_end_the_session(sender, messages, code):
     assert ended_sessions(network) == {(1, sender, code)}
 
 
+@pytest.mark.slow
 def test_a_request_beyond_the_last_piece_ends_the_session():
     network = network_of()
     overheard = network.capture_traffic()
@@ -436,7 +451,7 @@ def flood_behind_an_incomplete_batch(number):
     return [head, BatchMessage(b"\x92%060000d\xc4\x40" % number + bytes(64))]
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("flood_behind_an_incomplete_batch-2.2")
 @pytest.mark.parametrize(
     ("flood", "lanes"),
     [
@@ -459,6 +474,7 @@ def test_a_validator_cannot_make_a_node_hold_memory_without_bound(flood, lanes):
     assert peak_bytes < lanes * PARAMETERS.lane_bytes
 
 
+@pytest.mark.slow
 def test_an_observer_cannot_use_the_validators_as_relays():
     network, observer = network_of(found=False), 101
     network.step(2, SessionOpened(observer, Identity(b"o" * 32, OBSERVER, "observer", 3)))

@@ -19,6 +19,7 @@ def test_a_frame_is_its_length_in_four_bytes_and_its_payload() -> None:
     assert encode_frame(b"abc") == b"\x00\x00\x00\x03abc"
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(min_size=1, max_size=300), max_size=12), st.lists(st.integers(1, 500), max_size=40))
 def test_payloads_do_not_depend_on_how_the_stream_was_cut(payloads: list[bytes], cuts: list[int]) -> None:
     stream = b"".join(map(encode_frame, payloads))

@@ -54,7 +54,7 @@ def test_an_idle_node_is_confirmed_by_one_round_and_then_falls_silent(validators
     assert not freshness.is_current(network.now_ms + MAX_AGE_MS)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("poa", "pos")
 @pytest.mark.parametrize("engine", ["simplex", "poa", "pow", "pos", "dpos"])
 def test_a_minority_whose_members_see_each_other_is_cut_off(engine):
     genesis = (
@@ -67,6 +67,7 @@ def test_a_minority_whose_members_see_each_other_is_cut_off(engine):
     assert network.peers[2].freshness.silent_witnesses(network.now_ms) == {key.public_key for key in NODE_KEYS[:2]}
 
 
+@pytest.mark.slow
 def test_a_relaying_node_hears_the_quorum_through_its_neighbours():
     ring = frozenset(frozenset((number, (number + 1) % 10)) for number in range(10))
     network = founded(genesis_of(10), degree=2, edges=ring)
@@ -158,6 +159,7 @@ def test_a_released_client_is_refused_if_the_others_could_have_made_a_block(mino
     assert network.query(0, "status").code == ""
 
 
+@pytest.mark.slow
 def test_a_validator_that_has_lost_its_votes_confirms_nobody():
     network = founded()
     backups = {number: deepcopy(network.disks[number]) for number in (1, 2)}
@@ -175,6 +177,7 @@ def test_a_validator_that_has_lost_its_votes_confirms_nobody():
     assert network.peers[0].final_height < network.peers[3].final_height
 
 
+@pytest.mark.quick_cases("4")
 @pytest.mark.parametrize("after_ms", range(0, 12, 2))
 def test_an_idle_network_is_current_after_all_nodes_crashed_during_a_block(after_ms):
     network = founded()

@@ -191,6 +191,7 @@ def test_accept_names_a_version_that_was_offered() -> None:
     assert refusal_of(Accept(9).encode(), bob) == "unknown_wire_version"
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_mutated_hellos_are_refused_and_never_crash(data: st.DataObject) -> None:
     payload = bytearray(hello_of(ALICE))

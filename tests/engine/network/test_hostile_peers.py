@@ -42,6 +42,7 @@ def network() -> SmallNetwork:
     return network
 
 
+@pytest.mark.slow
 def test_unvotable_proposals_are_not_kept_in_the_chain(network: SmallNetwork) -> None:
     """Blocks of past and of far views, each another one: no offence by itself, but nothing to remember either."""
     node = network.peers[0].node
@@ -154,6 +155,7 @@ class AheadOfTime:
         ]
 
 
+@pytest.mark.slow
 def test_a_clock_that_is_ahead_within_the_drift_slows_nobody_down(network: SmallNetwork) -> None:
     network.peers[2] = AheadOfTime(network.peers[2], 1_900)  # type: ignore[call-overload]
     for _ in range(12):
@@ -211,6 +213,7 @@ def test_an_undersigned_copy_does_not_block_the_valid_transaction(network: Small
     assert not network.peers[0].node._intake.submissions._watchers
 
 
+@pytest.mark.slow
 def test_submissions_without_content_are_bounded_as_well(network: SmallNetwork) -> None:
     """They wait for the check that is under way; each costs memory and time though it has no bytes."""
     peer = network.peers[0]
@@ -242,6 +245,7 @@ def test_a_chain_response_is_bounded_for_any_request(network: SmallNetwork, monk
     assert len(piece.blocks) == 2
 
 
+@pytest.mark.slow
 def test_a_wanted_block_inside_a_proposal_that_the_engine_ignores_is_taken(network: SmallNetwork) -> None:
     """Otherwise the signer who is asked first could cancel each fetch, and no other one would ever be asked."""
     height = network.heights()[0] + 1

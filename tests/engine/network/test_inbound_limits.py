@@ -26,6 +26,7 @@ async def visit(node: Node, source: str) -> Session:
     return await open_session(raw, local, NodeCertificate.fresh(), is_server=False, admit=lambda identity: None)
 
 
+@pytest.mark.slow
 async def test_sessions_are_limited_per_address_except_for_localhost() -> None:
     node = Node(SMALL, max_sessions_per_address=2)
     async with running(node):

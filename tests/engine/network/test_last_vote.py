@@ -41,6 +41,7 @@ class Asking(SmallNetwork):
         return logged
 
 
+@pytest.mark.quick_cases("True")
 @pytest.mark.parametrize("goes_on", [False, True])
 def test_a_validator_with_older_files_only_observes(goes_on: bool) -> None:
     network = Asking()

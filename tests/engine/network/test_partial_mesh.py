@@ -50,6 +50,7 @@ def test_trades_are_final_at_all_of_seven_nodes_in_a_ring(reach: int) -> None:
     assert network.peers[3].status().transactions_final >= 21
 
 
+@pytest.mark.slow
 def test_a_relaying_network_becomes_idle() -> None:
     network = SmallNetwork(genesis_of(7), degree=2, edges=ring(7))
     network.found()
@@ -58,6 +59,7 @@ def test_a_relaying_network_becomes_idle() -> None:
     assert network.is_quiet
 
 
+@pytest.mark.slow
 def test_a_node_that_was_away_catches_up_through_its_neighbours() -> None:
     network = SmallNetwork(genesis_of(7), degree=4, edges=ring(7, 2))
     network.found()
@@ -70,6 +72,7 @@ def test_a_node_that_was_away_catches_up_through_its_neighbours() -> None:
     assert_agreed(network)
 
 
+@pytest.mark.slow
 def test_a_large_batch_reaches_nodes_that_its_maker_has_no_session_with() -> None:
     network = SmallNetwork(genesis_of(7), degree=2, edges=ring(7))
     network.found()
@@ -80,6 +83,7 @@ def test_a_large_batch_reaches_nodes_that_its_maker_has_no_session_with() -> Non
     assert network.peers[3].status().transactions_final >= 400
 
 
+@pytest.mark.slow
 def test_batches_of_the_chain_family_are_relayed_as_well() -> None:
     network = SmallNetwork(chain_genesis("poa", 5), degree=2, edges=ring(5))
     network.found()
@@ -169,6 +173,7 @@ def test_the_network_resumes_after_a_partition_without_a_quorum(seconds: int, pa
     assert network.is_quiet
 
 
+@pytest.mark.slow
 def test_seven_nodes_of_which_two_are_killed_continue() -> None:
     network = SmallNetwork(genesis_of(7), degree=4, edges=ring(7, 2))
     network.found()

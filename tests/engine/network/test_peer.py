@@ -95,6 +95,7 @@ def test_a_block_with_trades_is_followed_by_one_empty_block(network: SmallNetwor
     assert [len(block.digests) for block in blocks] == [1, 0]
 
 
+@pytest.mark.slow
 def test_many_nodes_take_submissions_at_once_and_none_is_lost(network: SmallNetwork) -> None:
     trades = [network.transfer() for _ in range(200)]
     for at, trade in enumerate(trades):
@@ -159,6 +160,7 @@ def test_a_resubmitted_transaction_returns_its_first_outcome(network: SmallNetwo
     assert network.settled() == {identifier(trade): b"\0\0\0\0"}
 
 
+@pytest.mark.slow
 def test_the_same_transaction_at_two_nodes_at_once_executes_once(network: SmallNetwork) -> None:
     trade = network.transfer(10)
     network.submit(0, trade)
@@ -170,6 +172,7 @@ def test_the_same_transaction_at_two_nodes_at_once_executes_once(network: SmallN
     assert held == ((SHARE, 10, 0),)
 
 
+@pytest.mark.slow
 def test_a_refused_trade_has_a_receipt_with_its_reason(network: SmallNetwork) -> None:
     trade = network.transfer(1_001)
     network.submit(0, trade)
@@ -178,6 +181,7 @@ def test_a_refused_trade_has_a_receipt_with_its_reason(network: SmallNetwork) ->
     assert network.settled() == {identifier(trade): code.to_bytes(2, "big") + operation.to_bytes(2, "big")}
 
 
+@pytest.mark.slow
 def test_a_full_mempool_answers_busy_with_a_retry_time_and_keeps_admitted_transactions(
     network: SmallNetwork, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -212,6 +216,7 @@ def test_three_of_four_continue_and_the_fourth_catches_up(network: SmallNetwork)
     assert len(network.roots()) == 1
 
 
+@pytest.mark.slow
 def test_a_new_node_with_an_empty_disk_catches_up_and_has_the_same_root(network: SmallNetwork) -> None:
     network.crash(2)
     for _ in range(30):
@@ -224,6 +229,7 @@ def test_a_new_node_with_an_empty_disk_catches_up_and_has_the_same_root(network:
     assert len(network.roots()) == 1
 
 
+@pytest.mark.slow
 def test_all_four_stop_and_start_again_with_the_same_books(network: SmallNetwork) -> None:
     network.submit(0, network.transfer(7))
     network.run(500)
@@ -240,6 +246,7 @@ def test_all_four_stop_and_start_again_with_the_same_books(network: SmallNetwork
     assert network.query(2, "holdings", ACCOUNTS["B"]).result[1] == ((SHARE, 14, 0),)
 
 
+@pytest.mark.slow
 def test_a_batch_that_only_one_node_holds_is_ordered_all_the_same(network: SmallNetwork) -> None:
     """Its maker's stream is lost, then the maker comes back to its peers: nothing moves until it streams again."""
     network.cut = {frozenset((0, other)) for other in (1, 2, 3)}
@@ -251,6 +258,7 @@ def test_a_batch_that_only_one_node_holds_is_ordered_all_the_same(network: Small
     assert network.settled() == {identifier(trade): b"\0\0\0\0"}
 
 
+@pytest.mark.slow
 def test_a_block_that_is_slow_to_execute_makes_nobody_stream_its_batches_again(network: SmallNetwork) -> None:
     """All nodes once sent all their batches to all others, when they were overloaded already."""
     network.execution_ms, sent = 3_500, network.capture_traffic()
@@ -317,6 +325,7 @@ def test_only_members_are_admitted(network: SmallNetwork) -> None:
         assert refusal[0] == code
 
 
+@pytest.mark.quick_cases("-malformed")
 @pytest.mark.parametrize(
     ("payload", "code"),
     [
@@ -439,6 +448,7 @@ def test_a_row_comes_with_a_proof_that_an_outsider_can_check(network: SmallNetwo
     assert Holding.decode(value).free == 1_000
 
 
+@pytest.mark.quick_cases("row-arguments6-bad_arguments")
 @pytest.mark.parametrize(
     ("kind", "arguments", "code"),
     [

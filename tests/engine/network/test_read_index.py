@@ -116,6 +116,7 @@ def test_a_block_that_is_final_at_only_one_node_is_covered():
     assert network.query(0, "read_index").stale == "behind"
 
 
+@pytest.mark.slow
 def test_a_node_that_missed_a_change_of_validators_needs_a_quorum_of_the_new_set():
     network = founded(genesis_of(4, Parameters(epoch_blocks=EPOCH_BLOCKS)), ChangingNetwork)
     isolate(network, 3)
@@ -161,6 +162,7 @@ def test_a_chain_engine_refuses():
     assert connect(SmallNetwork(chain_genesis("poa"))).query(0, "read_index").code == "not_linearizable"
 
 
+@pytest.mark.quick_cases("4-")
 @pytest.mark.parametrize(("validators", "code"), [(4, ""), (7, "not_linearizable")])
 def test_a_relaying_node_needs_a_quorum_of_neighbours(validators, code):
     ring = frozenset(frozenset((number, (number + 1) % validators)) for number in range(validators))

@@ -139,6 +139,7 @@ def test_a_large_payload_comes_in_once_although_all_neighbours_have_it() -> None
     assert max(network.bytes_in) < 1.2 * len(LARGE)
 
 
+@pytest.mark.slow
 def test_pieces_are_forwarded_before_the_payload_is_complete() -> None:
     data = random.Random(2).randbytes(40 * PIECE_BYTES)
     line = {(i, i + 1) for i in range(5)}
@@ -235,6 +236,7 @@ def test_the_mesh_keeps_its_degree_and_a_share_of_outbound_peers() -> None:
     assert sum(neighbour.is_linked for neighbour in relay.neighbours.values()) == 6
 
 
+@pytest.mark.slow
 def test_a_thousand_payloads_at_once_come_to_all() -> None:
     network = Network(everybody(8), relays=False)
     for number in range(1_000):
@@ -287,6 +289,7 @@ def test_one_peers_stalled_payloads_do_not_block_others() -> None:
     assert [delivery.data for delivery in delivered] == [LARGE]
 
 
+@pytest.mark.slow
 def test_false_announcements_do_not_fill_the_want_list() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
@@ -346,6 +349,7 @@ def test_inbound_peers_leave_mesh_slots_for_outbound_peers() -> None:
     assert sum(key in mine for key in linked) >= 2
 
 
+@pytest.mark.slow
 def test_seen_ids_expire_and_cached_payloads_count_once() -> None:
     relay = Relay(b"k" * 32, relays=True)
     relay.on_connect(b"a" * 32, is_dialled=False)

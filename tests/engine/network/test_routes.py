@@ -62,6 +62,7 @@ def drop(network, number, kind, *, keep_for=()):
     peer.step = lambda event, now_ms: [effect for effect in step(event, now_ms) if is_kept(effect)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("validators", "delay_ms"), [(4, 1), (7, 1), (MANY_VALIDATORS, 2 * NEAR_ROUND_TRIP_MS)])
 def test_the_messages_of_a_block_grow_with_the_validators_and_not_with_their_square(validators, delay_ms):
     network = idle_network(validators, delay_ms=delay_ms)
@@ -82,6 +83,7 @@ def test_the_messages_of_a_block_grow_with_the_validators_and_not_with_their_squ
     assert {sender for sender, _, payload in overheard if payload[1] == 10} <= leaders
 
 
+@pytest.mark.slow
 def test_many_validators_do_not_flood_a_network_that_has_become_slow():
     network = idle_network(MANY_VALIDATORS)
     network.delay_ms = 300  # A view takes longer than the first resend waits.
@@ -151,6 +153,7 @@ def test_nodes_of_the_first_wire_version_take_part_and_slow_nobody_down(old, rou
     assert not network.ended
 
 
+@pytest.mark.quick_cases("1-overlapping")
 @both_ways
 @pytest.mark.parametrize("views", [1, 2])
 def test_votes_do_not_go_to_a_collector_without_a_session(views, routing):
@@ -172,6 +175,7 @@ def test_a_validator_that_hangs_costs_its_timeouts_once(views, routing):
     assert max(latencies_ms[2:]) < TIMEOUT_MS // 2
 
 
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("views", [1, 2])
 @pytest.mark.parametrize("tells_one", [False, True])
@@ -191,6 +195,7 @@ def test_a_batch_that_leaders_pass_over_is_streamed_to_everybody():
     assert latency_ms(network, maker, limit_ms=2_000) <= TIMEOUT_MS // 2 + 6
 
 
+@pytest.mark.slow
 def test_a_cut_link_costs_half_a_timeout_once_and_not_in_every_rotation():
     network = idle_network()
     network.cut.add(frozenset((0, 1)))

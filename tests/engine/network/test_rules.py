@@ -58,6 +58,7 @@ def trade(network: SmallNetwork, duration_ms: int) -> None:
         network.run(300)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
 def test_a_version_activates_at_its_epoch_and_its_operation_succeeds_everywhere(engine: str) -> None:
     network = network_of(engine)
@@ -122,6 +123,7 @@ def test_a_late_rules_file_does_not_split_a_chain_engine(engine: str, early: tup
     assert not network.ended
 
 
+@pytest.mark.slow
 def test_a_node_that_starts_again_may_read_its_file_after_its_blocks() -> None:
     network = network_of("poa")
     signed = activation(network, 3)
@@ -153,6 +155,7 @@ def test_a_file_that_only_half_of_the_voters_have_stops_nobody() -> None:
     assert versions(network) == {3}
 
 
+@pytest.mark.slow
 def test_a_file_that_too_few_have_signed_changes_nothing() -> None:
     network = network_of("simplex")
     for number in range(4):
@@ -164,6 +167,7 @@ def test_a_file_that_too_few_have_signed_changes_nothing() -> None:
     assert versions(network) == {1}
 
 
+@pytest.mark.slow
 def test_a_distant_activation_leaves_the_network_idle() -> None:
     network = network_of("simplex")
     signed = ActivateRules.with_approvals(network.genesis.network_id, 3, 1_000, NODE_KEYS[:3])
@@ -174,6 +178,7 @@ def test_a_distant_activation_leaves_the_network_idle() -> None:
     assert max(network.heights()) < 2 * EPOCH_BLOCKS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
 def test_a_held_batch_of_later_rules_leaves_the_network_idle(engine: str) -> None:
     """A refused proposal may have brought it, or a chain that was left."""
@@ -192,6 +197,7 @@ def test_a_held_batch_of_later_rules_leaves_the_network_idle(engine: str) -> Non
     assert outcome(network, network.transfer()) == b"\0\0\0\0"
 
 
+@pytest.mark.quick_cases("simplex")
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
 def test_nodes_report_an_unsupported_version_and_stop_before_it(engine: str) -> None:
     network = network_of(engine)

@@ -14,7 +14,6 @@ from p2pledger.primitives.chain.messages import BatchMessage, VoteMessage, decod
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from tests.sizes import sized
 
-pytestmark = pytest.mark.slow
 RATE = sized(3, full=50)
 LAN = "[network]\nlatency_ms = 0.5\n"
 
@@ -43,6 +42,7 @@ def keeps_turns(trial, subject, seconds=2):
     return changed == {"proposed"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "delay_ms", "reason"),
     [
@@ -70,6 +70,7 @@ def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason)
     assert keeps_turns(trial, faulty)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "delay_ms"), [("line", 400), ("disk", 100), ("observing", 0)])
 def test_a_skipped_validators_clients_are_served_in_later_epochs_too(kind, delay_ms):
     trial, validators = start(epoch_blocks=10)
@@ -80,6 +81,7 @@ def test_a_skipped_validators_clients_are_served_in_later_epochs_too(kind, delay
     assert all(each.is_skipped for each in reports(validators, validators[3]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "delay_ms", "epoch_blocks"), [("line", 400, 1_000), ("observing", 0, 10)])
 def test_a_skipped_validators_lost_batch_is_ordered_while_the_others_trade(kind, delay_ms, epoch_blocks):
     """It has no turn in which to propose the batch. After two epochs, its peers would not even keep a second copy."""
@@ -113,6 +115,7 @@ def delay_batches(trial, sender, delay_ms):
     return receivers
 
 
+@pytest.mark.slow
 def test_a_leader_that_delays_its_batches_is_skipped_until_it_recovers():
     """The only maker never waits for a batch, and has to learn of the delay from the other two."""
     trial, validators = start()
@@ -125,6 +128,7 @@ def test_a_leader_that_delays_its_batches_is_skipped_until_it_recovers():
     assert not any(each.is_skipped for subject in validators for each in reports(validators, subject))
 
 
+@pytest.mark.slow
 def test_a_leader_that_delays_its_batches_is_skipped_though_some_of_its_blocks_need_no_fetch():
     trial, validators = start()
     receivers = delay_batches(trial, validators[3], 300)
@@ -136,6 +140,7 @@ def test_a_leader_that_delays_its_batches_is_skipped_though_some_of_its_blocks_n
     assert not any(each.is_skipped for each in reports(validators, validators[3]))
 
 
+@pytest.mark.slow
 def test_the_transfer_time_of_fetched_batches_is_excused(monkeypatch):
     monkeypatch.setattr(routes, "_MIN_UPLINK_BYTES_PER_MS", 4)  # As if they were a thousand times as large.
     trial, validators = start()
@@ -144,6 +149,7 @@ def test_the_transfer_time_of_fetched_batches_is_excused(monkeypatch):
     assert {(each.missed_turns, each.is_skipped) for each in reports(validators, validators[3])} == {(0, False)}
 
 
+@pytest.mark.slow
 def test_a_slow_collector_is_skipped_when_views_overlap(monkeypatch):
     """Its proposal then arrives together with the certificate that opens its view."""
     monkeypatch.setattr(routes, "MANY_VALIDATORS", 4)
@@ -153,6 +159,7 @@ def test_a_slow_collector_is_skipped_when_views_overlap(monkeypatch):
     assert trade(trial, 0.5, rate=30) < 120
 
 
+@pytest.mark.slow
 def test_a_cut_link_costs_no_timeout_and_no_turn():
     trial, validators = start(epoch_blocks=10)
     validators[3].set_fault("cut")
@@ -161,6 +168,7 @@ def test_a_cut_link_costs_no_timeout_and_no_turn():
     assert keeps_turns(trial, validators[3])
 
 
+@pytest.mark.slow
 def test_a_healthy_distant_validator_keeps_its_turns():
     *near, far = names_of(4)
     trial, validators = start(f"[regions.frankfurt]\nnodes = {near}\n[regions.tokyo]\nnodes = {[far]}\n")
@@ -168,6 +176,7 @@ def test_a_healthy_distant_validator_keeps_its_turns():
     assert {(each.missed_turns, each.is_skipped) for each in reports(validators, validators[3])} == {(0, False)}
 
 
+@pytest.mark.slow
 def test_a_validator_whose_route_became_longer_regains_its_turns():
     trial, validators = start()
     validators[3].set_fault("line", 80)
@@ -177,6 +186,7 @@ def test_a_validator_whose_route_became_longer_regains_its_turns():
     assert keeps_turns(trial, validators[3])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "delay_ms"), [("line", 150), ("disk", 200)])
 def test_a_network_that_is_slow_everywhere_skips_nobody_for_good(kind, delay_ms):
     trial, validators = start()
@@ -190,6 +200,7 @@ def test_a_network_that_is_slow_everywhere_skips_nobody_for_good(kind, delay_ms)
     assert not any(each.is_skipped for subject in validators for each in reports(validators, subject))
 
 
+@pytest.mark.quick_cases("suspects1-True")
 @pytest.mark.parametrize("has_byzantine", [False, True])
 @pytest.mark.parametrize("suspects", [(1, 2, 0), (2, 2, 0)])
 def test_validators_that_disagree_settle_and_come_to_agree(suspects, has_byzantine):
@@ -212,6 +223,7 @@ def test_validators_that_disagree_settle_and_come_to_agree(suspects, has_byzanti
     assert not any(each.is_skipped for subject in honest for each in reports(honest, subject))
 
 
+@pytest.mark.slow
 def test_a_skipped_validator_gets_its_turns_back_when_the_quorum_needs_it():
     trial, validators = start()
     validators[3].set_fault("line", 300)

@@ -105,6 +105,7 @@ async def test_interoperates_with_another_tls_implementation(is_server: bool) ->
     ours.close()
 
 
+@pytest.mark.slow
 async def test_both_directions_are_busy_at_once() -> None:
     one, two = await pair()
     ends = {one: two, two: one}
@@ -159,6 +160,7 @@ async def test_data_that_arrives_with_the_handshake_is_read_at_once() -> None:
 # --- a socket that is full, and giving up ---------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_a_large_write_waits_for_a_reader_that_has_stopped() -> None:
     ours, theirs = await pair_with_trio()
     data = Random(2).randbytes(16 * MIB)
@@ -180,6 +182,7 @@ async def test_a_large_write_waits_for_a_reader_that_has_stopped() -> None:
     await theirs.aclose()
 
 
+@pytest.mark.slow
 async def test_a_cancelled_write_is_still_sent_first_and_whole() -> None:
     ours, theirs = await pair_with_trio()
     parts = [Random(number).randbytes(4 * MIB) for number in range(3)]
@@ -288,6 +291,7 @@ async def test_a_continuous_sender_starves_no_other_task() -> None:
 # --- things that OpenSSL says by itself -----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs OpenSSL's program to ask for new keys")
 async def test_keys_are_changed_when_the_other_end_asks_for_it(tmp_path: Path) -> None:
     key = Ed25519PrivateKey.generate()

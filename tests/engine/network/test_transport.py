@@ -568,6 +568,7 @@ async def _stopped_in_the_middle_of_a_write(small: Node, large: Node) -> list[by
     return sent
 
 
+@pytest.mark.slow
 async def test_a_full_socket_is_waited_for_and_nothing_is_lost(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
@@ -582,6 +583,7 @@ async def test_a_full_socket_is_waited_for_and_nothing_is_lost(mock_clock: MockC
         assert small.sessions.counters.frames_out == len(sent)
 
 
+@pytest.mark.slow
 async def test_unsent_data_is_flushed_when_the_session_ends(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
@@ -594,6 +596,7 @@ async def test_unsent_data_is_flushed_when_the_session_ends(mock_clock: MockCloc
         assert _payloads(large) == sent
 
 
+@pytest.mark.slow
 async def test_a_peer_that_does_not_read_cannot_delay_closing_a_session(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
@@ -606,6 +609,7 @@ async def test_a_peer_that_does_not_read_cannot_delay_closing_a_session(mock_clo
         await large.wait_for(1, SessionClosed)
 
 
+@pytest.mark.slow
 async def test_a_write_that_has_begun_ends_before_the_session_is_shaped(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
@@ -618,6 +622,7 @@ async def test_a_write_that_has_begun_ends_before_the_session_is_shaped(mock_clo
         assert _payloads(large) == sent
 
 
+@pytest.mark.slow
 async def test_a_peer_that_dies_while_it_is_written_to_ends_the_session(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
@@ -661,6 +666,7 @@ async def rest_of_tls(stream: TlsStream) -> bytes:
     return data
 
 
+@pytest.mark.slow
 async def test_waiting_for_queue_space_ends_on_drain_or_close(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
@@ -762,6 +768,7 @@ async def test_a_shaped_session_hands_frames_over_when_they_would_have_arrived(m
         assert _payloads(large) == [b"slow"]
 
 
+@pytest.mark.slow
 async def test_frames_stay_in_order_and_whole_whatever_their_sizes(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
     small.sessions.shape_links(
@@ -781,6 +788,7 @@ async def test_frames_stay_in_order_and_whole_whatever_their_sizes(mock_clock: M
         assert (counters.frames_out, counters.bytes_out) == (len(sent), sum(map(len, sent)) + 4 * len(sent))
 
 
+@pytest.mark.slow
 async def test_sessions_take_turns_on_an_uplink(mock_clock: MockClock) -> None:
     """A small frame to one does not wait for all that another one is being sent."""
     small, large, third = Node(SMALL), Node(LARGE), Node(VISITOR)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -71,6 +72,7 @@ def test_each_fault_has_its_own_code() -> None:
     assert code_of(wrong) == "wrong_network"
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_no_mutation_of_a_batch_is_taken_for_a_good_one_under_another_digest(data: st.DataObject) -> None:
     mutated = bytearray(signed())

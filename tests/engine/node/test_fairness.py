@@ -91,6 +91,7 @@ def test_a_payment_overtakes_a_flood_of_work(nodes, fee):
     assert network.is_quiet
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("operation", [PAYMENT, CLOSE_OUT], ids=["small", "a whole block"])
 def test_a_validator_that_ignores_the_window_gets_only_its_share(monkeypatch, operation):
     monkeypatch.setattr(Intake, "_is_window_full", lambda self: False)
@@ -107,6 +108,7 @@ def test_a_flood_of_proposals_does_not_hold_the_node_by_the_fast_lane():
     assert network.blocks_for(0, PAYMENT) <= 10
 
 
+@pytest.mark.slow
 def test_a_flood_of_bytes_makes_the_node_busy_only_for_its_sender():
     network = FloodedNetwork(limits_work=False, max_batch_bytes=70_000, block_bytes=70_000)
     network.delay_ms, large = 50, [PAYMENT] * 250
@@ -124,6 +126,7 @@ def test_one_senders_unchecked_submissions_leave_room_for_others():
     assert list(map(len, refusals)) == [0, 0, 1, 0]
 
 
+@pytest.mark.quick_cases("30")
 @pytest.mark.parametrize("work", [1, 30, 90, 100, 150])
 def test_a_busy_sender_keeps_its_share_and_its_order_beside_transactions_of_any_size(work):
     mempool, own = Mempool(Parameters()), [number.to_bytes(2) for number in range(5_000)]

@@ -81,6 +81,7 @@ def test_transactions_are_validated_individually() -> None:
     assert SHARE in good
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(1, 3), st.lists(st.tuples(st.integers(1, 900), st.integers(1, 4)), max_size=6))))
 def test_adding_transactions_in_bulk_equals_adding_them_singly(
     groups: list[tuple[int, list[tuple[int, int]]]],

@@ -48,6 +48,7 @@ async def test_the_first_query_after_a_stall_reports_it(autojump_clock: MockCloc
     assert monitor.health().state == "stalled"
 
 
+@pytest.mark.quick_cases("poa-0")
 @pytest.mark.parametrize(("engine", "degree"), [("simplex", 0), ("simplex", 2), ("poa", 0), ("dpos", 0)])
 async def test_an_idle_node_notices_a_hung_quorum(engine: str, degree: int, autojump_clock: MockClock) -> None:
     ring = frozenset(frozenset((number, (number + 1) % 6)) for number in range(6))

@@ -14,6 +14,7 @@ print(collapse_heap(), huge_bytes(), sum(map(int, numbers)))
 """
 
 
+@pytest.mark.slow
 def test_the_heap_moves_to_huge_pages_and_keeps_its_contents():
     output = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True).stdout
     collapsed, huge, total = map(int, output.split())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 import trio
 
 from p2pledger.primitives.chain.parameters import Parameters
@@ -23,6 +24,7 @@ from tests.engine.server.small_node import (
 )
 
 
+@pytest.mark.slow
 async def test_a_joiner_is_let_in_by_the_state_and_votes_from_the_boundary_on(tmp_path: Path) -> None:
     genesis = genesis_of(3, parameters=Parameters(epoch_blocks=5))
     configs = [make_directory(tmp_path, genesis, index) for index in range(4)]

@@ -3,8 +3,6 @@
 import time
 from pathlib import Path
 
-import pytest
-
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.network import peer_reports
@@ -34,7 +32,6 @@ def test_buckets_are_cumulative_and_include_their_bound():
     assert histogram.recent() == StageLatency("signing", 3, 500_000, 60_000_000)
 
 
-@pytest.mark.slow
 async def test_a_slow_disk_shows_in_metrics_and_doctor(tmp_path, monkeypatch):
     append, probe = Store.append, Probe("node")
     monkeypatch.setattr(Store, "append", lambda *arguments: time.sleep(0.06) or append(*arguments))

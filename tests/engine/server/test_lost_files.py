@@ -14,7 +14,7 @@ from tests.engine.server.small_node import TIMEOUT_S, make_directory, open_books
 from tests.polling import await_until
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("votes.db*-True-observing")
 @pytest.mark.parametrize(
     ("files", "is_replaced", "state"),
     [

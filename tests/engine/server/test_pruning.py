@@ -103,6 +103,7 @@ def test_pruning_frees_disk_and_the_remainder_verifies_and_proves(tmp_path: Path
             export_finality(GENESIS, store, pruned.first_height - 1)
 
 
+@pytest.mark.slow
 async def test_a_running_validator_prunes_and_tells_clients_from_where_to_ask(tmp_path: Path) -> None:
     config = grown(tmp_path, keep_blocks=95)
     with store_of(config) as store:
@@ -215,6 +216,7 @@ async def test_a_validator_votes_only_above_its_pruned_votes(tmp_path: Path) -> 
     assert audit(config).findings == ()
 
 
+@pytest.mark.quick_cases("True")
 @pytest.mark.parametrize("is_joined", [False, True])
 async def test_a_batch_from_before_the_oldest_block_is_not_proposed_and_stops_nobody(
     tmp_path: Path, is_joined: bool

@@ -114,6 +114,7 @@ def test_the_check_takes_a_fiftieth_of_the_time() -> None:
     assert times[-1] == pytest.approx(50 * 0.3, rel=0.01)
 
 
+@pytest.mark.slow
 async def test_a_running_node_reports_damage_and_continues(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scrubbing, "FIRST_PASS_DELAY_S", 0)
     config = grown(tmp_path)

@@ -74,6 +74,7 @@ async def test_one_validator_alone_is_a_network(tmp_path: Path) -> None:
     assert not (config.directory / "never_voted").exists()
 
 
+@pytest.mark.slow
 async def test_four_validators_agree_and_a_late_one_catches_up(tmp_path: Path) -> None:
     genesis = genesis_of(4)
     configs = [make_directory(tmp_path, genesis, index) for index in range(4)]
@@ -99,6 +100,7 @@ async def test_four_validators_agree_and_a_late_one_catches_up(tmp_path: Path) -
         assert len(roots) == 1
 
 
+@pytest.mark.slow
 async def test_snapshots_are_written_and_read_and_a_damaged_one_is_passed_over(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, snapshot_every=1)
@@ -142,6 +144,7 @@ async def test_a_directory_in_use_is_refused_with_a_reason(tmp_path: Path) -> No
         assert caught.value.code == "directory_in_use"
 
 
+@pytest.mark.slow
 async def test_a_node_that_lost_its_vote_log_reports_it(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0)
@@ -155,6 +158,7 @@ async def test_a_node_that_lost_its_vote_log_reports_it(tmp_path: Path) -> None:
     assert any("observes" in note for note in notes)
 
 
+@pytest.mark.slow
 async def test_an_idle_node_transfers_its_log_and_removes_it_when_it_stops(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0)
@@ -169,6 +173,7 @@ async def test_an_idle_node_transfers_its_log_and_removes_it_when_it_stops(tmp_p
     assert not (config.directory / LOG_FILE).exists()
 
 
+@pytest.mark.slow
 async def test_a_failed_transfer_stops_the_node_and_loses_no_vote(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -212,6 +217,7 @@ async def test_a_halt_ends_the_node_with_its_code_and_the_log_says_why(tmp_path:
     assert [line["code"] for line in stopped] == ["foreign_state_root"]
 
 
+@pytest.mark.quick_cases("foreign_state_root-delete the blocks")
 @pytest.mark.parametrize(
     ("code", "remedy"),
     [("finality_violated", "clear"), ("foreign_state_root", "delete the blocks"), ("unknown_rules", "none")],
@@ -261,6 +267,7 @@ async def test_a_bug_is_not_hidden(tmp_path: Path) -> None:
     assert "a bug" in crash["traceback"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "message"),
     [(ZeroDivisionError, "an internal error: ZeroDivisionError"), (core.StateUnreadable, "cannot read its state")],
@@ -282,6 +289,7 @@ async def test_a_bug_in_a_query_fails_only_that_query(tmp_path, monkeypatch, fau
     assert events_of(config).count("question_failed") == 2
 
 
+@pytest.mark.slow
 async def test_without_its_block_log_a_node_syncs_again(tmp_path: Path) -> None:
     genesis = genesis_of(4)
     configs = [make_directory(tmp_path, genesis, index) for index in range(4)]
@@ -296,6 +304,7 @@ async def test_without_its_block_log_a_node_syncs_again(tmp_path: Path) -> None:
         assert await servers[0].wait_ready() >= 1
 
 
+@pytest.mark.slow
 async def test_a_ledger_from_a_clock_that_was_ahead_continues_when_the_clock_is_right(tmp_path: Path) -> None:
     """Otherwise the validators take each other's blocks for ones of the future for an hour."""
     genesis = genesis_of(1)
@@ -315,6 +324,7 @@ async def test_a_ledger_from_a_clock_that_was_ahead_continues_when_the_clock_is_
     assert 3_500_000 < told["behind_ms"] <= 3_600_000
 
 
+@pytest.mark.slow
 async def test_a_rolled_back_validator_stops_voting_even_without_a_log(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(Journal, "write", lambda *line: None)
     genesis = genesis_of(2)

@@ -80,6 +80,7 @@ def test_an_incomplete_import_leaves_no_checkpoint_and_can_be_repeated(tmp_path)
     assert list(export_chunks(states.rebuild(chunks, root=plain.root()), chunk_bytes=9_000)) == chunks
 
 
+@pytest.mark.slow
 def test_overlapping_calls_do_not_prevent_eviction(tmp_path):
     states = StateStore(tmp_path, NETWORK, 2**20)
     version = states.adopt(with_rows(100_000))

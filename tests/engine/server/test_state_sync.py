@@ -109,6 +109,7 @@ def test_one_peer_cannot_end_the_wait_for_admission(tmp_path: Path, monkeypatch:
     trio.run(join, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
+@pytest.mark.quick_cases("1073741825-settings1-max_snapshot_mib is 1024")
 @pytest.mark.parametrize(
     ("offered_bytes", "settings", "refusal"),
     [
@@ -145,6 +146,7 @@ async def test_cometbft_3878_without_a_snapshot_the_cause_is_reported_and_blocks
     assert f"node-1 at 127.0.0.1:{validator.port}: it has no snapshot" in fallback["sentence"]
 
 
+@pytest.mark.slow
 async def test_a_missing_validator_set_proof_is_fetched_from_a_peer(tmp_path: Path) -> None:
     async with started(grown(tmp_path)) as validator:
         config = newcomer(tmp_path, address_of(validator))
@@ -199,6 +201,7 @@ async def test_a_node_that_wants_blocks_from_pruned_peers_stops_with_a_reason(tm
             await caught_up(node, validator)
 
 
+@pytest.mark.slow
 async def test_a_node_that_is_not_admitted_reports_it_and_waits(tmp_path: Path) -> None:
     async with started(grown(tmp_path)) as validator, trio.open_nursery() as nursery:
         config = newcomer(tmp_path, address_of(validator), index=STRANGER)
@@ -209,6 +212,7 @@ async def test_a_node_that_is_not_admitted_reports_it_and_waits(tmp_path: Path) 
         assert store.final_height == 0
 
 
+@pytest.mark.slow
 async def test_an_older_archive_rebuilds_its_validator_set_proofs_on_request(tmp_path: Path) -> None:
     peer = grown(tmp_path)
     with closing(sqlite3.connect(peer.directory / "chain.db")) as file, file:

@@ -63,6 +63,7 @@ def test_encrypting_a_node_key_neither_makes_nor_hides_a_copy(tmp_path: Path, mo
     assert load_keypair(folder) == before
 
 
+@pytest.mark.slow
 def test_a_node_votes_through_an_external_signer(tmp_path: Path) -> None:
     Consortium.make(1, seed=7).save(tmp_path / "cluster")
     key = tmp_path / "cluster" / "nodes" / "CCDC" / "node.key"

@@ -64,7 +64,7 @@ class FlakyNetwork(SmallNetwork):
         self.step(number, SignerAvailable())
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("0-genesis0")
 @pytest.mark.parametrize("genesis", [genesis_of(1), genesis_of(4), chain_genesis("poa"), chain_genesis("pos")])
 @pytest.mark.parametrize("fails_in", [0, 1])
 def test_an_admitted_transaction_settles_once_the_signer_is_back(genesis, fails_in: int) -> None:
@@ -111,6 +111,7 @@ def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
         assert not [view for view, kind in votes if kind == VoteKind.NULLIFY and (view, VoteKind.FINALISE) in votes]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wire_version", [1, 3])
 def test_a_validator_without_its_signer_delays_the_others_only_once(wire_version: int) -> None:
     network = FlakyNetwork(wire_versions=dict.fromkeys(range(4), wire_version))

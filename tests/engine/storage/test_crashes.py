@@ -170,6 +170,7 @@ def test_a_power_cut_leaves_a_whole_snapshot(tmp_path: Path) -> None:
     assert disk.acknowledged == 6
 
 
+@pytest.mark.slow
 def test_a_power_cut_leaves_small_files_whole_and_removed_ones_gone(tmp_path: Path) -> None:
     trace = traced("small_files", tmp_path / "node", 4, tmp_path)
     disk = Disk()
@@ -205,6 +206,7 @@ def test_a_full_disk_stops_the_store_and_keeps_what_was_acknowledged(tmp_path: P
         store.commit(groups[-1])
 
 
+@pytest.mark.slow
 def test_a_full_disk_at_startup_is_reported(tmp_path: Path) -> None:
     child = start_child("until_full", tmp_path / "node", 4096)
     _, _ = child.communicate()
@@ -221,6 +223,7 @@ def killed(tmp_path: Path) -> Path:
     return tmp_path / "node"
 
 
+@pytest.mark.slow
 def test_a_read_only_store_is_read_with_its_logs(killed: Path, tmp_path: Path) -> None:
     with read_only_copy(killed, tmp_path / "auditor") as copy:
         assert list(verify_directory(copy, name="verify")) == []
@@ -231,6 +234,7 @@ def test_a_read_only_store_is_read_with_its_logs(killed: Path, tmp_path: Path) -
                 store.commit([vote(NULLIFY, 10**6, bytes(32))])
 
 
+@pytest.mark.slow
 def test_reading_changes_nothing(killed: Path) -> None:
     (killed / "lock").write_bytes(b"")
     before = {path.name: path.read_bytes() for path in killed.iterdir()}

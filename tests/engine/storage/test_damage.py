@@ -40,6 +40,7 @@ def flip_block(directory: Path, chain: Chain, height: int, place: int) -> None:
     change(directory, "chain.db", "UPDATE blocks SET data = ? WHERE id = ?", flipped(block.encode(), place), block.id)
 
 
+@pytest.mark.slow
 def test_a_changed_byte_of_a_block_is_found_and_the_block_named(tmp_path: Path) -> None:
     chain = filled(tmp_path)
     for height, place in ((3, 0), (4, 100), (5, 250)):
@@ -72,6 +73,7 @@ def test_a_forged_checksum_does_not_hide_a_changed_block(tmp_path: Path) -> None
     ]
 
 
+@pytest.mark.slow
 def test_damage_to_a_new_block_is_refused_at_start_with_a_remedy(tmp_path: Path) -> None:
     chain = filled(tmp_path)
     flip_block(tmp_path, chain, 38, 60)
@@ -87,7 +89,7 @@ def test_damage_to_a_new_block_is_refused_at_start_with_a_remedy(tmp_path: Path)
         assert store.load().vote_count == 120
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("DELETE FROM meta WHERE name = 'base'-first height has changed")
 @pytest.mark.parametrize(
     ("sql", "sentence"),
     [
@@ -158,7 +160,7 @@ def test_orphan_entries_are_detected(tmp_path: Path) -> None:
     assert finding.what == "it is neither final nor listed as open"
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("17", "20")
 @pytest.mark.parametrize("seed", range(30))
 def test_a_changed_byte_anywhere_in_a_file_never_passes_as_data(tmp_path: Path, seed: int) -> None:
     """Refused at start, or found by verify, or it hit bytes that mean nothing; what is read is always right."""

@@ -23,6 +23,7 @@ def test_grouping_changes_nothing(tmp_path: Path, seed: int) -> None:
     assert written(tmp_path / "whole", [records]) == singly
 
 
+@pytest.mark.slow
 def test_a_restart_between_groups_changes_nothing(tmp_path: Path) -> None:
     """What the writer remembers of its own writing it reads when it has not written it itself."""
     records = history(random.Random(9))

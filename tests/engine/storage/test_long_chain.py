@@ -4,6 +4,8 @@ from contextlib import closing
 from hashlib import sha256
 from pathlib import Path
 
+import pytest
+
 from p2pledger.engine.storage.database import CHAIN, Connection
 from p2pledger.engine.storage.digest_filter import DigestFilter
 from p2pledger.engine.storage.pruning import read_meta_number, set_anchor
@@ -12,6 +14,7 @@ from p2pledger.primitives.chain.records import ValidatorProofRecord
 from tests.engine.storage.workload import open_store
 
 
+@pytest.mark.slow
 def test_a_filter_denies_nothing_until_it_has_loaded_every_digest(tmp_path: Path) -> None:
     open_store(tmp_path).close()
     digests = [sha256(b"%d" % number).digest() for number in range(20_000)]

@@ -87,6 +87,7 @@ def checkpoint(path):
         database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
+@pytest.mark.quick_cases("echo text > {}-votes.db", "truncate -s 8192 {}-chain.db")
 @pytest.mark.parametrize("name", ["votes.db", "chain.db"])
 @pytest.mark.parametrize("command", ["cp older {}", ": > {}", "echo text > {}", "truncate -s 8192 {}"])
 def test_a_database_that_is_overwritten_in_place_is_noticed(tmp_path, name, command):

@@ -120,6 +120,7 @@ def test_appending_and_committing_give_the_same_rows(tmp_path: Path, store: Stor
         assert {**found, "certificates": []} == {**expected, "certificates": []}
 
 
+@pytest.mark.slow
 def test_a_contradicting_vote_is_refused_wherever_the_first_one_is(store: Store) -> None:
     def refused(view: int) -> None:
         with pytest.raises(AssertionError, match="this node has voted for"):
@@ -268,6 +269,7 @@ def test_readers_beside_a_running_node_learn_of_the_log(crashed: Path, store: St
     assert verify_block_log(tmp_path) == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", [3, 20, 60], ids=["id", "sequence", "records"])
 def test_damage_to_a_synced_entry_is_refused(crashed: Path, offset: int) -> None:
     flip(crashed / LOG_FILE, 6 * PAGE_BYTES + offset)
@@ -301,6 +303,7 @@ def test_a_torn_last_entry_is_rolled_back_and_reported(crashed: Path) -> None:
         assert (store.load().height, store.load().vote_count, store.may_vote) == (6, 18, True)
 
 
+@pytest.mark.quick_cases("of an earlier run")
 @pytest.mark.parametrize("fate", ["deleted", "emptied", "earlier in this run", "of an earlier run"])
 def test_without_its_newest_log_a_node_never_votes_again(store: Store, fate: str) -> None:
     first, second, third = groups_of(3)
@@ -367,6 +370,7 @@ def test_a_wrong_final_block_stops_the_store_and_does_not_prevent_the_next_start
         assert (after.load().height, after.load().blocks, after.load().votes) == (0, (block_record(block),), (own,))
 
 
+@pytest.mark.slow
 def test_a_full_disk_stops_appends_and_keeps_what_was_acknowledged(tmp_path: Path) -> None:
     *acknowledged, first, second = finish_child(start_child("appends_until_full", tmp_path, 300_000))
     assert (first, second) == ("storage_failed", "storage_failed")

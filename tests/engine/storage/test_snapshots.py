@@ -83,6 +83,7 @@ def test_a_snapshot_torn_anywhere_falls_back_to_the_older_one(snapshots: Snapsho
         assert "is skipped" in notes[0]
 
 
+@pytest.mark.slow
 def test_a_changed_byte_anywhere_falls_back_to_the_older_one(snapshots: Snapshots) -> None:
     written(snapshots, 1, 2)
     path = snapshots.paths()[0]
@@ -181,6 +182,7 @@ def test_an_unfinished_snapshot_is_ignored_and_deleted(snapshots: Snapshots) -> 
     assert len(list(snapshots.directory.iterdir())) == 2
 
 
+@pytest.mark.slow
 def test_a_full_disk_leaves_the_older_ones(snapshots: Snapshots) -> None:
     written(snapshots, 1, 2)
     said = finish_child(start_child("snapshot_until_full", snapshots.directory, 50_000))

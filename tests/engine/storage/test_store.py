@@ -196,6 +196,7 @@ def test_final_blocks_form_one_chain(tmp_path: Path, wrong: str, sentence: str) 
 # One owner
 
 
+@pytest.mark.slow
 def test_a_directory_in_use_names_its_holder(tmp_path: Path) -> None:
     with start_child("hold", tmp_path, 0) as child:
         assert child.stdin is not None
@@ -313,6 +314,7 @@ def test_a_directory_whose_creation_was_cut_short_is_new(tmp_path: Path) -> None
 # Threads
 
 
+@pytest.mark.slow
 def test_other_threads_read_while_one_commits(tmp_path: Path) -> None:
     chain = Chain()
     groups = [chain.group() for _ in range(30)]

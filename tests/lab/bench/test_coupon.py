@@ -11,6 +11,7 @@ from p2pledger.lab.bench.register import SHARE, Action, Register
 from p2pledger.primitives.errors import P2PLedgerError
 
 
+@pytest.mark.slow
 def test_everybody_is_written_down_and_paid_in_blocks_of_a_bounded_size() -> None:
     written, meanwhile, afterwards, paid, redeemed = measure(3_000, 5)
     assert (written.items, written.blocks) == (3_000, 6)
@@ -20,6 +21,7 @@ def test_everybody_is_written_down_and_paid_in_blocks_of_a_bounded_size() -> Non
     assert 0 < paid.median_ms <= paid.longest_ms
 
 
+@pytest.mark.slow
 def test_each_action_is_exact_in_blocks_of_a_bounded_size() -> None:
     phases = {each.what: each for each in holders.measure(1_000, list(Action), has_index=True)}
     assert list(phases) == [f"{action}{part}" for action in Action for part in ("", ", in an index")]

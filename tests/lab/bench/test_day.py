@@ -19,6 +19,7 @@ def bench(folder: Path, *options: str) -> Any:
     return CliRunner().invoke(app, ["bench", "day", "--trades", str(folder), "--members", "3", *options])
 
 
+@pytest.mark.slow
 def test_the_same_trades_settle_gross_and_in_their_cycles(tmp_path: Path) -> None:
     few, more = json.loads(bench(write(tmp_path, *ROWS), "--members", "5", "--json").stdout)["days"]
     gross, net, next_day, _ = few["ways"].values()
@@ -30,6 +31,7 @@ def test_the_same_trades_settle_gross_and_in_their_cycles(tmp_path: Path) -> Non
     assert (gross["finality_p99_ms"], net["finality_p99_ms"]) == (0, 179.5 * 60_000)
 
 
+@pytest.mark.slow
 def test_the_table_says_what_is_drawn_and_what_is_modelled(tmp_path: Path) -> None:
     told = bench(write(tmp_path, ROW, ROW.replace("07:00", "23:59")), "--cycle-minutes", "1440").stdout
     for words in ("3 members with equal chances", "close at 23:59", "margin (modelled)", "98 to 99%"):
@@ -52,6 +54,7 @@ def test_one_unit_less_than_the_funding_is_too_little(
         list(day.measure(write(tmp_path, ROW), [3], every_minutes=60, limit=6, seed=1, say=print))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "words"),
     [

@@ -62,6 +62,7 @@ def test_what_is_no_load_is_refused(load: str) -> None:
         Settings((load,), 1, SpreadPlan()).plans()
 
 
+@pytest.mark.quick_cases("3-2")
 @pytest.mark.parametrize(("nodes", "degree"), [(3, 2), (9, 8), (20, 18)])
 def test_the_densest_network_gives_every_node_its_degree(nodes: int, degree: int) -> None:
     edges = SpreadPlan(nodes, degree).check().edges()

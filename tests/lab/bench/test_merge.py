@@ -75,6 +75,7 @@ def test_one_late_or_wrong_generator_leaves_no_figures(tmp_path: Path, changes: 
     assert (row["p50_ms"], row["correct"], row["faults"]) == (None, correct, "" if correct else "generator 2: wrong")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("generator", "changes", "what"),
     [

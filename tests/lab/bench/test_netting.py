@@ -14,6 +14,7 @@ async def test_cycles_settle_all_that_the_workload_enters() -> None:
     assert (run.faults, run.committed) == ((), 200)
 
 
+@pytest.mark.slow
 def test_a_cycle_is_measured_with_and_without_a_shortfall() -> None:
     funded, short = (list(measure(600, 10, 5, count))[-1] for count in (0, 2))
     assert funded.what == "the close: 60 nets, 0 removed" != short.what

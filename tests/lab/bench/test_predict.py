@@ -28,12 +28,14 @@ def lone_trades(costs=FREE, step_ns=0, shared_cores=0):
     return trial.offer(1, 4, 0)
 
 
+@pytest.mark.slow
 def test_free_work_leaves_the_message_delays():
     sample = lone_trades()
     assert (sample.trades, sample.usage.batches, sample.usage.work_us) == (4, 4, 0)
     assert all(30 <= each <= 60 and each % 10 < 1 for each in sample.latencies_ms), sample.latencies_ms
 
 
+@pytest.mark.slow
 def test_both_votes_wait_for_the_disk():
     free, slow = lone_trades(), lone_trades(Costs(sync_waits_us=(20_000,)))
     assert all(late >= early + 40 for early, late in zip(free.latencies_ms, slow.latencies_ms, strict=True))

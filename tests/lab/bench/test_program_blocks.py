@@ -17,7 +17,7 @@ def test_every_slow_program_runs_to_its_end() -> None:
     assert all(0 < each.median_ms == each.longest_ms for each in found.values())
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("-10000001-at most")
 @pytest.mark.parametrize(("only", "gas", "text"), [("sha-1", 10**6, "no program"), ("", BUDGET_GAS + 1, "at most")])
 def test_bad_options_are_refused(only: str, gas: int, text: str) -> None:
     with pytest.raises(InvalidInput, match=text):

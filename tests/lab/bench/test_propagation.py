@@ -81,6 +81,7 @@ def test_broadcast_latency_is_reported_for_each_node() -> None:
     assert broadcast_rows([run, run | {"faults": ["the nodes do not agree"]}]) == []
 
 
+@pytest.mark.slow
 def test_the_fit_finds_floor_and_slope_and_says_nothing_beyond() -> None:
     chance = random.Random(1)
     sizes = (40_000, 100_000, 250_000, 640_000, 1_600_000, 4_000_000)
@@ -97,6 +98,7 @@ def test_the_fit_finds_floor_and_slope_and_says_nothing_beyond() -> None:
             fit.at(outside)
 
 
+@pytest.mark.slow
 def test_full_blocks_of_one_capacity_are_one_size() -> None:
     """From 85 to 100 % of it; six capacities across two decades are enough, however full each was."""
     chance = random.Random(2)

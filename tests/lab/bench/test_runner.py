@@ -45,6 +45,7 @@ def test_a_run_that_just_ends_is_told_as_that() -> None:
     assert raised.value.code == "run_failed"
 
 
+@pytest.mark.slow
 def test_a_run_that_told_its_error_is_not_interrupted_while_it_ends(capfd: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(P2PLedgerError, match="no such engine") as raised:
         fresh_run("settling", {}, Silent(), 60.0, (sys.executable, "-c", REFUSING))

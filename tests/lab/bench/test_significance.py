@@ -70,6 +70,7 @@ def test_three_runs_find_a_doubled_latency_and_a_halved_throughput(noise, level,
     assert alarms(trials, noise, level, among=THROUGHPUTS, tolerance=DRIFT, throughputs=[0.5] * RATES) >= power
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("noise", NOISES)
 def test_a_change_at_one_rate_is_found_beside_a_larger_improvement(noise):
     assert alarms(50, noise, 0.1, among=slice(0, 1), tolerance=DRIFT, latencies=[2, 1, 1, 0.1]) >= 0.9

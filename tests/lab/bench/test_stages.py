@@ -77,6 +77,7 @@ def test_the_sample_is_bounded_and_surrounds_its_percentile() -> None:
     assert sample({}) == []
 
 
+@pytest.mark.slow
 def test_a_long_run_records_no_more_orders_than_a_short_one() -> None:
     recorder = Recorder(60_001)
     orders = (Order(None, b"", 0, number.to_bytes(4, "big")) for number in range(60_001))

@@ -26,8 +26,6 @@ from p2pledger.lab.sim.run import Run
 from p2pledger.lab.sim.scenario import Scenario
 from tests.sizes import sized
 
-pytestmark = pytest.mark.slow
-
 INTERVAL_MS = 1_000
 VALIDATORS = 4
 SEEDS = (1, 2)
@@ -108,6 +106,7 @@ def bound(share: float, heights: int) -> float:
     return 3 * sqrt(share * (1 - share) / heights) + log(1 - share) ** 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("engine", "latency_ms"), sized([("pos", 20)], full=[("pow", 150), ("pos", 20), ("pos", 150)]))
 def test_worlds_count_the_rivals_that_informed_weight_foretells(engine: str, latency_ms: int) -> None:
     counted = count(engine, latency_ms)
@@ -126,6 +125,7 @@ def test_where_lots_are_drawn_in_slots_an_integral_over_all_time_misses_most_riv
     assert share - counted.continuous > bound(counted.continuous, counted.heights)
 
 
+@pytest.mark.slow
 def test_marks_change_nothing_in_a_world() -> None:
     traced = lived("pow", 1, 150, 20)
     untraced = Run(traced.scenario)
@@ -138,6 +138,7 @@ def test_marks_change_nothing_in_a_world() -> None:
     assert untraced.world.timelines().blocks == ()
 
 
+@pytest.mark.slow
 def test_votes_are_marked_when_the_disk_has_let_them_go() -> None:
     """Under simplex a marked vote of a block is one that left, when its disk had it."""
     scenario = replace(Scenario.draw(5, 3), validators=4, faults=(), villains=())

@@ -22,6 +22,7 @@ def test_the_interval_comes_from_whole_runs_and_from_the_seed() -> None:
         bootstrap([], median, seed=1)
 
 
+@pytest.mark.slow
 def test_the_interval_holds_the_truth_about_as_often_as_it_says() -> None:
     chance = random.Random(1)
     held = 0

@@ -67,6 +67,7 @@ async def test_calls_wait_in_order_and_only_those_that_have_begun_are_finished()
     assert sorted((each.id, each.height) for each in outcomes) == [(b"\0", 7), (b"\1", 7)]
 
 
+@pytest.mark.slow
 async def test_a_service_that_does_not_start_is_reported_with_its_error(tmp_path: Path) -> None:
     with pytest.raises(P2PLedgerError, match="fix serve did not start") as caught:
         async with serving(tmp_path / "log", "fix", "serve", str(tmp_path / "missing.toml")):

@@ -34,6 +34,7 @@ def is_default(plan):
     return plan.parameters == DEFAULTS
 
 
+@pytest.mark.slow
 def test_the_search_crosses_a_plateau_and_finds_the_valley():
     for seed in range(5):
         found = tuned(Surface(valley, noise=0.1, seed=seed))
@@ -56,6 +57,7 @@ def test_block_sizes_that_no_block_reaches_cost_no_run():
     assert values_of(surface, "block_bytes") == {DEFAULTS["block_bytes"]}
 
 
+@pytest.mark.slow
 def test_noise_is_seldom_called_a_gain():
     found = [tuned(Surface(flat, noise=0.25, seed=seed)) for seed in range(40)]
     gains = [each["gain"] for each in found]

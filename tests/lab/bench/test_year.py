@@ -103,6 +103,7 @@ def test_an_interrupted_run_keeps_its_days(tmp_path):
     assert "<polyline" in page(results)
 
 
+@pytest.mark.slow
 def test_a_failed_trade_leaves_no_cycle_that_holds_an_old_state(tmp_path):
     plan = Plan(days=1, trades=10)
     consortium = consortium_of(plan)

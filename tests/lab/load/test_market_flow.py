@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from itertools import islice
 
+import pytest
+
 from p2pledger.lab.bench.workloads import BROKERS
 from p2pledger.lab.load.market_flow import MarketFlow, Message, Population
 from p2pledger.lab.load.trades import generated_world
@@ -40,6 +42,7 @@ def test_the_seed_decides_the_messages() -> None:
     assert messages(1, 1) == messages(1, 1) != messages(2, 1)
 
 
+@pytest.mark.slow
 def test_investors_trade_and_frozen_ones_only_buy() -> None:
     frozen = {each.account for each in PEOPLE.frozen}
     orders = [each.operations[0] for each in messages(1, 100) if each.kind == "orders"]

@@ -146,6 +146,7 @@ def test_a_folder_without_a_tape_is_named(tmp_path: Path) -> None:
         list(read_bars(tmp_path / "nowhere"))
 
 
+@pytest.mark.slow
 def test_the_real_tape(shared_data) -> None:
     folder = shared_data / "xetra_20170728"
     tape = source(folder, limit=5_000)

@@ -73,6 +73,7 @@ def test_sales_keep_clear_of_holidays() -> None:
     assert min(sale.time_s for sale in found) > Calendar.moment_s(date(2026, 3, 3), 9 * HOUR_S)
 
 
+@pytest.mark.slow
 def test_on_one_ledger_each_sale_is_final_within_the_second_and_all_adds_up() -> None:
     ledger = one_ledger(sales(5, 12), 5)
     assert ledger.findings == ()
@@ -80,6 +81,7 @@ def test_on_one_ledger_each_sale_is_final_within_the_second_and_all_adds_up() ->
     assert 0.08 < min(ledger.times_s) <= max(ledger.times_s) < 1.0
 
 
+@pytest.mark.slow
 def test_a_sale_that_nobody_can_pay_fails_on_the_ledger_too_and_moves_nothing() -> None:
     ledger = one_ledger([sale_at(MONDAY, 10 * HOUR_S, price=10**14 + 1)], 1)
     assert (ledger.findings, ledger.times_s, ledger.failed) == ((), (), 1)

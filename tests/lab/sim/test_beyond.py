@@ -11,9 +11,8 @@ from p2pledger.lab.sim.checkers.alarm import check_alarm, has_alarm
 from p2pledger.lab.sim.run import Run
 from p2pledger.lab.sim.scenario import Scenario
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 @pytest.mark.parametrize(("engine", "seeds"), [("simplex", (2, 10, 15, 20)), ("pow", (4, 5, 6)), ("pos", (1,))])
 def test_two_ledgers_raise_the_alarm(engine: str, seeds: tuple[int, ...]) -> None:
     broken = 0

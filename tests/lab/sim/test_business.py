@@ -69,6 +69,7 @@ def test_one_run_has_every_kind_of_business():
     assert counts["splits"] == 1
 
 
+@pytest.mark.slow
 def test_the_books_agree_while_finished_records_retire():
     evidence = sound(2)
     assert not findings(evidence)
@@ -76,6 +77,7 @@ def test_the_books_agree_while_finished_records_retire():
     assert (ContractRow.table, ContractRow.kind) in deleted
 
 
+@pytest.mark.slow
 def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):
     monkeypatch.setattr(collection, "move", lambda *_: None)
     assert "neither paid nor owed" in findings(alone(6))
@@ -93,6 +95,7 @@ def _is_filled_order(row):
     return (table, key[0]) == (FinishedOrder.table, FinishedOrder.kind) and FinishedOrder.decode(value).order.filled
 
 
+@pytest.mark.quick_cases("9-exception: node-0")
 @pytest.mark.parametrize(("since", "finding"), [(5, "fault_contained"), (NEWEST_RULES + 1, "exception: node-0")])
 def test_an_error_in_a_task_is_a_violation_even_if_it_is_contained(monkeypatch, since, finding):
     monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.CONTRACT: lambda *_: 1 // 0})

@@ -13,8 +13,6 @@ from p2pledger.lab.sim.run import Run, run_scenario
 from tests.lab.sim.scenarios import calm
 from tests.lab.sim.small_world import SmallWorld
 
-pytestmark = pytest.mark.slow
-
 
 def frames_of(run: Run, name: str, transcript: list[tuple[str, int]]) -> None:
     """Collect (receiver, message type) of every frame that a node sends to others."""
@@ -30,11 +28,13 @@ def frames_of(run: Run, name: str, transcript: list[tuple[str, int]]) -> None:
     world.send = listen  # type: ignore[method-assign]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", villains_of("simplex"))
 def test_one_villain_of_four_breaks_nothing(kind: str) -> None:
     assert not run_scenario(replace(calm(1), villains=(("node-2", kind),))).violations
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("engine", "kind"),
     [
@@ -52,6 +52,7 @@ def test_one_villain_of_five_breaks_no_chain(engine: str, kind: str) -> None:
     assert not run_scenario(replace(calm(1, engine), villains=(("node-2", kind),))).violations
 
 
+@pytest.mark.slow
 @pytest.mark.full_size
 def test_grinding_gains_little() -> None:
     """It keeps blocks back, and its share of the final blocks does not exceed its share of the stake by much."""
@@ -71,6 +72,7 @@ def test_grinding_gains_little() -> None:
     assert made / final < 0.25 * 1.25
 
 
+@pytest.mark.slow
 def test_the_silent_one_says_nothing_to_validators() -> None:
     run, heard = Run(replace(calm(1), villains=(("node-2", "silent"),))), []
     frames_of(run, "node-2", heard)
@@ -78,6 +80,7 @@ def test_the_silent_one_says_nothing_to_validators() -> None:
     assert not [entry for entry in heard if entry[0].startswith("node")]
 
 
+@pytest.mark.slow
 def test_the_withholder_votes_and_keeps_its_data() -> None:
     run, heard = Run(replace(calm(1), villains=(("node-0", "withholder"),), clients=1)), []
     frames_of(run, "node-0", heard)
@@ -88,6 +91,7 @@ def test_the_withholder_votes_and_keeps_its_data() -> None:
     assert not types & {batches, blocks, chains}
 
 
+@pytest.mark.slow
 def test_the_equivocator_proposes_two_blocks_for_one_view() -> None:
     run = Run(replace(calm(1), villains=(("node-2", "equivocator"),)))
     proposed: dict[int, set[bytes]] = {}

@@ -169,6 +169,7 @@ def exception_in_a_node(evidence: Evidence) -> None:
     evidence.breaches.append(("exception", "node-0", "ZeroDivisionError"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lie", "checker", "words"),
     [

@@ -5,8 +5,6 @@ import pytest
 from p2pledger.lab.sim.engines import EngineRun, recount, run_engine, trades
 from p2pledger.primitives.chain.genesis import ENGINES
 
-pytestmark = pytest.mark.slow
-
 
 def settle(engine: str, seed: int, number: int) -> EngineRun:
     run = run_engine(engine, seed, number)
@@ -16,6 +14,7 @@ def settle(engine: str, seed: int, number: int) -> EngineRun:
     return run
 
 
+@pytest.mark.slow
 def test_the_engine_decides_nothing_but_who_writes_the_blocks() -> None:
     runs = [settle(engine, 7, 60) for engine in ENGINES]
     assert len({run.root for run in runs}) == 1
@@ -24,6 +23,7 @@ def test_the_engine_decides_nothing_but_who_writes_the_blocks() -> None:
     assert len({run.final_height for run in runs}) > 1
 
 
+@pytest.mark.slow
 def test_other_trades_give_another_root() -> None:
     assert settle("poa", 1, 5).root != settle("poa", 2, 5).root
 

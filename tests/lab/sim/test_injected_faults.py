@@ -12,8 +12,6 @@ from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.primitives.faults import NO_FAULTS
 from tests.sizes import sized
 
-pytestmark = pytest.mark.slow
-
 FOUND_BY = {
     ("quorum-too-small", "simplex"): {"agreement", "certificates", "halt"},
     ("send-before-persist", "simplex"): {"disk", "votes"},
@@ -40,6 +38,7 @@ def test_every_plant_is_meant_for_some_engine_and_expected_here() -> None:
     assert set(FOUND_BY) == {(plant.name, engine) for plant in PLANTS.values() for engine in plant.engines}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("plant", "engine"), TRIED_HERE)
 def test_a_planted_fault_is_found(plant: str, engine: str) -> None:
     """Within 500 seeds is promised; the first few do."""
@@ -51,6 +50,7 @@ def test_a_planted_fault_is_found(plant: str, engine: str) -> None:
     pytest.fail(f"nobody has found {plant} under {engine}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plant", ["quorum-too-small", "accept-equivocation", "double-counted-signer"])
 def test_without_the_fault_the_same_world_is_sound(plant: str) -> None:
     scenario = replace(Scenario.draw(1, plant=plant), idle_s=600)

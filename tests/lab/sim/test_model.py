@@ -70,10 +70,12 @@ def test_one_faulty_of_four_breaks_nothing(faulty: tuple[int, ...]) -> None:
         assert found.complete
 
 
+@pytest.mark.slow
 def test_nobody_faulty_breaks_nothing() -> None:
     assert survey(Model(views=3, condensed=True)).findings == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faulty", choices(4, 2), ids=str)
 def test_two_faulty_of_four_break_agreement_and_the_way_there_is_told(faulty: tuple[int, ...]) -> None:
     found = survey(Model(views=3, faulty=faulty))
@@ -99,7 +101,7 @@ def test_the_shortest_run_with_two_faulty() -> None:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("condensed-quorum")
 @pytest.mark.parametrize("rule", Rule)
 @pytest.mark.parametrize("condensed", [False, True], ids=["full", "condensed"])
 def test_without_any_of_the_rules_agreement_breaks(rule: Rule, condensed: bool) -> None:
@@ -133,6 +135,7 @@ def test_merging_loses_no_state_and_makes_none_up(faulty: tuple[int, ...]) -> No
     assert len(every) > 2 * len(merged)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faulty", [(0,), (1,), (2,)], ids=str)
 def test_merged_states_differ_by_names_only(faulty: tuple[int, ...]) -> None:
     model = Model(views=2, faulty=faulty)
@@ -141,6 +144,7 @@ def test_merged_states_differ_by_names_only(faulty: tuple[int, ...]) -> None:
         assert {model.merged(model.pack(list(order), parents)) for order in permutations(words)} == {state}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faulty", [(0,), (1,), (2,)], ids=str)
 def test_condensing_what_is_over_loses_no_outcome(faulty: tuple[int, ...]) -> None:
     full, condensed = Model(views=2, faulty=faulty), Model(views=2, faulty=faulty, condensed=True)
@@ -186,6 +190,7 @@ def test_an_engine_that_forgets_its_votes_is_caught() -> None:
 # --- the command ----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_the_command_tells_what_it_saw() -> None:
     done = CliRunner().invoke(app, ["sim", "model", "--condensed", "--json"])
     told = json.loads(done.stdout)
@@ -197,6 +202,7 @@ def test_the_command_tells_what_it_saw() -> None:
     assert told["states"] == sum(case["states"] for case in told["cases"]) > 5_000
 
 
+@pytest.mark.slow
 def test_the_command_fails_where_agreement_does() -> None:
     done = CliRunner().invoke(app, ["sim", "model", "--faulty", "2"])
     assert done.exit_code == 1

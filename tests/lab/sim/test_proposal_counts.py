@@ -41,6 +41,7 @@ def test_only_the_byzantine_node_is_blamed(engine: str, kind: str, seed: int, fa
             assert of_honest["excused"] > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
 def test_an_idle_network_blames_nobody(engine: str) -> None:
     network = SmallNetwork(genesis_of() if engine == "simplex" else chain_genesis(engine))
@@ -56,6 +57,7 @@ def test_an_idle_network_blames_nobody(engine: str) -> None:
         assert (total["proposed"], total["missed"], total["withheld"]) == (peer.final_height, 0, 0)
 
 
+@pytest.mark.slow
 def test_a_node_that_catches_up_counts_nothing_from_before_its_start() -> None:
     network = SmallNetwork()
     network.crash(3)

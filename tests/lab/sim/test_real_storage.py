@@ -127,6 +127,7 @@ def test_nodes_recover_from_each_kind_of_fault_and_leave_no_files(tmp_path, monk
     assert run_scenario(scenario) == outcome
 
 
+@pytest.mark.slow
 def test_nodes_that_lose_votes_count_against_the_fault_budget():
     scenarios = [Scenario.draw(seed, real_storage=True) for seed in range(300)]
     assert all(3 * len(scenario.faulty) < scenario.validators for scenario in scenarios)

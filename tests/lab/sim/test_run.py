@@ -54,6 +54,7 @@ def test_a_longer_life() -> None:
     assert not run_seed(1_001, seconds=20).violations
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("engine", sorted(ASSUMPTIONS))
 def test_the_seeds_of_a_campaign_meet_every_fault_and_villain_inside_the_assumption(engine: str) -> None:
     scenarios = [Scenario.draw(seed, engine=engine) for seed in range(400)]
@@ -72,6 +73,7 @@ def test_the_seeds_of_a_campaign_meet_every_fault_and_villain_inside_the_assumpt
                 assert fault.end_us - fault.begin_us <= 1_000 * longest_ms
 
 
+@pytest.mark.slow
 def test_a_public_network_may_shun_a_villain() -> None:
     """In the world of this seed an impersonator offends until nobody takes it in: no breach of admission."""
     scenario = Scenario.draw(24, engine="poa")
@@ -99,6 +101,7 @@ def test_the_reference_ledger_has_the_roots_of_each_rules_version(engine: str, r
     assert not run_scenario(replace(calm(3, engine), rules=rules, offers=12)).violations
 
 
+@pytest.mark.slow
 def test_a_calm_network_settles_everything() -> None:
     outcome = run_scenario(calm(5))
     assert not outcome.violations
@@ -154,6 +157,7 @@ def test_an_order_at_two_nodes_is_told_with_the_height_at_which_it_was_executed(
     assert repeated
 
 
+@pytest.mark.slow
 def test_a_lone_validator_may_forget_what_nobody_was_told() -> None:
     for seed in range(4):
         times_us = range(100_000, 2_000_000, 150_000)
@@ -168,6 +172,7 @@ def test_a_disk_that_forgets_votes_is_noticed() -> None:
     assert not run_scenario(blackouts(seed, forgets_votes=False)).violations
 
 
+@pytest.mark.slow
 def test_the_same_seed_is_the_same_run() -> None:
     one, other = io.StringIO(), io.StringIO()
     outcome = run_seed(2, 1, one)

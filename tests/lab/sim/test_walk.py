@@ -42,6 +42,7 @@ def test_a_short_campaign_has_no_violation_and_reaches_the_usual(capsys):
     assert code == 0, capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_validators_and_rules_change_while_business_is_open():
     outcome = run_walk(changing())
     assert not outcome.violations
@@ -89,6 +90,7 @@ def test_a_rule_that_all_nodes_get_wrong_is_found_by_the_books_of_the_walk(monke
     assert "business: world: at height" in findings(changing())
 
 
+@pytest.mark.slow
 def test_faulty_validators_stay_under_a_third_of_every_set():
     for scenario in map(draw_scenario, range(300)):
         sets = WalkMarket(scenario).weights

@@ -266,6 +266,7 @@ def test_counting_has_a_bound_before_version_5(world: World, monkeypatch: pytest
     assert not row.flags & AssetFlag.HOLDERS
 
 
+@pytest.mark.slow
 def test_a_thousand_movements_later_the_counters_are_exact() -> None:
     """Seeded: transfers, locks, releases, issues, redemptions and allocations over nine accounts of five parties."""
     world = founded()

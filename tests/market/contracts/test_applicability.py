@@ -187,6 +187,7 @@ def expected(type_, name):
     return "no change" if name in LATE_PAYMENT or (name == "calendar" and type_ in ("SWAPS", "CAPFL")) else "applied"
 
 
+@pytest.mark.quick_cases("CEG", "CSH", "PAM")
 @pytest.mark.parametrize("type_", FAMILIES)
 def test_each_term_is_applied_refused_or_descriptive(type_):
     # A term with a single choice has no other value, and reading refuses all others.

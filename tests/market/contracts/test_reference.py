@@ -76,6 +76,7 @@ def test_each_contract_gives_the_events_of_the_reference(shared_data, type_: str
     assert wrong == []
 
 
+@pytest.mark.quick_cases("CAPFL", "COM", "FXOUT", "more")
 @pytest.mark.parametrize("type_", FILES)
 def test_steps_from_stored_states_give_the_events_of_the_projection(shared_data, type_: str) -> None:
     """As a ledger does it: between two events nothing is left but the bytes of a state."""
@@ -88,6 +89,7 @@ def test_steps_from_stored_states_give_the_events_of_the_projection(shared_data,
         assert steps == contract.project(), filed.name
 
 
+@pytest.mark.quick_cases("more")
 @pytest.mark.parametrize("type_", FILES)
 def test_no_contract_of_the_reference_is_refused(shared_data, type_: str) -> None:
     for filed, _ in reference(shared_data, type_):

@@ -339,6 +339,7 @@ def test_the_core_runs_no_call_under_earlier_rules():
     assert not decides(world, world.version, send)
 
 
+@pytest.mark.slow
 def test_a_call_with_any_byte_changed_is_malformed_or_has_one_result(monkeypatch):
     world, scanned = founded(), []
     send = call(deploy(world, PAYMENT), "any", allowances=(*ALLOWED, Allowance(BOND, 2**64 - 1)), gas=100_000)
@@ -363,6 +364,7 @@ def test_the_events_of_both_paths_count_together(monkeypatch):
     assert list(outcome.told) == [5, 15, 16]
 
 
+@pytest.mark.quick_cases("250000-1")
 @pytest.mark.parametrize(("block_work", "makers"), [(0, 1), (0, 3), (250_000, 1), (250_000, 3)])
 def test_the_core_keeps_to_the_shares_of_makers_and_to_the_work_of_a_block(block_work, makers, monkeypatch):
     world = founded()
@@ -373,6 +375,7 @@ def test_the_core_keeps_to_the_shares_of_makers_and_to_the_work_of_a_block(block
     assert ({each.reason.title for each in outcome.receipts()}, dict(outcome.told)) == ({"ok", "block_full"}, {})
 
 
+@pytest.mark.quick_cases("3")
 @pytest.mark.parametrize("seed", range(12))
 def test_random_calls_have_the_same_results_on_both_paths(seed, monkeypatch):
     rng, world, programs, paths = random.Random(seed), founded(), [], Counter()

@@ -136,6 +136,7 @@ def test_an_entry_with_transfers_is_simple_from_version_7_on(implementation):
     assert Counter(each.transaction for each in columns.movements(bytes(4 * 7))) == {1: 1, 2: 63, 3: 64}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rules_version", [6, 7])
 @pytest.mark.parametrize("block_work", [0, 250_000])
 def test_random_entries_end_alike_in_the_core_and_in_python(rules_version, block_work):

@@ -54,6 +54,7 @@ def runs_in_core(outcome):
     return [type(each) for each in outcome.due.told] == [MovedInBulk]
 
 
+@pytest.mark.quick_cases("a debt-6")
 @pytest.mark.parametrize("rules_version", [5, 6])
 @pytest.mark.parametrize("cause", CAUSES)
 def test_business_in_other_assets_stays_in_the_core(cause, rules_version):
@@ -75,6 +76,7 @@ def test_business_in_other_assets_stays_in_the_core(cause, rules_version):
     assert runs_in_core(world.wait_until(state(world, matched(world, calendar="TARGET")).due_ms))
 
 
+@pytest.mark.quick_cases("a clawback")
 @pytest.mark.parametrize("cause", CAUSES)
 def test_the_core_nets_trades_in_other_assets(cause):
     world = burdened(cause)
@@ -144,6 +146,7 @@ def test_the_core_pays_income_beside_orders_in_other_assets():
     assert len(moved_by_core(world.pass_days(35)) & crowd.keys()) >= 50
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_version", [5, 6])
 def test_random_business_among_orders_and_debts_has_the_results_of_python(first_version):
     seen = Counter()

@@ -417,6 +417,7 @@ class Mixture:
         return self.world.signed(change, *EVERYBODY)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "rules_version"), [(0, 5), (1, 5), (2, NEWEST_RULES), (3, NEWEST_RULES)])
 def test_random_mixtures_end_alike_in_the_core_and_in_python(seed, rules_version):
     world, in_core = market(Issue(CASH, ISSUER, 10**6), coupon(), rules_version=rules_version), Counter()

@@ -45,6 +45,7 @@ def run_flows(kind, monkeypatch):
     return seen
 
 
+@pytest.mark.slow
 def test_ordinary_flow_stays_in_the_core(monkeypatch):
     seen = run_flows(Flow, monkeypatch)
     refusals = "trading_order_ended unknown_trading_order book_closed block_full not_filled insufficient_free"
@@ -52,6 +53,7 @@ def test_ordinary_flow_stays_in_the_core(monkeypatch):
     assert seen["ok"] > seen["transactions"] / 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "refusal"), [(TroubledFlow, "off_limits"), (HugeFlow, "overflow")])
 def test_unusual_flow_has_the_results_of_python(kind, refusal, monkeypatch):
     seen = run_flows(kind, monkeypatch)

@@ -202,6 +202,7 @@ def any_calendar(dice: random.Random) -> SetCalendar:
     )
 
 
+@pytest.mark.slow
 def test_any_calendar_says_the_same_to_both(world: World) -> None:
     dice, entered = random.Random(60), 0
     world.checked = False
@@ -483,6 +484,7 @@ class Trades:
         self.reasons.update(str(row.reason) for _, row in self.world.books.rows(InstructionRow))
 
 
+@pytest.mark.slow
 def test_a_walk_of_sides_that_say_nearly_the_same() -> None:
     reasons: Counter[str] = Counter()
     for seed in range(2):
@@ -522,6 +524,7 @@ def random_calendar(rng: random.Random, now_ms: int) -> SetCalendar:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rules_version", [4, NEWEST_RULES])
 def test_overdue_instructions_on_random_calendars(rules_version: int) -> None:
     """``World`` compares the core with Python. Blocks fall on both sides of cut-offs, and some days are closed."""

@@ -51,6 +51,7 @@ def converted(world, terms):
     return outcomes
 
 
+@pytest.mark.quick_cases("reverse_split")
 @pytest.mark.parametrize("kind", EXPECTED)
 def test_the_core_converts_plain_holdings(kind):
     world, crowd = crowded(150, most_units=40, asset=SHARE, due_per_block=64)
@@ -73,6 +74,7 @@ def test_products_may_exceed_64_bits():
     assert moved_by_core(outcomes) & crowd.keys()
 
 
+@pytest.mark.quick_cases("partial_call")
 @pytest.mark.parametrize("kind", ["partial_call", "split"])
 def test_a_partial_call_and_counted_holders_stay_with_the_rules(kind):
     world, _ = crowded(20, asset=SHARE)

@@ -227,6 +227,7 @@ def test_an_offer_without_end_is_due_at_the_end_of_time(world: World) -> None:
 # All of it, in blocks
 
 
+@pytest.mark.slow
 def test_fees_are_taken_while_the_books_grow(world: World) -> None:
     """So many holders meet in one block that the rows of the books move between a fee's check and its payment."""
     holders = [index.to_bytes(32, "big") for index in range(1, 1_201)]
@@ -250,6 +251,7 @@ def test_fees_are_taken_while_the_books_grow(world: World) -> None:
     assert world.books.native_balance(ALICE) == 10_000 - 10 * len(moves)
 
 
+@pytest.mark.slow
 def test_blocks_of_both_kinds_come_to_the_same_in_bulk_and_in_python(world: World) -> None:
     """Many transactions in a block meet the same counters, and some of each block fail at their end."""
     dice = random.Random(12)

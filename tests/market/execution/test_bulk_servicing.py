@@ -35,6 +35,7 @@ def cash_of(world, crowd):
     return {holder: world.books.holding(CASH, holder).total for holder in crowd}
 
 
+@pytest.mark.quick_cases("down")
 @pytest.mark.parametrize(
     ("founding", "most_units", "terms", "per_unit"),
     [

@@ -227,7 +227,13 @@ def books_without_memory(market: Market) -> dict[tuple[Table, bytes], bytes]:
     }
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases(
+    "define in no register-p2pledger._core",
+    "lock under oneself-p2pledger._core",
+    "open at version 2-p2pledger._core",
+    "open twice at once-p2pledger._core",
+    "skip a version-p2pledger._core",
+)
 @pytest.mark.parametrize("implementation", implementations(), ids=lambda module: module.__name__)
 @pytest.mark.parametrize("refusal", REFUSALS, ids=lambda refusal: refusal.title)
 def test_each_rule_refuses_with_its_reason_and_changes_nothing(refusal: Refusal, implementation: ModuleType) -> None:

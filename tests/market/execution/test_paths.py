@@ -185,6 +185,7 @@ CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
 }
 
 
+@pytest.mark.quick_cases("a serviced bond")
 @pytest.mark.parametrize("case", CASES)
 def test_ordinary_business_runs_in_the_core(case: str) -> None:
     world, (change, expected) = copy(_market(NEWEST_RULES)), CASES[case]

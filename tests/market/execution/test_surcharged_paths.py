@@ -154,6 +154,7 @@ def test_instructions_with_unusual_terms(seen):
     assert min(seen[True, True], seen[True, False], seen[False, True]) > 30
 
 
+@pytest.mark.quick_cases("<AccountFlag.INDEBTED: 16>")
 @pytest.mark.parametrize("flag", AccountFlag, ids=repr)
 def test_an_instruction_whose_counterparty_has_a_flag(flag, seen):
     world = funded(6)
@@ -205,6 +206,7 @@ def test_allocations_and_crossings(seen):
     assert min(seen[True, True], seen[True, False], seen[False, True]) > 20
 
 
+@pytest.mark.quick_cases("instruction")
 @pytest.mark.parametrize("way", ["plain trade", "instruction", "book"])
 def test_trades_around_an_ex_date_and_a_bar(way, seen):
     world = listed()
@@ -224,6 +226,7 @@ def test_an_order_that_draws_on_a_position(seen):
     assert seen[True, True] == 1
 
 
+@pytest.mark.quick_cases("dave")
 @pytest.mark.parametrize("frozen", ["dave", "carol", "broker"])
 def test_sub_accounts(frozen, seen):
     hers = customers.open_sub(world := venue.listed(customers.with_customer()))
@@ -242,6 +245,7 @@ def test_sub_accounts(frozen, seen):
     assert world.books.holding(BOND, hers).locked == (5 if frozen == "dave" else 0)
 
 
+@pytest.mark.quick_cases("True-True")
 @pytest.mark.parametrize("is_frozen", [False, True])
 @pytest.mark.parametrize("is_paid_by_broker", [False, True])
 def test_repeats_of_keyed_transactions(is_frozen, is_paid_by_broker, seen):
@@ -284,6 +288,7 @@ def test_the_open_business_of_a_frozen_brokers_customer(ending, seen):
     assert world.books.holding(BOND, hers).total == 399
 
 
+@pytest.mark.quick_cases("dave")
 @pytest.mark.parametrize("frozen", ["dave", "bob", "broker"])
 def test_channel_entries(frozen, seen):
     hers = customers.open_sub(world := customers.with_customer())

@@ -116,6 +116,7 @@ def test_refused_entries_spend_the_budget_and_defer_later_ones():
     assert titles == ["ok"] * 20 + ["unknown_channel"] * 4 + ["block_full"] * 5 + ["ok"]
 
 
+@pytest.mark.quick_cases("costly2")
 @pytest.mark.parametrize("costly", [GUARDED, INELIGIBLE, Transfer(ALICE, BOB, RULED, 10**9)])
 def test_a_spent_budget_defers_flagged_transactions_and_no_others(costly):
     world = narrow_world(8_000)  # Half of it pays for five surcharges of 802.
@@ -201,6 +202,7 @@ def test_one_surcharge_above_the_budget_leaves_other_nodes_their_orders():
     assert titles == ["bad_trading_order", "block_full", "ok", "bad_trading_order", "block_full"]
 
 
+@pytest.mark.quick_cases("129-not_filled")
 @pytest.mark.parametrize(("quantity", "title"), [(128, "ok"), (129, "not_filled")])
 def test_a_simple_transaction_makes_at_most_128_matches(quantity, title):
     world = exchange(240_000, resting=150)
@@ -209,6 +211,7 @@ def test_a_simple_transaction_makes_at_most_128_matches(quantity, title):
     assert not core.compiled or bool(world.last.told) == (title != "ok")
 
 
+@pytest.mark.slow
 def test_an_order_beyond_its_effort_continues_as_a_task():
     world, order = exchange(240_000, resting=150), bid("bob", 140, 100)
     assert run(world, ("csdc", [world.signed(order, "bob")])) == ["ok"]
@@ -232,6 +235,7 @@ def test_a_simple_transaction_settles_at_most_128_legs_of_long_instructions(coun
     assert run(world, ("csdc", sent(world, trades, settling))) == ["ok", title]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rules_version", [5, 6])
 def test_a_simulation_meets_the_limits_on_effort(rules_version):
     world = exchange(240_000, resting=150)

@@ -286,6 +286,7 @@ def test_mixed_blocks_give_in_bulk_what_they_give_in_strict_order(implementation
     assert {Reason.OK, Reason.DUPLICATE, Reason.UNAUTHORISED, Reason.INSUFFICIENT_FREE} <= seen
 
 
+@pytest.mark.slow
 def test_flags_that_nobody_guards_change_the_way_and_not_the_outcome() -> None:
     """In one market every account and asset has a flag that means nothing, so that all of it goes through Python."""
     dice = random.Random(3)
@@ -327,6 +328,7 @@ def test_a_long_name_of_a_rule_is_cut_to_whole_characters_of_64_bytes() -> None:
     assert "order 1234" in str(Refused(Reason.LATE, "order 1234"))
 
 
+@pytest.mark.slow
 @settings(max_examples=25)
 @given(seed=st.integers(0, 2**32), later=st.integers(0, 60))
 def test_simulate_gives_the_receipt_that_execution_gives(seed: int, later: int) -> None:

@@ -59,7 +59,7 @@ def business():
     return SimpleNamespace(**found)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("14")
 @pytest.mark.parametrize("seed", [3, 14])
 def test_the_blocks_of_a_walk(compared, monkeypatch, seed):
     def executed(parent, batches, **where):
@@ -73,6 +73,7 @@ def test_the_blocks_of_a_walk(compared, monkeypatch, seed):
     assert compared.rests.count(None) < len(compared.rests) / 20
 
 
+@pytest.mark.quick_cases("auction", "fail")
 @pytest.mark.parametrize(
     "name",
     [
@@ -89,6 +90,7 @@ def test_everyday_business_is_not_left_to_python(compared, business, monkeypatch
     assert any(rest.report for rest in compared.rests) == (name in ("netted", "fail"))
 
 
+@pytest.mark.slow
 def test_any_legs_get_the_same_causes(compared, business, monkeypatch):
     """Fees, swaps, several receivers, accounts of one party, and more legs than the core takes."""
     monkeypatch.setitem(business.measure.__globals__, "history_of", compared)

@@ -63,6 +63,7 @@ def delay(world, start_ms, end_ms):
         world.wait_until(min(world.now_ms + step_ms, last_call_ms if world.now_ms < last_call_ms else end_ms))
 
 
+@pytest.mark.quick_cases("0-start0-60000")
 @pytest.mark.parametrize(
     ("offers", "start", "step_ms"),
     [(0, (15, 44), 60_000), (20, (15, 44), 60_000), (40, (15, 44), 60_000), (26, (13, 55), 300_000)],
@@ -83,6 +84,7 @@ def test_a_seller_whose_retry_waits_in_a_backlog_is_not_fined():
     assert (fails.charges(world), state(world, trade).settlement) == ([], Settlement.SETTLED)
 
 
+@pytest.mark.quick_cases("cycle after the cut-off")
 @pytest.mark.parametrize(
     ("mode", "end_ms"),
     [(NettingMode.GROSS, at(TODAY + 1, 0, 30)), (NettingMode.BOTH, at(TODAY, 16, 30))],
@@ -105,6 +107,7 @@ def test_a_cycle_that_confirms_after_the_cut_off_still_costs_its_day():
     assert [each[:3] for each in fails.charges(world)] == [(0, fails.ALICE, 50_00)]
 
 
+@pytest.mark.quick_cases("0-order1")
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0)])
 @pytest.mark.parametrize("mode", [NettingMode.GROSS, NettingMode.BOTH])
 def test_a_funded_chain_that_waits_in_a_backlog_settles_without_a_penalty(mode, order):
@@ -203,6 +206,7 @@ def test_a_borrower_cannot_postpone_its_default_with_expiring_offers(offers):
     assert row_of(world, loan).status is ContractStatus.DEFAULTED
 
 
+@pytest.mark.quick_cases("True")
 @pytest.mark.parametrize("is_funded", [False, True])
 def test_a_backlog_over_midnight_counts_only_for_a_borrower_that_is_still_short(is_funded):
     world = founded(due_per_block=1)

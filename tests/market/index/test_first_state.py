@@ -47,6 +47,7 @@ def assert_has(index, state):
     assert Top(index.rows(SUBTREES, 9, bytes([Table.ACCOUNTS]))).root == state.table_root(Table.ACCOUNTS)
 
 
+@pytest.mark.slow
 def test_the_state_is_streamed_and_a_large_run_has_no_filter(state, tmp_path, monkeypatch):
     for module in runs, run_writer:
         monkeypatch.setattr(module, "MAX_FILTERED_RECORDS", 1_000)
@@ -61,6 +62,7 @@ def test_the_state_is_streamed_and_a_large_run_has_no_filter(state, tmp_path, mo
         assert not index._rows("SELECT 1 FROM filters WHERE length(bits) > 1000")
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_kill_leaves_an_empty_index_that_begins_again(state, tmp_path):
     def kill_during(pieces):

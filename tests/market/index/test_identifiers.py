@@ -4,8 +4,6 @@ import shutil
 import sqlite3
 from contextlib import closing
 
-import pytest
-
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.store import INDEX_FILE, Index
@@ -27,7 +25,6 @@ def found(directory, records):
         return [line.id for answer in answers for line in unpack(Identifiers, answer).lines]
 
 
-@pytest.mark.slow
 def test_offerings_and_campaigns_are_found_also_after_a_migration(tmp_path):
     with trading_days(tmp_path / "node", retention_days=1, duplicate_window_days=1) as days:
         days.block(at(TODAY, 9))

@@ -32,8 +32,6 @@ from tests.market.small_market import account, key
 from tests.market.trading import TODAY, at, dvp
 from tests.oversight.data.trading_days import ALICE, BOB, CAROL, TradingDays, made, trading_days, wait
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def days(tmp_path) -> Iterator[TradingDays]:

@@ -109,7 +109,6 @@ def entries_of(
     return found
 
 
-@pytest.mark.slow
 def test_every_row_at_every_height_is_that_of_the_state(chain: Chain, index: Index) -> None:
     for height in sorted(chain.versions)[::9]:
         past, state = index.at(height), chain.versions[height]

@@ -22,6 +22,7 @@ def index(tmp_path):
         yield opened
 
 
+@pytest.mark.quick_cases("250")
 @pytest.mark.parametrize("limit", [1, 97, CHUNK_ENTRIES, 1_000])
 def test_pages_have_each_entry_once(index, limit):
     found, position = [], (0, 0)

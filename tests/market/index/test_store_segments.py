@@ -224,6 +224,7 @@ def test_a_write_that_fails_leaves_nothing_for_the_next_flush(tmp_path: Path) ->
         check(turnover, index)
 
 
+@pytest.mark.quick_cases("DELETE FROM fences")
 @pytest.mark.parametrize(
     "damage",
     [

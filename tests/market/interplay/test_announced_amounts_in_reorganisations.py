@@ -61,6 +61,7 @@ def bought_ex_dividend(world):
     world.pass_days(0.1)
 
 
+@pytest.mark.quick_cases("reverse_split")
 @pytest.mark.parametrize("action", MANDATORY)
 def test_an_ex_dividend_seller_gets_the_dividend_of_a_holder_after_any_reorganisation(action) -> None:
     """Carol has kept her 1,000 shares. A partial call may draw one more or less of hers."""
@@ -74,6 +75,7 @@ def test_an_ex_dividend_seller_gets_the_dividend_of_a_holder_after_any_reorganis
     assert abs(seller - holder) <= 20 * (action == "partial_call")
 
 
+@pytest.mark.quick_cases("7-4-3")
 @pytest.mark.parametrize("kind", [ActionKind.INTEREST, ActionKind.AMORTISATION, ActionKind.REDEMPTION])
 @pytest.mark.parametrize(("new", "old"), [(7, 4), (1, 8)])
 def test_an_uneven_split_changes_no_announced_interest_or_principal(kind, new, old) -> None:

@@ -34,6 +34,7 @@ def test_an_observation_on_the_record_date_counts():
     assert profit((3,), {2: "62", 3: "70"}, record_day=3) == 200, "the note had matured above its barrier"
 
 
+@pytest.mark.quick_cases("called on the record date")
 @pytest.mark.parametrize(
     ("observations", "prices", "expected"),
     [
@@ -58,6 +59,7 @@ def noted(observations, rules_version=6):
     return world, note(world, days=observations)
 
 
+@pytest.mark.slow
 def test_a_stop_over_two_observations_and_a_merger_changes_nothing():
     world, program = noted((2, 3, 9))
     announce(world, MANDATORY["cash_merger"], 3)

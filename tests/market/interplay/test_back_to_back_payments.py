@@ -65,6 +65,7 @@ def statuses(world, contracts):
     return [row_of(world, each.id).status for each in contracts]
 
 
+@pytest.mark.quick_cases("6-2-expected2")
 @pytest.mark.parametrize(
     ("rules_version", "rank", "expected"), [(7, 0, (ENDED, 1_000)), (7, 2, (ENDED, 1_000)), (6, 2, (DEFAULTED, 900))]
 )
@@ -86,6 +87,7 @@ def test_a_repo_funds_a_loan(is_margin):
     assert statuses(world, [old]) == [RUNNING if is_margin else ENDED]
 
 
+@pytest.mark.quick_cases("ranks3")
 @pytest.mark.parametrize("ranks", list(permutations(range(3))))
 def test_a_chain_of_loans_is_paid_in_any_order(ranks):
     chain = [ranked(lent(*sides, 2, 30), rank) for sides, rank in zip(pairwise(PEOPLE), ranks, strict=True)]
@@ -139,6 +141,7 @@ def repo_statuses(world, *repos):
     return [require_repo(world.books, each.id).status.name for each in repos]
 
 
+@pytest.mark.quick_cases("freeze-1")
 @pytest.mark.parametrize("kind", [RepoKind.TITLE_TRANSFER, RepoKind.PLEDGED_REPO])
 @pytest.mark.parametrize("obstacle", ["", "version 6", "short lender", "freeze"])
 def test_a_repo_is_refinanced_with_its_own_collateral(kind, obstacle):

@@ -28,6 +28,7 @@ ELECTIONS = {
 }
 
 
+@pytest.mark.quick_cases("conversion")
 @pytest.mark.parametrize("name", ELECTIONS)
 def test_a_backer_that_has_elected_is_repaid(name) -> None:
     world, (terms, option) = with_outturns(founded()), ELECTIONS[name]
@@ -61,6 +62,7 @@ def held(world):
 CONVERSION = ELECTIONS["conversion"][0]
 
 
+@pytest.mark.quick_cases("0-6-kept1")
 @pytest.mark.parametrize(
     ("others", "elected", "kept"),
     [(0, 30, (0, 12)), (0, 6, (0, 12)), (0, 15, (0, 12)), (70, 76, (0, 152)), (70, 50, (26, 100))],
@@ -76,6 +78,7 @@ def test_an_election_is_followed_as_far_as_the_other_units_do_not_cover_the_clai
     assert held(world) == (*kept, 1_000, -600)
 
 
+@pytest.mark.slow
 def test_elections_of_two_options_and_earlier_and_later_changes_all_count() -> None:
     world = with_outturns(founded())
     made = funded(world)

@@ -52,6 +52,7 @@ def assert_lapses_without_trace(world, twin, terms, reason):
     assert check_invariants(world.version) == []
 
 
+@pytest.mark.quick_cases("reverse_split")
 @pytest.mark.parametrize("kind", PAYING)
 def test_an_unfunded_action_leaves_everybody_as_without_it(kind):
     world = resting()
@@ -60,6 +61,7 @@ def test_an_unfunded_action_leaves_everybody_as_without_it(kind):
     assert_lapses_without_trace(world, twin, announced(world, kind), "not funded")
 
 
+@pytest.mark.quick_cases("1-reverse_split")
 @pytest.mark.parametrize("kind", ["reverse_split", "cash_merger", "lapse_of_rights", "tender"])
 @pytest.mark.parametrize("locked", LockedTrades)
 def test_an_action_with_quarantined_money_leaves_everybody_as_without_it(kind, locked):
@@ -80,6 +82,7 @@ def test_an_outturn_that_is_frozen_for_all_holders_is_no_funding():
     assert_lapses_without_trace(world, twin, terms, "order ")
 
 
+@pytest.mark.quick_cases("cash_merger-1000")
 @pytest.mark.parametrize(("kind", "shares"), [("cash_merger", 1_000), ("split", 2_000)])
 def test_a_freeze_of_all_holders_during_the_count_keeps_their_units_from_becoming_free_cash(kind, shares):
     world = resting()
@@ -111,6 +114,7 @@ def test_a_sale_delivers_no_shares_for_quarantined_money():
     assert (company.shares(world), company.gains(world)) == ((600, 300, 100, 0, 0), (0,) * 5)
 
 
+@pytest.mark.slow
 def test_a_quarantine_after_the_commit_point_does_not_leave_it_half_done():
     world = with_money(resting(), attested=10**12)
     world.set_parameters(due_per_block=1)
@@ -126,7 +130,7 @@ def test_a_quarantine_after_the_commit_point_does_not_leave_it_half_done():
 # Rounding
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("1000-reverse_split")
 @pytest.mark.parametrize("kind", PAYING)
 @pytest.mark.parametrize("due_per_block", [2, 1_000])
 def test_the_forecast_funds_the_positions_that_cancelling_merges(kind, due_per_block):

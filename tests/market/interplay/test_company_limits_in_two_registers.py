@@ -124,6 +124,7 @@ def split(world, asset, new):
     announce(world, terms, 1, ("issuer", "csdc" if asset == SHARE else "ccdc"))
 
 
+@pytest.mark.quick_cases("above_authorised")
 @pytest.mark.parametrize("reason", ["above_authorised", "above_issue_size"])
 def test_a_split_in_one_register_makes_no_room_in_another(reason) -> None:
     world = with_second(company() if reason == "above_authorised" else founded())

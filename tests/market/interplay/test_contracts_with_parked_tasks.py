@@ -51,6 +51,7 @@ def test_version_5_and_terms_that_cannot_be_computed_still_dissolve_it(monkeypat
     assert world.books.row(ContractRow, ContractRow.key(identifier)).status is ContractStatus.DISSOLVED
 
 
+@pytest.mark.slow
 def test_a_margin_call_does_not_fail_in_silence(monkeypatch) -> None:
     world = founded()
     world.do(made := loan(ALICE, BOB, 9, (AUDITOR,)), "alice", "bob")

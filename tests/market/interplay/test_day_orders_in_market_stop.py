@@ -70,6 +70,7 @@ def outage_until(world, time_ms):
     run_to(world, time_ms + 10_000)
 
 
+@pytest.mark.quick_cases("the closing auction is held within the hour-stop_until")
 @pytest.mark.parametrize("delay", [stop_until, outage_until])
 @pytest.mark.parametrize(
     ("began", "ended_ms", "filled"),
@@ -121,6 +122,7 @@ def in_auction():
     return world, orders[-1]
 
 
+@pytest.mark.slow
 def test_an_auction_that_an_outage_interrupts_does_not_go_on_after_its_day() -> None:
     world, last = in_auction()
     bought = world.free("carol", BOND)
@@ -128,6 +130,7 @@ def test_an_auction_that_an_outage_interrupts_does_not_go_on_after_its_day() -> 
     assert (world.free("carol", BOND), outcome_of(world, last)[:2]) == (bought, ("expired", 0))
 
 
+@pytest.mark.slow
 def test_an_order_is_withdrawn_from_an_auction_that_a_stop_interrupts() -> None:
     world, last = in_auction()
     world.set_parameters(due_per_block=1)
@@ -170,6 +173,7 @@ def test_a_venue_without_a_timetable_ends_the_day_during_a_stop(phase) -> None:
     assert (outcome_of(world, order)[:2], depth(world)) == (("expired", 0), ([], []))
 
 
+@pytest.mark.slow
 def test_a_venue_closes_a_book_whose_auction_a_stop_interrupts() -> None:
     world, last = in_auction()
     stopped(world, at(TODAY, 12))

@@ -15,6 +15,7 @@ from tests.market.trading import TODAY
 BOB, DAVE, SSE, USD = account("bob"), account("dave"), account("sse"), asset_id("USD@ICBC")
 
 
+@pytest.mark.quick_cases("dollars")
 @pytest.mark.parametrize("asset", [BOND, USD], ids=["control: bonds", "dollars"])
 def test_a_forward_seller_owes_the_rise(asset):
     """Bob has sold 20 at 7.00, and they now cost 8.00."""
@@ -31,6 +32,7 @@ def test_a_forward_seller_owes_the_rise(asset):
     assert world.free("alice", CASH) + 8 * world.free("alice", USD) - 50_000 == 2_000
 
 
+@pytest.mark.quick_cases("control")
 @pytest.mark.parametrize("defaults", [False, True], ids=["control", "he misses the first payment"])
 def test_a_swap_payer_does_not_shed_its_later_payments(defaults):
     """Bob owes 50.00 ten times, and has pledged 500 bonds. Keeping these until the swap is valued is right too."""

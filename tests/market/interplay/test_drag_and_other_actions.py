@@ -54,7 +54,7 @@ def test_a_later_split_takes_effect_if_the_drag_lapses(outage_days):
     assert (shares(world), check_invariants(world.version)) == ((1_200, 600, 200, 0, 0), [])
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("tender-0-1000")
 @pytest.mark.parametrize("due_per_block", [1, 1_000])
 @pytest.mark.parametrize("outage_days", [0, 9])
 @pytest.mark.parametrize("name", ["split", "tender", "conversion", "rights"])

@@ -86,6 +86,7 @@ def test_neither_a_transfer_nor_a_later_settlement_changes_the_holders_of_a_held
     assert world.free("bob", NEW_SHARE) == 51
 
 
+@pytest.mark.quick_cases("stop")
 @pytest.mark.parametrize("how", DELAYS)
 def test_a_trade_in_a_merged_share_claims_the_successors_dividend(how):
     world = market()
@@ -118,6 +119,7 @@ def test_a_repo_passes_on_income_that_has_waited_for_reorganisations(how, kinds)
     assert gains(world, before, "alice", "bob") == [2_000 if "split" in kinds else 1_000, 0]
 
 
+@pytest.mark.quick_cases("stop")
 @pytest.mark.parametrize("how", DELAYS)
 def test_a_debt_in_a_merged_share_claims_the_successors_dividend(how):
     world = market()
@@ -164,6 +166,7 @@ def test_a_called_bond_earns_no_later_coupon_even_if_it_is_encumbered(how):
     assert gains(world, before, "alice") == [60_000]
 
 
+@pytest.mark.quick_cases("outage")
 @pytest.mark.parametrize("how", DELAYS)
 def test_a_serviced_bond_keeps_its_record_dates(how):
     """Three coupons of 1.00 for 1,000 bonds. Alice converts on the record date of the second."""
@@ -180,6 +183,7 @@ def test_a_serviced_bond_keeps_its_record_dates(how):
     assert world.free("alice", NEW_SHARE) == 5_000
 
 
+@pytest.mark.quick_cases("stop")
 @pytest.mark.parametrize("how", DELAYS)
 def test_an_election_to_convert_precedes_the_maturity_of_a_serviced_bond(how):
     world = market()
@@ -192,6 +196,7 @@ def test_an_election_to_convert_precedes_the_maturity_of_a_serviced_bond(how):
     assert (world.free("alice", NEW_SHARE), gains(world, before, "alice", "bob")) == (5_000, [300, 360_300])
 
 
+@pytest.mark.quick_cases("stop")
 @pytest.mark.parametrize("how", DELAYS[1:])
 def test_holders_can_exercise_rights_that_a_delay_has_delivered_after_their_deadline(how):
     """The rights are ``BOND``. The shares that they buy earn a dividend whose record date has passed too."""
@@ -261,6 +266,7 @@ def test_a_register_that_cannot_be_closed_for_a_parked_record_date_is_not_half_c
     world.do(Transfer(ALICE, BOB, SHARE, 1), "alice")
 
 
+@pytest.mark.quick_cases("retry")
 @pytest.mark.parametrize("remedy", ["retry", "withdraw"])
 def test_a_parked_record_date_keeps_its_holders_and_its_turn(monkeypatch, remedy):
     world = market()

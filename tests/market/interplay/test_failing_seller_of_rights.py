@@ -69,6 +69,7 @@ def cleared(rights, buyers_cash):
     return world
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("has_closing_price", [False, True])
 def test_a_failing_seller_pays_the_buyers_loss_through_the_central_counterparty(has_closing_price) -> None:
     world = cleared(rights=False, buyers_cash=10_000)
@@ -91,6 +92,7 @@ def test_a_failing_buyer_still_pays_the_central_counterparty() -> None:
     assert gains(world, before) == {"alice": 2_900, "bob": -2_900}
 
 
+@pytest.mark.quick_cases("trade-True")
 @pytest.mark.parametrize("has_closing_price", [False, True])
 @pytest.mark.parametrize("claim", [trade, debt])
 def test_owed_rights_become_their_value_at_the_depositorys_price(claim, has_closing_price) -> None:
@@ -141,6 +143,7 @@ def test_a_repo_buyer_that_exercises_the_collateral_returns_its_value() -> None:
     assert gains(world, before) == {"alice": 20_000, "bob": -20_000 - 86 * 7}
 
 
+@pytest.mark.quick_cases("sold_cum_rights")
 @pytest.mark.parametrize("claim", [lent, sold_cum_rights])
 def test_rights_that_are_not_passed_on_in_time_are_paid_for(claim) -> None:
     """Each of 100 shares brings three rights, which split in two before they lapse at 0.25."""
@@ -157,7 +160,7 @@ def test_rights_that_are_not_passed_on_in_time_are_paid_for(claim) -> None:
     assert gains(world, before) == {debtor: -600 * 25, creditor: 600 * 25}
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("evening-BOTH-stop")
 @pytest.mark.parametrize("how", DELAYS)
 @pytest.mark.parametrize("mode", NettingMode, ids=lambda mode: mode.name)
 @pytest.mark.parametrize("until_ms", [at(TODAY + 1, 21), at(TODAY + 2, 5)], ids=["evening", "next morning"])

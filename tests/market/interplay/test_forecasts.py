@@ -32,6 +32,7 @@ def listed(world, asset):
     return line.status, status_text(line.status, line.next), line.next
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("split_days", "units"), [(0, 2_000), (1, 1_000)])
 def test_a_dividend_is_forecast_on_the_units_of_its_record_date_in_every_block(split_days, units):
     world = market(due_per_block=2)
@@ -44,6 +45,7 @@ def test_a_dividend_is_forecast_on_the_units_of_its_record_date_in_every_block(s
     assert income(world, "alice") == 5 * units
 
 
+@pytest.mark.quick_cases("4")
 @pytest.mark.parametrize("settle_days", [1, 4])
 def test_the_ladder_follows_holdings_and_trades_through_a_merger_and_a_split(settle_days):
     world = market()
@@ -56,6 +58,7 @@ def test_the_ladder_follows_holdings_and_trades_through_a_merger_and_a_split(set
     assert [sum(days[name].values()) for name in ("alice", "bob")] == [2_700, 300]
 
 
+@pytest.mark.quick_cases("1-600")
 @pytest.mark.parametrize(("conversion_days", "redeemed"), [(0, 600), (1, 600), (4, 1_000)])
 def test_elected_bonds_are_not_forecast_to_be_redeemed(conversion_days, redeemed):
     world = market()
@@ -88,6 +91,7 @@ def test_converted_bonds_are_not_forecast_to_be_called_too():
     assert [sum(days[name].values()) for name in ("alice", "issuer")] == [60_000, -160_000]
 
 
+@pytest.mark.quick_cases("2")
 @pytest.mark.parametrize("kind", [ActionKind.INTEREST, ActionKind.REDEMPTION])
 def test_a_split_changes_no_forecast_of_a_debt(kind):
     world = market()

@@ -48,6 +48,7 @@ def test_the_register_of_rights_reopens_when_a_call_withdraws_their_distribution
     world.do(Transfer(ISSUER, BOB, NEW_SHARE, 1), "issuer")
 
 
+@pytest.mark.quick_cases("account")
 @pytest.mark.parametrize("scope", [{"account": ALICE}, {"party": ALICE}], ids=["account", "party"])
 def test_a_deferred_seizure_leaves_outturns_that_were_bought_meanwhile(monkeypatch, scope):
     world = with_outturns(founded())
@@ -62,6 +63,7 @@ def test_a_deferred_seizure_leaves_outturns_that_were_bought_meanwhile(monkeypat
     assert (world.free("dave", NEW_SHARE), world.free("alice", NEW_SHARE)) == (2_000, 7)
 
 
+@pytest.mark.quick_cases("5000-1000-50000")
 @pytest.mark.parametrize(("quantity", "shares", "cash"), [(400, 800, 0), (600, 1_000, 10_000), (5_000, 1_000, 50_000)])
 def test_a_seizure_takes_only_as_many_elected_units_as_it_lacks(monkeypatch, quantity, shares, cash):
     """Of Alice's 1,000 shares, 500 get 2 new shares each, and 500 are elected for 1.00 each."""
@@ -121,7 +123,7 @@ def test_a_deferred_seizure_counts_the_units_that_a_tender_returns(monkeypatch, 
     assert (world.free("dave", SHARE), world.holding("dave", CASH).total - before) == (shares, cash)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("0-True-outage")
 @pytest.mark.parametrize("how", DELAYS)
 @pytest.mark.parametrize("is_held", [False, True])
 @pytest.mark.parametrize("first_byte", [0, 255])

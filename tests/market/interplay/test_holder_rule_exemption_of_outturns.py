@@ -61,6 +61,7 @@ def test_a_mere_promise_of_old_units_does_not_lift_the_limit_on_a_holders_share(
     assert received(story) <= 50
 
 
+@pytest.mark.quick_cases("collateral")
 @pytest.mark.parametrize(
     "story", [restricted_outturns.title_transfer, restricted_outturns.collateral, restricted_outturns.escrow]
 )
@@ -150,6 +151,7 @@ def test_a_promise_waits_until_the_successors_rules_allow_it(promise, bar) -> No
     assert (world.free("bob", NEW_SHARE), world.holding("bob", CASH).total) == (units, 50_000 - cost)
 
 
+@pytest.mark.quick_cases("GROSS")
 @pytest.mark.parametrize("mode", [NettingMode.GROSS, NettingMode.CASH], ids=lambda mode: mode.name)
 def test_no_mode_of_netting_passes_the_successors_rules(mode) -> None:
     assert barred(PROMISES["venue's trade"], "eligibility", mode).free("bob", NEW_SHARE) == 0
@@ -176,11 +178,13 @@ def test_a_central_counterpartys_sides_end_in_cash_if_the_successor_stays_barred
     assert (world.free("alice", NEW_SHARE), check_invariants(world.version)) == (1_000, [])
 
 
+@pytest.mark.quick_cases("holder count")
 @pytest.mark.parametrize("bar", BARS)
 def test_a_repo_that_has_not_started_brings_no_successor_past_its_rules(bar) -> None:
     assert barred(lambda world: next(later_repo(world)), bar).free("bob", NEW_SHARE) == 0
 
 
+@pytest.mark.quick_cases("eligibility")
 @pytest.mark.parametrize("bar", BARS)
 def test_a_lender_gets_the_successor_of_its_shares_back(bar) -> None:
     def lend(world):

@@ -137,6 +137,7 @@ def test_every_claim_delivers_its_outturn(story, action) -> None:
     check_delivered(market(), story, action)
 
 
+@pytest.mark.quick_cases("forward_purchase")
 @pytest.mark.parametrize("story", [sale, venues_trade, forward_purchase])
 def test_a_promise_delivers_the_outturn_that_comes_with_its_units(story) -> None:
     check_delivered(market(), story, "spin_off")
@@ -147,6 +148,7 @@ def test_a_venues_trade_delivers_its_outturn_in_every_mode(mode) -> None:
     check_delivered(market(mode), venues_trade, "spin_off")
 
 
+@pytest.mark.quick_cases("forward_purchase")
 @pytest.mark.parametrize("story", [sale, title_transfer, forward_purchase, escrow])
 def test_an_outturn_of_version_5_is_delivered_under_version_6(story) -> None:
     world = with_outturns(founded(rules_version=5))
@@ -165,6 +167,7 @@ def test_a_buyer_that_could_not_hold_the_old_security_gets_no_outturn() -> None:
     world.refuse("ineligible", FulfilEscrow(opening.id), "bob", rule=state(world, trade).rule)
 
 
+@pytest.mark.quick_cases("merger")
 @pytest.mark.parametrize("action", ACTIONS)
 def test_a_creditor_that_could_not_be_paid_in_the_old_security_meets_the_outturns_rules(action) -> None:
     world = market()
@@ -178,6 +181,7 @@ def test_a_creditor_that_could_not_be_paid_in_the_old_security_meets_the_outturn
     assert (world.free("bob", SHARE), world.free("bob", NEW_SHARE)) == (0, 100)
 
 
+@pytest.mark.quick_cases("stop")
 @pytest.mark.parametrize("how", DELAYS)
 def test_a_barred_creditor_earns_the_dividend_that_has_waited_for_the_merger_of_its_debt(how) -> None:
     world = market()

@@ -84,7 +84,7 @@ def test_the_other_collateral_of_a_repo_earns_its_dividend_once(terms, has_outag
     assert world.free("alice", CASH) - before == 2_000 + 900 * (terms is not SPLIT)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("outage-late end")
 @pytest.mark.parametrize(
     ("start", "end", "can_repay", "income"),
     [(0, 2, True, 0), (0, 2, False, 100), (2, 9, True, 100), (3, 9, True, 0)],
@@ -126,6 +126,7 @@ def test_a_forward_buyer_gets_the_dividends_since_the_delivery_was_due(action, d
     assert (world.free("bob", asset), world.free("bob", CASH)) == (140, 50_000 - 14_000 + 70 + 140)
 
 
+@pytest.mark.slow
 def test_a_forward_that_is_late_at_the_upgrade_brings_its_market_claim() -> None:
     world = market(rules_version=5)
     forward(world, "dave", 1)

@@ -12,6 +12,7 @@ from tests.market.features.restrictions.company import ALICE, drag, gains, restr
 from tests.market.market_world import SHARE
 
 
+@pytest.mark.quick_cases("control")
 @pytest.mark.parametrize(
     ("before", "after"), [(0, 0), (100, 0), (0, 50)], ids=["control", "issuable used up", "issue after the bid"]
 )

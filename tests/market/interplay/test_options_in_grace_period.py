@@ -52,7 +52,7 @@ def tasks(world, name="bob", party=BOB):
     return view(world, Tasks, "tasks", party, reader=name).lines
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("2-outage")
 @delays
 @pytest.mark.parametrize("expires_after", [1, 2])
 def test_options_that_expire_after_the_record_date_can_be_exercised(how, expires_after):
@@ -66,7 +66,7 @@ def test_options_that_expire_after_the_record_date_can_be_exercised(how, expires
     assert world.free("bob", NEW_SHARE) == 1_200
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("0-stop")
 @delays
 @pytest.mark.parametrize("exercised", [0, 600])
 def test_options_that_vest_after_the_record_date_get_nothing(how, exercised):

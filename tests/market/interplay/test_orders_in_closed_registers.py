@@ -187,7 +187,7 @@ def held_by(world, asset, *names):
     return [world.holding(each, asset).total for each in names]
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("terms2-1000-1")
 @pytest.mark.parametrize("step", [None, Step.CHECK, Step.CONVERT_POSITIONS, Step.FOLLOW])
 @pytest.mark.parametrize(
     ("terms", "taken"),
@@ -267,6 +267,7 @@ def test_a_seizure_after_the_deadline_takes_only_its_part_of_an_election(quantit
     assert (world.free("alice", NEW_SHARE), world.free("dave", SHARE)) == (2 * converted, quantity)
 
 
+@pytest.mark.quick_cases("US0378331005CSDC-100-450")
 @pytest.mark.parametrize(("asset", "quantity", "shares"), [(SHARE, 100, 450), (CASH, 1_010, 449), (CASH, 9_990, 0)])
 def test_a_subscription_shrinks_to_the_rights_and_the_money_that_a_seizure_leaves(asset, quantity, shares):
     """Two rights buy a share for 0.20. Alice has subscribed with 1,000 rights and all of her 100.00."""
@@ -300,7 +301,7 @@ def usable(world):
     return [disposable(world.books, world.place, asset, ALICE) for asset in (NEW_SHARE, CASH)]
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("5-tender")
 @pytest.mark.parametrize("kind", PAYING)
 @pytest.mark.parametrize("version", [5, 6])
 def test_a_freeze_of_all_holders_after_the_commit_point_holds_the_outturns(monkeypatch, kind, version):
@@ -347,7 +348,7 @@ def with_deferred_seizure(monkeypatch, earlier, order=lambda _: seizing(400)):
     return world, faults, made
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("US0378331005CSDC-0-merger")
 @pytest.mark.parametrize("earlier", ["split", "merger"])
 @pytest.mark.parametrize(("asset", "quantity"), [(SHARE, 400), (SHARE, 0), (b"", 0)])
 def test_a_deferred_seizure_counts_from_its_own_time(monkeypatch, earlier, asset, quantity):
@@ -431,6 +432,7 @@ def test_a_later_redemption_pays_the_target_of_a_deferred_seizure(monkeypatch):
     assert gains(world, before, "alice", "dave") == [3_000, 2_000]
 
 
+@pytest.mark.quick_cases("terms0-10")
 @pytest.mark.parametrize("step", [Step.RESTATE, None])
 @pytest.mark.parametrize("terms", [{"power": Power.FREEZE}, {"power": Power.CLAWBACK, "target": DAVE, "quantity": 400}])
 def test_an_order_over_shares_that_a_merger_has_exchanged_is_refused_with_or_without_a_delay(monkeypatch, step, terms):

@@ -54,6 +54,7 @@ def world():
     return world
 
 
+@pytest.mark.quick_cases("trade-0.36-2500")
 @pytest.mark.parametrize(("share_price", "value"), [("0.36", 2_500), ("0.05", 0)])
 @pytest.mark.parametrize("claim", [trade, debt])
 def test_rights_are_worth_what_their_exercise_gains(world, claim, share_price, value) -> None:
@@ -78,6 +79,7 @@ def value_later(world, debtor, value, rights=RIGHTS, **terms):
     return meanwhile, gains(world, before)
 
 
+@pytest.mark.quick_cases("2")
 @pytest.mark.parametrize("value", [0, 2])
 def test_a_debt_of_rights_without_any_price_waits_for_one(world, value) -> None:
     debt(world)
@@ -85,11 +87,13 @@ def test_a_debt_of_rights_without_any_price_waits_for_one(world, value) -> None:
     assert value_later(world, "alice", str(value)) == ({}, paid)
 
 
+@pytest.mark.slow
 def test_a_forward_in_rights_without_any_price_waits_for_one(world) -> None:
     forward(world, "alice", 2)  # 70 rights for 140.00.
     assert value_later(world, "alice", "2.5") == ({}, {"alice": -3_500, "bob": 3_500})
 
 
+@pytest.mark.quick_cases("sold_cum_rights")
 @pytest.mark.parametrize("claim", [lent, sold_cum_rights])
 def test_rights_that_are_not_passed_on_wait_for_their_price(world, claim) -> None:
     """Each of 100 shares brings three rights."""

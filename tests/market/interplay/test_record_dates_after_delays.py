@@ -48,6 +48,7 @@ def test_a_dividend_dated_after_a_split_is_paid_on_the_new_shares(how) -> None:
     assert (world.free("alice", SHARE), world.free("alice", CASH) - 50_000) == (10_000, 50_000)
 
 
+@pytest.mark.quick_cases("stop")
 @pytest.mark.parametrize("how", ["control", "stop", "outage"])
 def test_holders_of_a_merged_share_get_the_successors_later_dividend(how) -> None:
     world = with_outturns(founded())

@@ -44,6 +44,7 @@ def test_every_step_of_every_kind_completes_after_the_upgrade(kind):
     assert_all_end_alike(world, terms, found)
 
 
+@pytest.mark.slow
 def test_every_step_of_a_drag_along_completes_after_the_upgrade():
     world = company.unrestricted()
     world.rules_version = 5

@@ -170,7 +170,7 @@ ENDING = (trade, sell_offer, buy_offer, posting, escrow, repo, contract, draft, 
 OF_ONE_SECURITY = (*(each for each in ENDING if each is not draft), limit, committed_position, consent, link, book)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("draft")
 @pytest.mark.parametrize("business", ENDING)
 def test_a_split_reads_open_business_and_no_finished_business(monkeypatch, business):
     world = founded()
@@ -183,7 +183,7 @@ def test_a_split_reads_open_business_and_no_finished_business(monkeypatch, busin
     assert rows_read(monkeypatch, world) == sorted(idle + standing)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("consent")
 @pytest.mark.parametrize("business", OF_ONE_SECURITY)
 def test_a_split_reads_no_open_business_of_another_security(monkeypatch, business):
     world = founded()
@@ -205,6 +205,7 @@ def test_a_split_reads_only_the_open_trades_with_other_ledgers_in_its_security(m
     assert "CrossTradeRow" not in rows_read(monkeypatch, a, BOND)
 
 
+@pytest.mark.slow
 def test_a_split_reads_only_the_guaranteed_trades_in_its_security(monkeypatch):
     world = house.house(NettingMode.BOTH, central="dealer", alice={CASH: 5_000, SHARE: 1}, bob={CASH: 5_000})
     house.join(world, "alice", "bob", cap=5_000, cover={CASH: 5_000})

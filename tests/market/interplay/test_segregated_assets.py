@@ -69,6 +69,7 @@ def entry_of_income(world, *amounts):
 # Pools
 
 
+@pytest.mark.slow
 def test_income_is_distributed_past_the_keepers_debts_and_the_orders_against_it():
     world, collection = with_coupon()
     indebt(world, CSDC, BOB, CASH, 1_000)
@@ -119,6 +120,7 @@ OBSTACLES = {
 }
 
 
+@pytest.mark.quick_cases("freeze")
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_income_that_a_holder_cannot_receive_is_owed_until_it_can(obstacle):
     (world, collection), (begin, end, signers) = with_coupon(), OBSTACLES[obstacle]

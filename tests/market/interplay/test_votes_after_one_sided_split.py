@@ -57,6 +57,7 @@ def split(world, asset, new, days=0):
     return announce(world, terms, days, ("issuer", "csdc" if asset == SHARE else "ccdc"))
 
 
+@pytest.mark.quick_cases("assets0-10")
 @pytest.mark.parametrize(("assets", "each"), [([SHARE], 10), ([SHARE_ACROSS], 1), ([SHARE, SHARE_ACROSS], 10)])
 def test_the_majority_stays_the_majority(world, assets, each) -> None:
     for asset in assets:
@@ -71,6 +72,7 @@ def test_the_majority_stays_the_majority(world, assets, each) -> None:
     assert shown(world, terms).result == "rejected"
 
 
+@pytest.mark.quick_cases("earlier-US0378331005CCDC")
 @pytest.mark.parametrize("asset", [SHARE, SHARE_ACROSS])
 @pytest.mark.parametrize("days", [0, 1, 2], ids=["earlier", "same_day", "later"])
 def test_only_a_split_with_an_earlier_record_date_counts_after_an_outage(world, asset, days) -> None:
@@ -84,6 +86,7 @@ def test_only_a_split_with_an_earlier_record_date_counts_after_an_outage(world, 
     assert carry_out(world, change).lapsed == ""
 
 
+@pytest.mark.quick_cases("5")
 @pytest.mark.parametrize("holders", [4, 5])
 def test_a_slow_count_in_another_register_ignores_a_split_of_the_same_date(world, holders) -> None:
     accounts = [world.open("dave", f"own {n}") for n in range(holders)]
@@ -130,6 +133,7 @@ def test_a_register_that_is_defined_after_a_split_counts_new_shares() -> None:
     assert check_invariants(world.version) == []
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("is_defined_first", [False, True])
 def test_a_register_of_version_5_counts_old_shares_until_it_has_its_own_split(is_defined_first) -> None:
     """Version 5 stores no time of definition, and lets no shares cross into such a register either."""

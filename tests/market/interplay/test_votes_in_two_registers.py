@@ -21,7 +21,7 @@ from tests.market.trading import TODAY, at
 KEEPERS = {SHARE: "csdc", SHARE_ACROSS: "ccdc"}
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("15-none")
 @pytest.mark.parametrize("how", ["none", "stop", "outage", "fault"])
 @pytest.mark.parametrize("seed", [0, 8, 9, 15])
 def test_votes_dividends_splits_and_redemptions_of_one_date(monkeypatch, how, seed):

@@ -54,7 +54,7 @@ def usable(world, asset):
     return disposable(world.books, world.place, asset, ALICE)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("5-RESTATE")
 @pytest.mark.parametrize("step", STEPS, ids=lambda step: step.name)
 @pytest.mark.parametrize("version", [5, 6])
 def test_another_security_is_split_while_a_split_is_parked(monkeypatch, step, version):
@@ -76,7 +76,7 @@ def test_another_security_is_split_while_a_split_is_parked(monkeypatch, step, ve
     assert not any(world.books.rows(Postponed))
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("True-CONVERT_POSITIONS")
 @pytest.mark.parametrize("step", [Step.CHECK, Step.CONVERT_POSITIONS, Step.FOLLOW], ids=lambda step: step.name)
 @pytest.mark.parametrize("is_locked", [False, True])
 def test_two_conversions_that_share_a_trade_both_end(monkeypatch, step, is_locked):
@@ -109,6 +109,7 @@ def test_a_netting_cycle_settles_without_the_trades_in_a_parked_security(monkeyp
     assert (world.free("bob", BOND), world.free("alice", CASH)) == (30, 2_000)
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("has_trade", [False, True])
 def test_a_members_default_waits_only_for_its_own_postponed_trades(monkeypatch, has_trade):
     world = house.house(alice={BOND: 10}, bob={CASH: 2_000})
@@ -188,7 +189,7 @@ ORDERS = {
 """The terms, and the old units that they hold and take."""
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("merger-CONVERT_POSITIONS-lasting freeze")
 @pytest.mark.parametrize("name", ORDERS)
 @pytest.mark.parametrize(
     ("kind", "step"),
@@ -222,6 +223,7 @@ def test_a_deferred_seizure_reaches_the_outturns_of_locked_units_and_takes_what_
     assert (world.holding("dave", NEW_SHARE).total, world.holding("dave", CASH).total - before) == (1_000, 1_000)
 
 
+@pytest.mark.quick_cases("freeze-merger")
 @pytest.mark.parametrize("kind", ["split", "merger"])
 @pytest.mark.parametrize("name", ["freeze", "forced transfer"])
 def test_an_order_over_all_assets_waits_only_in_the_parked_one(monkeypatch, name, kind):
@@ -238,6 +240,7 @@ def test_an_order_over_all_assets_waits_only_in_the_parked_one(monkeypatch, name
     assert (usable(world, BOND), usable(world, asset), world.free("dave", asset)) == (7, 0, 2 * taken)
 
 
+@pytest.mark.quick_cases("CHECK-forced transfer")
 @pytest.mark.parametrize("name", ORDERS)
 @pytest.mark.parametrize("step", [Step.CHECK, Step.SETTLE_ELECTIONS], ids=lambda step: step.name)
 def test_an_order_after_the_deadline_leaves_an_election_standing_and_reaches_its_outturns(monkeypatch, name, step):

@@ -110,6 +110,7 @@ def test_the_orders_over_a_party_are_found_without_those_over_others():
     assert {each.line.id: each.lifted_by for each in lines} == {own.id: lifting.id, general.id: b""}
 
 
+@pytest.mark.quick_cases("other guardian")
 @pytest.mark.parametrize("party", [ALICE, DAVE, CAROL], ids=["owner", "guardian", "other guardian"])
 def test_tasks_read_no_recovery_of_others(party):
     def recover(world, signers, ward, *guardians):
@@ -137,6 +138,7 @@ def test_a_recovery_is_indexed_again_when_only_the_guardians_change():
     assert [line.what for line in counted(world, asking("tasks", CAROL))[0]] == ["check_recovery"]
 
 
+@pytest.mark.slow
 def test_a_payer_reads_only_the_head_of_its_banks_queue():
     def queue(world, payer, salts):
         world.block(*(world.signed(pay(payer, "carol", 10, salt), payer) for salt in salts))
@@ -183,6 +185,7 @@ def test_exposure_has_the_payment_of_a_trade_in_which_the_receiver_takes_no_part
     assert line.trades == 9
 
 
+@pytest.mark.quick_cases("legs-closed")
 @pytest.mark.parametrize("is_closed", [False, True], ids=["forecast", "closed"])
 @pytest.mark.parametrize(
     "ask", [asking("party_legs", DAVE, NET, 1, 0, b""), asking("cycle_nets", NET, 1, DAVE, b"")], ids=["legs", "nets"]

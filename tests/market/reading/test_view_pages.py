@@ -98,7 +98,6 @@ def test_each_view_is_refused_by_name_beyond_its_budget(name, monkeypatch):
     assert caught.value.code == "too_many_rows"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PAGED)
 def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
     whole = ask(name)

@@ -59,7 +59,6 @@ def test_his_holding_does_not_change(route):
     assert world.holding("bob", BOND).total == 1_000
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize(
     ("scope", "is_barred"),

@@ -34,6 +34,7 @@ def test_only_a_trade_that_is_not_prefunded_needs_credit(way, kind, grantor):
     assert world.judged(prepare(world, way), "alice", "bob")[0] == expected
 
 
+@pytest.mark.quick_cases("False-forward")
 @pytest.mark.parametrize("way", ["forward", "repo"])
 @pytest.mark.parametrize("is_cancelled", [False, True])
 def test_a_line_is_used_until_delivery_or_cancellation(way, is_cancelled):

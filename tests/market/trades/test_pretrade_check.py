@@ -48,6 +48,7 @@ def test_the_check_gives_the_greatest_amount_that_permissions_let_settle(party, 
         assert world.judged([trade, settle(trade.id, "sse")], "sse")[0] == ("ok" if amount == most else "not_permitted")
 
 
+@pytest.mark.quick_cases("account-700-700")
 @pytest.mark.parametrize(("reserved", "most"), [(0, 700), (700, 700), (701, 0)])
 @pytest.mark.parametrize("subject", ["account", "party"])
 def test_partial_freezes_leave_the_rest_available(subject, reserved, most):

@@ -125,7 +125,7 @@ NEEDS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("Legitimate.COVER_PAYS")
 @pytest.mark.parametrize("difference", Legitimate)
 def test_each_legitimate_difference_occurs_and_is_counted(difference):
     delays = {
@@ -160,6 +160,7 @@ def test_a_repo_starts_only_if_its_start_date_is_not_after_a_call(disturbance, s
     assert (result.findings, result.counts["Repo", stage]) == ([], 1)
 
 
+@pytest.mark.quick_cases("1773842400000-refused-Outage")
 @pytest.mark.parametrize("delay", [Outage, Stop])
 @pytest.mark.parametrize(("announced_at", "stage"), [(when(0, 9), "done"), (when(2, 14), "refused")])
 def test_rights_get_no_deadline_that_a_delayed_trade_has_already_missed(delay, announced_at, stage):
@@ -169,6 +170,7 @@ def test_rights_get_no_deadline_that_a_delayed_trade_has_already_missed(delay, a
     assert (result.findings, result.counts["Exercise", stage]) == ([], 1)
 
 
+@pytest.mark.slow
 def test_a_repo_does_not_start_at_the_moment_at_which_its_rights_lapse():
     """Its buyer could not have exercised them, and would owe their outturns."""
     exercise = Reorganisation(when(0, 9), "rights", 4, "exercise", (("share", "1", 1),))
@@ -184,6 +186,7 @@ def test_no_forward_is_agreed_on_a_bond_that_has_been_converted():
     assert (result.findings, result.counts["Forward", "refused"]) == ([], 1)
 
 
+@pytest.mark.slow
 def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeypatch):
     """The outage makes the sale settle after the record date, and an injected fault drops the buyer's claim."""
     repo = Repo(when(0, 9), "bond", "alice", "bob", 5, 2)
@@ -195,6 +198,7 @@ def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeyp
     assert [each for each in findings if "invariant" not in each] == ["alice: +1,000,000 cash", "bob: -1,000,000 cash"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ratio", ["1/10", "10"])
 def test_an_exercise_price_may_differ_by_its_last_decimal_and_no_more(monkeypatch, ratio):
     """A stock dividend of 10% makes 0.02 into 0.01818182, and the 0.20 after a reverse split into 0.18181819."""
@@ -214,6 +218,7 @@ def test_an_exercise_price_may_differ_by_its_last_decimal_and_no_more(monkeypatc
     assert finding.startswith("frank: ")
 
 
+@pytest.mark.slow
 def test_a_seizure_that_takes_an_earlier_dividend_is_found(monkeypatch):
     conversion = Reorganisation(when(0, 9), "bond", 1, "conversion", (("share", "2", 1),))
     scenario = Scenario(
@@ -247,6 +252,7 @@ def test_a_margined_repo_is_called_for_a_quarter_of_its_collaterals_value():
     assert 0 <= twin.books.holding(CASH, account("alice")).locked - before - repo.cash // 4 <= 3 * repo.cash // 20_000
 
 
+@pytest.mark.slow
 def test_a_pair_whose_disturbance_does_not_take_place_is_not_counted():
     merger = Reorganisation(when(0, 8), "share", 3, "merger", (("successor", "1", 1),))
     refused = disturbances.Split(when(0, 9), "share", 2, "2")

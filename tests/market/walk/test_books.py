@@ -169,6 +169,7 @@ def _huge_accrued_interest(episode):
     _closed_out(episode, RepoKind.PLEDGE, U64_MAX, read_rate("36.5%"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("business", "owed"),
     [
@@ -196,6 +197,7 @@ def _income_after_a_freeze(episode):
     episode.send(episode.at(1, 19))
 
 
+@pytest.mark.slow
 def test_a_customer_keeps_its_income_through_a_freeze_that_ends_before_the_payment(monkeypatch):
     books = play(_income_after_a_freeze, [], 0).room.books
     assert books.row(Beneficiary, POOL + CASH + account("carol")).amount == 10

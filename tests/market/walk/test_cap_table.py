@@ -89,7 +89,7 @@ def test_records_and_leavers_agree_with_the_books_through_reorganisations():
     assert counts["leavers whose windows ended"]
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("leavers.apply_cancellation-a leaver has")
 @pytest.mark.parametrize(
     ("name", "finding"),
     [

@@ -1,5 +1,7 @@
 """A short walk that dwells on limits and committed positions."""
 
+import pytest
+
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.schema.forms import operation_name
 from tests.market.market_world import DAY_MS
@@ -8,6 +10,7 @@ from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker
 
 
+@pytest.mark.slow
 def test_the_walk_meets_all_of_credit() -> None:
     walker = Walker.on("pos", SeededDice.of(17), Tally())
     for step in range(120):

@@ -17,8 +17,6 @@ from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker, cached_rows
 
-pytestmark = pytest.mark.slow
-
 
 def play(seeds):
     tally = Tally()
@@ -31,6 +29,7 @@ def play(seeds):
     return tally
 
 
+@pytest.mark.slow
 def test_record_dates_wait_for_late_reorganisations():
     assert play(8).others["record dates that waited in a block"]
 

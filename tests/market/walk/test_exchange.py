@@ -80,7 +80,7 @@ PLANTED = [
 """A function of the exchange, a fault that replaces it, and the finding."""
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("matching.OrderBook.match-_at_the_newer_price-a payment is .* instead of")
 @pytest.mark.parametrize(("name", "fault", "finding"), PLANTED)
 def test_a_planted_fault_is_found(monkeypatch, name, fault, finding):
     """The reference core leaves trading to the Python rules. Only the model may find the fault, not an invariant."""

@@ -13,6 +13,7 @@ from tests.market.walk.walker import walk
 from tests.sizes import sized
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not core.compiled, reason="the reference core keeps its state in memory")
 def test_neither_the_cache_nor_damage_changes_a_result(tmp_path, monkeypatch):
     cache, rng, seen = core.PageCache(str(tmp_path), KEY_WIDTHS, 0, range(0)), random.Random(1), Counter()

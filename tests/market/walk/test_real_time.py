@@ -14,10 +14,10 @@ from tests.market.walk import episodes
 from tests.market.walk.episode_runs import play
 from tests.market.walk.episodes import chain, income, quarantine, real_time
 
-pytestmark = pytest.mark.slow
 SEEDS = range(6 if os.environ.get("P2PLEDGER_FULL_SIZE") else 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("disturbance", dict.fromkeys(episodes.DISTURBANCES))
 def test_real_time_trades_under_each_disturbance(disturbance):
     for seed in SEEDS:
@@ -32,6 +32,7 @@ def _quarantined_sale(episode):
     episode.send(episode.at(0, 13))
 
 
+@pytest.mark.slow
 def test_the_books_notice_a_missing_review(monkeypatch):
     assert play(real_time(_quarantined_sale), [quarantine], 0).tally.worked["review_fails"]
     monkeypatch.setattr("p2pledger.market.features.settlement.settling.note_blocked", lambda *_: None)
@@ -60,6 +61,7 @@ def _default(episode):
     episode.send(episode.period()[0], netting.DeclareDefault(who, "NETTED"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("business", [chain, income])
 def test_real_time_trades_beside_a_members_default(business):
     for seed in SEEDS:

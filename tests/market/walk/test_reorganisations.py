@@ -34,7 +34,7 @@ def play(business, kind, seed, tally=None, disturbances=()):
         walker.finish()
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("6")
 @pytest.mark.parametrize("kind", Kind)
 def test_each_kind_takes_effect_as_the_books_expect(kind):
     tally = Tally()

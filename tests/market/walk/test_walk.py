@@ -34,6 +34,7 @@ def test_a_long_walk_reaches_every_operation_and_refusal() -> None:
     assert tally.missing() == []
 
 
+@pytest.mark.slow
 def test_what_rules_write_is_what_is_read_of_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """The rows of a transaction are read back as they were put, and later from their bytes: it has to be the same."""
     put, count = Books.put, 0

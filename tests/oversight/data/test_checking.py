@@ -12,8 +12,6 @@ from tests.cli.commands import Command
 from tests.oversight.data.forking import Walked
 from tests.oversight.data.markets import CASH
 
-pytestmark = pytest.mark.slow
-
 Rows = list[dict[str, Any]]
 
 
@@ -49,6 +47,7 @@ def test_the_ledger_proves_all_tables(export: Callable[..., Path], verify: Comma
     assert (done.code, done.data.count("NOT PROVED")) == (1, 1)
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("by_ledger", [True, False])
 def test_a_forged_register_is_found(export: Callable[..., Path], verify: Command, by_ledger: bool) -> None:
     options = ("--at", 15) if by_ledger else ("--at", 70, "--proofs")  # Proofs have to show changes of epoch.
@@ -101,6 +100,7 @@ def test_a_forged_or_unsigned_ledger_proves_nothing(export: Callable[..., Path],
             assert verify().code == 1, record
 
 
+@pytest.mark.slow
 def test_without_votes_it_names_the_block_to_compare(p2pledger: Command, walked: Walked, tmp_path: Path) -> None:
     p2pledger("export", "ledger", "movements", "--to", 40, "--out", tmp_path, "--directory", walked.config.directory)
     done = p2pledger("verify", "--export", tmp_path)

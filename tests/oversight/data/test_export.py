@@ -22,8 +22,6 @@ from p2pledger.oversight.data.tables import TABLES
 from tests.cli.commands import Command
 from tests.oversight.data.markets import BOND, FINE, FORMULAS, FUND, HUGE, PLAIN, SHARE
 
-pytestmark = pytest.mark.slow
-
 PAGE = Path(__file__).parents[3] / "docs/integrating/export-and-sql.md"
 
 
@@ -37,6 +35,7 @@ def read(table: str, out: str = "export") -> list[dict[str, Any]]:
     return pyarrow.parquet.read_table(f"{out}/{table}").to_pylist()
 
 
+@pytest.mark.slow
 def test_all_formats_have_the_same_rows_and_the_types_that_dry_prints(run: Command, market: Path) -> None:
     described = run("all", "--dry", "--json").values["tables"]
     assert not Path("export").exists()
@@ -73,6 +72,7 @@ def test_all_formats_have_the_same_rows_and_the_types_that_dry_prints(run: Comma
         assert stamps == (set() if is_empty else {(network, SCHEMA_VERSION)})
 
 
+@pytest.mark.slow
 def test_the_largest_and_the_smallest_amounts_are_exact(run: Command) -> None:
     run("register")
     assert {(row["asset"], row["total"]) for row in read("register") if row["asset"] in (FINE, HUGE)} == {
@@ -97,6 +97,7 @@ def test_files_are_aligned_skipped_and_completed(run: Command, monkeypatch: pyte
     assert read("movements") == read("movements", "whole")
 
 
+@pytest.mark.slow
 def test_a_period_and_a_register_by_time_and_day(run: Command) -> None:
     run("movements", "blocks")
     trade, blocks = next(row for row in read("movements") if row["amount"] == 50), read("blocks")
@@ -168,6 +169,7 @@ def test_names_stay_text_in_csv(run: Command) -> None:
     assert {row["party"] for row in csv.DictReader(text.splitlines())} >= {*PLAIN, *(f"'{name}" for name in FORMULAS)}
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("soffice"), reason="LibreOffice is not installed")
 def test_libreoffice_keeps_the_names_and_computes_nothing(run: Command, tmp_path: Path) -> None:
     def cells(file: Path) -> set[tuple[str, str]]:

@@ -17,7 +17,6 @@ from tests.cli.commands import Command
 from tests.oversight.data.markets import node_of
 
 
-@pytest.mark.slow
 def test_an_index_that_is_behind_gives_no_earlier_block_for_a_later_one(market: Path, tmp_path: Path) -> None:
     node = shutil.copytree(node_of(market), tmp_path / "node")
     with closing(Past.beside(node)) as past:

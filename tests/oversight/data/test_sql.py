@@ -14,8 +14,6 @@ from p2pledger.primitives.errors import InvalidInput
 from tests.cli.commands import Command
 from tests.oversight.data.markets import CASH, FINE, FUND, HUGE, node_of
 
-pytestmark = pytest.mark.slow
-
 Ask = Callable[[str], list[list[Any]]]
 
 
@@ -25,6 +23,7 @@ def ask(market: Path) -> Iterator[Ask]:
         yield lambda sql: list(session.query(node_of(market), Selection(0, past.index.height), sql).rows())
 
 
+@pytest.mark.slow
 def test_sums_are_exact(ask: Ask) -> None:
     assert ask(f"select asset, sum(total) from register where asset in ('{FINE}', '{HUGE}') group by 1 order by 2") == [
         [FINE, "18.446744073709551615"], [HUGE, "18446744073709551615"],
@@ -69,12 +68,14 @@ def test_what_is_refused_is_named(ask: Ask, tmp_path: Path, sql: str, code: str,
     assert ask("select count(*) > 0 from register") == [[True]]
 
 
+@pytest.mark.slow
 def test_a_query_without_end_is_ended(p2pledger: Command, market: Path) -> None:
     endless = "with recursive n(i) as (select 1 union all select i + 1 from n) select count(*) from n"
     done = p2pledger("sql", endless, "--seconds", 1, "--json", "--directory", market)
     assert (done.code, done.values["code"]) == (2, "sql_too_long")
 
 
+@pytest.mark.slow
 def test_the_command_selects_as_export_does(p2pledger: Command, market: Path) -> None:
     options = "--as", "broker-1", "--asset", CASH, "--at", 10, "--format", "csv", "--directory", market
     done = p2pledger("sql", "select party, -total as short, '=' || height as party from register", *options)

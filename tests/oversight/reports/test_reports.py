@@ -10,11 +10,10 @@ from p2pledger.primitives.text.dates import time_of_text
 from tests.oversight.reports.conftest import BOND, CASH, LEI, SHARE, Market
 from tests.services.iso20022.official import validated
 
-pytestmark = pytest.mark.slow
-
 DAY_S = 86_400
 
 
+@pytest.mark.slow
 def test_the_feed_has_every_way_to_trade_and_nothing_that_failed(market: Market) -> None:
     assert market.lines("report", "feed", of="way venue security quantity price value seller buyer") == [
         ("transfer", "", BOND, "50", "100.25", "5012.50", "broker-1", "broker-2"),
@@ -27,6 +26,7 @@ def test_the_feed_has_every_way_to_trade_and_nothing_that_failed(market: Market)
     ]
 
 
+@pytest.mark.slow
 def test_the_feed_is_narrowed(market: Market) -> None:
     def quantities(*options: object) -> list[int]:
         return [int(line["quantity"]) for line in market.lines("report", "feed", *options)]
@@ -80,6 +80,7 @@ def test_exposure_is_gross_and_net_by_asset(market: Market) -> None:
     assert market.lines("report", "exposure", "--party", "broker-5", "--at", market.day(0)) == []
 
 
+@pytest.mark.slow
 def test_a_transaction_report_says_what_it_lacks(market: Market) -> None:
     told = market.run("report", "transactions", "--party", "broker-1", "--mic", "VENUE-B=XSHG", "--json").values
     line = told["lines"][-1]
@@ -132,6 +133,7 @@ def test_a_supplement_is_read_as_saved_and_its_defaults_keep_a_known_venue(marke
     assert lines[-1] == ("1965-03-02", "2026-03-02T02:15:00Z", "1099.25", "XSHG")
 
 
+@pytest.mark.quick_cases("fails")
 @pytest.mark.parametrize("report", ["feed", "venues", "fails", "exposure", "transactions"])
 def test_each_report_has_three_formats_and_follows_the_reading_rule(market: Market, report: str) -> None:
     whole = market.lines("report", report)

@@ -30,9 +30,8 @@ from p2pledger.primitives.names import genesis_account_id
 from tests.oversight.reports.conftest import BOND, JUDGMENT, SHARE, Market
 from tests.oversight.reports.trails import changes, rewritten
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 def test_a_forced_transfer_shows_who_ordered_it_on_which_document(market: Market) -> None:
     steps = market.lines("audit", "trail", SHARE[:12])
     [action] = steps[-1]["actions"]
@@ -55,12 +54,14 @@ def test_an_instruction_is_entered_fails_and_is_settled_by_the_ledger(market: Ma
     assert changes(settled, "holding")[f"{BOND} broker-3", "free"] == ("1000001", "0")
 
 
+@pytest.mark.slow
 def test_refused_attempts_are_shown_in_all_formats(market: Market) -> None:
     [refusal] = [a["refusal"] for s in market.lines("audit", "trail", "broker-1") for a in s["actions"] if a["refusal"]]
     assert f"REFUSED: {refusal}" in market.run("audit", "trail", "broker-1").data
     assert refusal in market.run("audit", "trail", "broker-1", "--csv").data
 
 
+@pytest.mark.quick_cases("broker-3 --from 20 --to 41")
 @pytest.mark.parametrize("what", [BOND[:12], "CNY@ICBC", "broker-5", "CSDC", "B-GONE", "broker-3 --from 20 --to 41"])
 def test_the_file_alone_gives_the_same_trail(market: Market, tmp_path: Path, what: str) -> None:
     shown = market.lines("audit", "trail", *what.split())
@@ -72,6 +73,7 @@ def test_the_file_alone_gives_the_same_trail(market: Market, tmp_path: Path, wha
     assert (foreign.code, foreign.values["reason"]) == (1, "wrong_genesis")
 
 
+@pytest.mark.quick_cases("=A-1-0")
 @pytest.mark.parametrize(
     ("what", "after"),
     [("=A-1", 0), ("A-LATE", 0), ("B-GONE", 0), ("B-POOR", 0), (BOND, 1), (SHARE, 9), ("broker-3", 1), ("broker-6", 1)],
@@ -104,6 +106,7 @@ def flipped(data: bytes, at: int) -> bytes:
     return bytes(changed)
 
 
+@pytest.mark.slow
 def test_damage_is_found(proof: bytes) -> None:
     places = random.Random(1).sample(range(len(proof)), 100)
     for data in (b"", proof + b"\n", *(flipped(proof, at) for at in places), *(proof[:at] for at in places)):
@@ -111,6 +114,7 @@ def test_damage_is_found(proof: bytes) -> None:
             check_trail(io.BytesIO(data))
 
 
+@pytest.mark.slow
 def test_no_flipped_bit_gives_another_trail_even_under_a_new_sum(proof: bytes) -> None:
     chance, records = random.Random(2), list(read_records(io.BytesIO(proof)))
     genuine, refused = [(step.actions, step.changes) for step in proved_steps(io.BytesIO(proof))], 0

@@ -94,7 +94,6 @@ def test_a_point_that_may_separate_thousands_is_refused() -> None:
     assert Supplement.read("trade;f33\nB-1;99.125", "firm.csv").rows["B-1"][33] == "99.125", "as a bond's price is"
 
 
-@pytest.mark.slow
 def test_indicators_are_plain_in_csv_and_a_date_is_no_trading_time(market: Market, tmp_path: Path) -> None:
     (path := tmp_path / "firm.csv").write_text("trade,f5,f25,f65,f9,f35\n,TRUE,false,false,true,\n'=A-1,,,,,7\n")
     done = market.run("report", "transactions", "--party", "broker-1", "--supplement", path, "--csv")
@@ -153,7 +152,6 @@ def test_the_ledgers_values_are_rounded_or_named_as_missing(desk: Desk) -> None:
     assert set(other.missing) - set(usual.missing) == {30, 34}
 
 
-@pytest.mark.slow
 def test_one_field_changes_what_others_need(desk: Desk) -> None:
     [usual] = desk.completed("trade,f29\n,DEAL")
     [line] = desk.completed(f"trade,f29,f7,f9,f21,f38,f33\nB-1,DEAL,{PERSON},ANNA,{PERSON},5,NOAP")
@@ -163,7 +161,6 @@ def test_one_field_changes_what_others_need(desk: Desk) -> None:
     assert (line.f30_quantity, line.f35_net_amount, 35 in line.missing) == (Decimal("1000.00001"), None, True)
 
 
-@pytest.mark.slow
 def test_a_row_reaches_only_the_trades_that_it_means(desk: Desk) -> None:
     again = replace(desk.trade, id=bytes(32), trade_day=desk.trade.trade_day + 1)
     basket = replace(desk.trade, part=2, security=asset_id(SHARE))
@@ -194,7 +191,6 @@ def test_a_reference_with_the_check_digit_of_an_isin_has_its_row(desk: Desk) -> 
     assert desk.completed(f"trade,exclude\n{reference},true", replace(desk.trade, reference=reference)) == []
 
 
-@pytest.mark.slow
 def test_a_price_in_a_money_without_iso_code_is_not_relabelled(desk: Desk) -> None:
     def completed(money: str, currency: str) -> list:
         return desk.completed(f"trade,f34\n,{currency}", replace(desk.trade, money=asset_id(f"{money}@ICBC")))
@@ -215,7 +211,6 @@ def test_a_period_may_end_at_a_height_that_reads_as_a_date_to_come(market: Marke
     assert "write a date as 2020-03-02" in market.run(*asked, "--to", "20200302").talk
 
 
-@pytest.mark.slow
 def test_a_price_with_a_thousands_point_is_refused(desk: Desk) -> None:
     dear = replace(desk.trade, price=Decimal(1500))
     with pytest.raises(InvalidInput, match="a thousandth of the price"):

@@ -68,7 +68,6 @@ def rewrite(cluster: Path, table: Table, change: Change) -> None:
     connection.close()
 
 
-@pytest.mark.slow
 def test_verify_names_a_damaged_snapshot_and_the_next_step(cluster: Path, monkeypatch) -> None:
     snapshots = Snapshots(
         node_directory(cluster, "CCDC") / SNAPSHOTS_FOLDER, network_id=load_genesis(cluster).network_id
@@ -87,7 +86,6 @@ def test_verify_names_a_damaged_snapshot_and_the_next_step(cluster: Path, monkey
     assert "CCDC and FORK have different final blocks at height 7" in stores.audit_directory(cluster)[2]
 
 
-@pytest.mark.slow
 def test_an_untouched_store_is_sound(cluster: Path) -> None:
     audit = audited(cluster)
     assert audit.findings == ()
@@ -102,7 +100,6 @@ def flip(data: bytes, at: int) -> bytes:
     return bytes(changed)
 
 
-@pytest.mark.slow
 def test_a_changed_transaction_is_found_by_its_signature(cluster: Path) -> None:
     def change(row: list[Column]) -> None:
         row[-1] = flip(row[-1], len(row[-1]) // 2)

@@ -2,6 +2,7 @@
 
 import hashlib
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -50,6 +51,7 @@ def test_the_digest_does_not_depend_on_how_legs_were_uploaded(all_legs: list[Leg
     assert legs_digest(all_legs[at:], legs_digest(all_legs[:at], TERMS)) == legs_digest(all_legs, TERMS)
 
 
+@pytest.mark.slow
 @given(legs)
 def test_the_digest_depends_on_every_leg_and_their_order(all_legs: list[Leg]) -> None:
     assert legs_digest([*all_legs, Leg(ALICE, BOB, BOND, 1)], TERMS) != legs_digest(all_legs, TERMS)

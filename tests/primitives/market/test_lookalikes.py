@@ -101,6 +101,7 @@ def test_the_protocol_prints_the_table() -> None:
     assert printed == dict(LATIN_CONFUSABLES)
 
 
+@pytest.mark.slow
 def test_skeletons_are_stable() -> None:
     """The whole of Unicode 3.2 is folded to one and the same value by every version of Python: nodes must agree."""
     table = unicodedata.ucd_3_2_0

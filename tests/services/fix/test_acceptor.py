@@ -32,6 +32,7 @@ from tests.services.fix.harness import Script, framed, order, report
 OTHER = Settings(FIXT11, "TW50SP2", "ISLD", password="right")
 
 
+@pytest.mark.slow
 async def test_nothing_is_sent_before_it_is_flushed_and_flushes_are_shared(tmp_path, monkeypatch) -> None:
     flushes, allowed = [], threading.Event()
     allowed.set()

@@ -28,6 +28,7 @@ def test_a_gap_fill_ends_where_a_bounded_request_ends(script) -> None:
     assert script.send("2", 8, "7=6|16=0") == ["3#6* 373=5"]
 
 
+@pytest.mark.slow
 def test_a_large_resend_comes_in_chunks_skips_nothing_and_keeps_groups(script) -> None:
     for name in range(1_000):
         script.session.send(report(name))
@@ -148,6 +149,7 @@ def test_early_messages_are_bounded_and_the_rest_is_requested_again(script) -> N
     assert len(script.application.received) == 7
 
 
+@pytest.mark.slow
 def test_many_early_gap_fills_are_handled_without_recursion(script) -> None:
     for number in range(2_000, 1, -1):
         script.session.receive(script.raw("4", number, "123=Y|36=5000"))
@@ -234,6 +236,7 @@ def stored_bytes(script):
     return found
 
 
+@pytest.mark.quick_cases("False-2-7=0|16=0", "False-D-11=A")
 @pytest.mark.parametrize(
     ("type", "fields"), [("D", ORDER), ("D", "11=A"), ("1", "112=" + "x" * 900), ("2", "7=0|16=0"), ("0", "43=Y")]
 )

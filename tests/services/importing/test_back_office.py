@@ -277,6 +277,7 @@ def saved(book: Workbook, folder: Path, **format) -> list:
     return list(read_rows(folder / "t.xlsx", Format(**format)))
 
 
+@pytest.mark.quick_cases("flat row", "hidden sheet", "struck hidden")
 @pytest.mark.parametrize(
     "how", ["hidden sheet", "veryHidden sheet", "hidden row", "flat row", "struck row", "struck hidden"]
 )

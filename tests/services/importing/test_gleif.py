@@ -104,6 +104,7 @@ def test_a_bad_file_is_refused_with_its_cause(tmp_path, data, why):
         list(read_gleif(saved(tmp_path / "file", data)))
 
 
+@pytest.mark.slow
 def test_memory_does_not_grow_with_the_file(tmp_path):
     path = saved(tmp_path / "large", entities(*[("a", "x" * 4_000, "ACTIVE", "ISSUED")] * 1_000))
     tracemalloc.start()
@@ -191,7 +192,6 @@ def test_onboarding_sends_only_what_a_file_changes(tmp_path):
         assert run(ONE.replace("LAPSED", "ISSUED"), LINK.replace(">ACTIVE", ">INACTIVE")) == [(name, "matched", "", 3)]
 
 
-@pytest.mark.slow
 def test_a_party_with_its_own_key_signs_before_it_gets_claims(tmp_path):
     def run(key):
         options = {"register": {lei("a"): key.public_key.hex()}, "accept_lapsed": True}

@@ -25,9 +25,8 @@ from p2pledger.services.importing import Counts, Report, import_market_sync, wri
 from tests.services.importing.imports import ANN, BO, BOND, MARKET, TODAY, Desk, places, started, trade
 from tests.services.importing.imports import desk as desk
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 def test_rows_enter_once_however_the_files_are_reordered_and_extended(desk: Desk) -> None:
     # The first trade sells what the second buys, and the third is free of payment.
     trades = [trade("1", BO, ANN, 4, "20.50"), trade("2"), trade("3", amount=0, days=-3), trade("4", days=9)]
@@ -101,6 +100,7 @@ def test_every_bad_row_is_named_and_nothing_is_sent(desk: Desk) -> None:
     assert desk.transactions() == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scans", [True, False], ids=["by a scan", "one by one"])
 def test_a_row_that_was_edited_after_its_import_is_refused(desk: Desk, monkeypatch, scans: bool) -> None:
     desk.run(trades=[trade(number) for number in "1234"]).check()
@@ -117,6 +117,7 @@ def test_a_row_that_was_edited_after_its_import_is_refused(desk: Desk, monkeypat
     assert "trade 1 is on the ledger with the amount 50.00 CNY@ICBC" in report.problems[0].cause
 
 
+@pytest.mark.slow
 def test_rows_that_others_must_sign_become_drafts(desk: Desk) -> None:
     key, bank = Keypair.from_seed(bytes(32)), desk.cluster.directory / "keys/ICBC.json"
     bank_key = KeyFile.load(bank).keypair
@@ -153,6 +154,7 @@ def test_rows_that_others_must_sign_become_drafts(desk: Desk) -> None:
     assert run(trade("1")).is_complete
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("index", [False, True], ids=["without an index", "with an index"])
 def test_retired_rows_do_not_enter_again(tmp_path: Path, index: bool) -> None:
     with started(tmp_path, index=index, overrides={"retention_days": 1, "duplicate_window_days": 5}) as cluster:
@@ -177,6 +179,7 @@ def test_retired_rows_do_not_enter_again(tmp_path: Path, index: bool) -> None:
         assert desk.holdings(BO) == (10, 450)
 
 
+@pytest.mark.slow
 def test_fees_a_calendar_a_part_and_a_cancellation_from_asyncio(tmp_path: Path) -> None:
     with started(tmp_path, profile="public", engine="simplex") as cluster:
         desk = Desk(cluster, tmp_path)
@@ -197,6 +200,7 @@ def test_fees_a_calendar_a_part_and_a_cancellation_from_asyncio(tmp_path: Path) 
         assert desk.holdings(BO) == (14, 430)
 
 
+@pytest.mark.slow
 def test_the_command_prints_problems_and_breaks_with_their_exit_codes(desk: Desk) -> None:
     def command(*more: str) -> tuple[int, str]:
         files = [str(path) for path in sorted(desk.folder.glob("*.csv"))]
@@ -214,6 +218,7 @@ def test_the_command_prints_problems_and_breaks_with_their_exit_codes(desk: Desk
     assert {"party": BO, "asset": "CNY@ICBC", "expected": "500.00", "actual": "450.00"} in json.loads(printed)["breaks"]
 
 
+@pytest.mark.slow
 def test_an_import_that_is_killed_three_times_enters_each_trade_once(desk: Desk) -> None:
     count, files = 4_000, desk.folder / "sample"
     write_sample(files, count)
@@ -247,6 +252,7 @@ def test_an_import_that_is_killed_three_times_enters_each_trade_once(desk: Desk)
     assert on_ledger() == {f"T-{number:04}": 1 for number in range(1, count + 1)}
 
 
+@pytest.mark.slow
 def test_two_imports_at_once_make_one_key_for_each_party(desk: Desk) -> None:
     write_sample(desk.folder / "sample", 20)
     before = len(list(desk.cluster.directory.glob("keys/*")))
@@ -256,6 +262,7 @@ def test_two_imports_at_once_make_one_key_for_each_party(desk: Desk) -> None:
     assert len(list(desk.cluster.directory.glob("keys/*"))) == before + 20
 
 
+@pytest.mark.slow
 def test_a_holding_is_not_issued_again_in_another_register(desk: Desk) -> None:
     desk.run().check()
     moved = [f"{BOND};CSDC;Bond"]
@@ -263,6 +270,7 @@ def test_a_holding_is_not_issued_again_in_another_register(desk: Desk) -> None:
     assert desk.run(instruments=moved, holdings=[f"{ANN};{BOND}@CSDC;5"]).tables["holdings"] == Counts(new=1)
 
 
+@pytest.mark.slow
 def test_a_key_in_a_file_of_another_name_signs_and_its_draft_is_posted_once(desk: Desk) -> None:
     key = Keypair.from_seed(bytes(32))
     KeyFile("spare", key).save(desk.cluster.directory / "keys/spare.json")
@@ -302,6 +310,7 @@ def open_market(ledger: sync.Ledger, **netting: str) -> None:
             ledger.do("join_market", account=party, market="X", money="CNY@ICBC", cap=cap).check()
 
 
+@pytest.mark.slow
 def test_cash_that_waits_for_its_netting_cycle_is_no_break(desk: Desk) -> None:
     desk.next_morning()
     desk.run().check()
@@ -313,6 +322,7 @@ def test_cash_that_waits_for_its_netting_cycle_is_no_break(desk: Desk) -> None:
         assert desk.run(trades=[trade("1", calendar="X")]).check().trades["settled"] == 1
 
 
+@pytest.mark.slow
 def test_parts_and_allocations_are_followed(desk: Desk) -> None:
     parties, trades = [*MARKET["parties"], "Cy;investor;GB;"], [trade("1", calendar="X"), trade("2", calendar="X")]
     holdings = [*MARKET["holdings"], "Cy;CNY;100"]
@@ -334,6 +344,7 @@ def test_parts_and_allocations_are_followed(desk: Desk) -> None:
     assert places(edited) == [("trades", 2, "quantity")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_linked", [False, True], ids=["a side retires", "both sides stay"])
 def test_a_novated_trade_is_followed(tmp_path: Path, is_linked: bool, monkeypatch) -> None:
     if not is_linked:
@@ -370,6 +381,7 @@ def test_a_novated_trade_is_followed(tmp_path: Path, is_linked: bool, monkeypatc
             assert desk.run(holdings=holdings, trades=trades).trades["cancelled"] == 1
 
 
+@pytest.mark.slow
 def test_a_retired_reference_does_not_hide_a_later_trade(tmp_path: Path) -> None:
     with started(tmp_path, overrides={"retention_days": 1, "duplicate_window_days": 9}) as cluster:
         desk = Desk(cluster, tmp_path)

@@ -70,6 +70,7 @@ def test_a_total_is_checked_with_or_without_skipped_rows(tmp_path, total, is_rig
     assert (not problems(found)) == is_right
 
 
+@pytest.mark.slow
 def test_a_drafted_mapping_leads_to_an_import(desk):
     desk.run().check()
     friday = TODAY - timedelta((TODAY.weekday() - 4) % 7)
@@ -195,7 +196,6 @@ def test_an_open_order_is_not_a_trade(tmp_path, headers, other, lists_orders):
     assert (len(decided), problems(decided)) == (2, [])
 
 
-@pytest.mark.slow
 def test_a_changed_row_does_not_leave_two_drafts(desk):
     desk.run().check()
     (desk.cluster.directory / "keys" / "broker-2.json").unlink()
@@ -269,6 +269,7 @@ def test_settle_from_may_be_a_toml_date(tmp_path):
     assert Format.load(path).settle_from == "2026-03-02"
 
 
+@pytest.mark.slow
 def test_problems_are_grouped_by_cause(desk):
     rows = [f"T{at};{TODAY};{TODAY};Sell;broker-2;CND100000017@CSDC;1;2;CNY" for at in range(1_200)]
     path = desk.folder / "blotter.csv"

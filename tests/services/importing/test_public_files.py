@@ -33,7 +33,7 @@ def huaxi(path):
         yield is_bought and {isins[row["证券代码"]]: Decimal(row["成交数量"]), "CNY": Decimal(row["清算金额"])}
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("ibtrades.csv-ibtrades-8")
 @pytest.mark.parametrize(
     ("name", "read", "count"),
     [("ibtrades.csv", ibtrades, 8), ("swissquote.csv", swissquote, 10), ("huaxi.xls", huaxi, 2)],

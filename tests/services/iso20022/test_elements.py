@@ -154,6 +154,7 @@ def test_an_amount_of_zero_is_a_free_delivery(payment):
     assert (request.amount, request.pays) == (None, False)
 
 
+@pytest.mark.slow
 def test_nothing_imports_the_generated_classes_or_their_dependencies():
     imports = re.compile(rb"\n *(import|from) (python_iso20022|xsdata|xmltodict|requests)\b")
     paths = [

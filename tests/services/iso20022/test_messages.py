@@ -28,9 +28,8 @@ from tests.services.iso20022.back_office import cluster as cluster
 from tests.services.iso20022.back_office import office as office
 from tests.services.iso20022.official import validated
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 def test_two_messages_match_settle_and_are_confirmed(office: Office, cluster: Cluster) -> None:
     ledger = cluster.ledger("broker-1")
     before, sold = ledger.holdings("broker-1"), office.enter("T1")
@@ -53,6 +52,7 @@ def test_two_messages_match_settle_and_are_confirmed(office: Office, cluster: Cl
     assert "Did you mean T1?" in office.run("instruction", "show", "T1x").talk
 
 
+@pytest.mark.slow
 def test_a_message_enters_once_even_in_a_race_or_without_the_inbox(office: Office) -> None:
     command = [sys.executable, "-m", "p2pledger", "message", "in", office.file("T2"), "-d", office.directory]
     racing = [subprocess.Popen(command, stdout=subprocess.PIPE, text=True) for _ in range(2)]
@@ -97,6 +97,7 @@ def test_the_public_samples_break_their_own_schema(office: Office, shared_data) 
     assert (told[1]["tx_id"], "TradDtls is missing" in told[1]["reason"]) == ("DVP-FIXTURE-1", True)
 
 
+@pytest.mark.slow
 def test_exceptions_are_retried_replaced_and_dismissed(office: Office) -> None:
     edits = "broker-2", "MARKDEFF", "<Unit>50</Unit>", "<FaceAmt>700</FaceAmt>"
     retried = office.send(office.file("T3", *edits))["number"]
@@ -125,6 +126,7 @@ def test_a_sender_cannot_instruct_for_another_not_even_by_a_retry(office: Office
     assert office.run("message", "show", line["number"], "--as", "broker-4").code == 2
 
 
+@pytest.mark.slow
 def test_holds_and_every_reason_in_every_status_are_valid(office: Office, cluster: Cluster) -> None:
     office.enter("T7")
     held = office.enter("T7", "<SctiesTxTp>", "<HldInd><Ind>true</Ind></HldInd><SctiesTxTp>", delivers=False)
@@ -211,6 +213,7 @@ def test_a_bulk_file_enters_each_version_once_and_no_copy(office: Office) -> Non
     assert "V12" not in office.run("instruction", "list").data
 
 
+@pytest.mark.slow
 def test_a_cancellation_needs_both_sides_once_matched(office: Office, cluster: Cluster) -> None:
     early = office.cancel("C1-S", "broker-1")
     assert office.answer_to(early, "rejection") == ("Rjctd", "NRGN")
@@ -233,6 +236,7 @@ def test_a_cancellation_needs_both_sides_once_matched(office: Office, cluster: C
     assert office.answer_to(office.cancel("C3-B", "broker-2", movement="RECE")) == ("Dnd", "DSET")
 
 
+@pytest.mark.slow
 def test_spellings_of_identifiers_come_in_and_bics_go_out(office: Office, cluster: Cluster) -> None:
     do = cluster.ledger().market
     do.register_party(sponsor="CSDC", party="broker-2", name="broker-2", lei=LEI, country="CN", roles="broker").check()
@@ -279,6 +283,7 @@ def test_official_schemas_also_check_descriptive_elements(office: Office, shared
         assert office.out("status", "XSD-S").TxId.CmonId == "XSD"
 
 
+@pytest.mark.slow
 def test_a_statement_of_transactions_reconciles(office: Office, cluster: Cluster) -> None:
     ledger, edits = cluster.ledger(), ("broker-1", "broker-7", "broker-2", "broker-3")
     for name in ("P1", "P2"):
@@ -303,6 +308,7 @@ def test_a_statement_of_transactions_reconciles(office: Office, cluster: Cluster
     assert quiet.StmtGnlDtls.ActvtyInd.text == "false"
 
 
+@pytest.mark.slow
 def test_a_securities_loan_is_not_a_reportable_transaction(office: Office, cluster: Cluster) -> None:
     sides = "broker-1", "broker-8", "broker-2", "broker-6"
     for name, quantity, kinds in (("LOAN", 11, ("SECL", "SECB")), ("MIXED", 12, ("SECL", "TRAD"))):
@@ -319,6 +325,7 @@ def own_cluster() -> Iterator[Cluster]:
         yield made
 
 
+@pytest.mark.slow
 def test_a_shortage_is_pending_until_the_cut_off_and_netting_refuses_gross_settlement(own_cluster: Cluster) -> None:
     cluster, office = own_cluster, Office(own_cluster.directory, at_noon(own_cluster))
     ledger = cluster.ledger()
@@ -345,6 +352,7 @@ def test_a_shortage_is_pending_until_the_cut_off_and_netting_refuses_gross_settl
         assert "NetgElgblty" in office.send(office.file("NET", *gross))["reason"]
 
 
+@pytest.mark.slow
 def test_messages_wait_for_a_node_and_then_settle_by_themselves_in_a_closed_network() -> None:
     with Cluster(1, seed=7, index=True, processes=False) as cluster:
         office, [node] = Office(cluster.directory, at_noon(cluster)), cluster.nodes
@@ -386,6 +394,7 @@ def test_messages_wait_for_a_node_and_then_settle_by_themselves_in_a_closed_netw
             assert office.run("message", "out", *arguments, "--as", "broker-3").data == ""
 
 
+@pytest.mark.slow
 def test_a_full_queue_refuses_and_drops_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(inbox, "MOST_OPEN", 1)
     with closing(inbox.Inbox(tmp_path, bytes(8))) as box:

@@ -70,6 +70,7 @@ PREFIXES = "".join(f"p{number}:" for number in range(32))
 COPY = "<AppHdr><CpyDplct>COPY</CpyDplct></AppHdr>"
 
 
+@pytest.mark.slow
 def test_a_bulk_file_keeps_encoding_inherited_namespaces_and_headers() -> None:
     namespace = "urn:iso:std:iso:20022:tech:xsd:sese.023.001.11"
     prefixed = DOCUMENT.replace(f' xmlns="{namespace}"', "").replace("<", "<s:").replace("<s:/", "</s:")
@@ -83,6 +84,7 @@ def test_a_bulk_file_keeps_encoding_inherited_namespaces_and_headers() -> None:
         read_document(copy)
 
 
+@pytest.mark.quick_cases("another message's header", "last header", "long tag", "one message and its header")
 @pytest.mark.parametrize(
     "text",
     [

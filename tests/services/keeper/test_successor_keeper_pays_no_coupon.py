@@ -20,9 +20,6 @@ from tests.services.keeper.income import cash, enact, logged
 BOND = "CND100000017@CCDC"
 
 
-pytestmark = pytest.mark.slow
-
-
 async def replace_keeper(desk):
     await desk.stop("CCDC")
     await enact(desk, ExpelMember(desk.account("CCDC")), NameSuccessor(desk.account("CCDC"), desk.account("CSDC")))
@@ -44,6 +41,7 @@ async def pay_coupon(desk):
     await desk.cluster.fast_forward("10d")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rules", [5, 6])
 async def test_a_later_coupon_is_distributed(rules):
     async with open_desk(BOND, rules=rules) as desk:
@@ -60,6 +58,7 @@ async def test_a_later_coupon_is_distributed(rules):
         assert await gain() == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by_hand", [False, True])
 async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once(caplog, by_hand):
     caplog.set_level("INFO", "p2pledger.keeper")
@@ -84,6 +83,7 @@ async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once(caplo
         assert (sum(await cash(desk, A)), sum(await cash(desk, B)) - before) == (67, 33)
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("in_notes", [True, False])
 async def test_a_half_distributed_coupon_is_finished_only_with_the_predecessors_keys(monkeypatch, caplog, in_notes):
     caplog.set_level("INFO", "p2pledger.keeper")

@@ -116,6 +116,7 @@ def test_changing_an_applied_field_changes_the_journal_or_is_refused(tmp_path):
     assert [each for each in applied if each[1] not in identities and not matters(*each)] == [("Name", "legal_name")]
 
 
+@pytest.mark.slow
 def test_descriptive_fields_change_nothing_and_are_named(tmp_path):
     issuer, expected = dict(_ISSUER), set()
 
@@ -161,6 +162,7 @@ def test_an_applied_field_that_has_no_effect_in_its_place_is_refused(tmp_path):
         Imported(lantern(tmp_path, change=change))
 
 
+@pytest.mark.quick_cases("field6")
 @pytest.mark.parametrize(
     "field",
     [

@@ -25,6 +25,7 @@ def certificates(found, names):
     }
 
 
+@pytest.mark.slow
 def test_acme_has_the_certificates_of_the_coalitions_validator_on_each_day(shared_data):
     imported = Imported(shared_data / "ocf/acme")
     world, rows = (
@@ -104,6 +105,7 @@ def test_a_history_gives_the_cap_table_of_each_day(tmp_path):
     assert table(imported.entered()).stakes[0].unissued == "0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rules_version", [5, 6])
 def test_fully_diluted_is_flagged_from_the_first_right_that_it_leaves_out(tmp_path, rules_version):
     imported = Imported(lantern(tmp_path), rules_version=rules_version)

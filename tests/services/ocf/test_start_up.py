@@ -30,6 +30,7 @@ def grants(imported, date):
     return {each.label: each for each in summary(imported.at(date))[1]}
 
 
+@pytest.mark.slow
 def test_records_show_on_each_day_and_on_the_ledger(imported):
     assert summary(imported.at("2024-08-01"))[2].keys() == {"S-1", "N-1", "W-2", "W-6", "C-21", "C-22", "C-23"}
     found = summary(imported.at("2025-11-01"))[2]
@@ -69,6 +70,7 @@ LEFT = *GRANTED, leaves("2025-10-15")
 """140 options have vested by then."""
 
 
+@pytest.mark.quick_cases("G-stated2")
 @pytest.mark.parametrize(
     ("label", "stated"),
     [
@@ -111,7 +113,7 @@ REPURCHASED = transaction("STOCK_REPURCHASE", "2024-09-01", "R", quantity="500",
 PREFERRED = {**OPTION, "stock_class_id": "preferred"}
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("RETURN_TO_POOL-transactions0-changes0")
 @pytest.mark.parametrize(
     ("default", "transactions", "changes"),
     [
@@ -174,7 +176,6 @@ CONVERTED = transaction("CONVERTIBLE_CONVERSION", "2024-09-01", "S", trigger_id=
 REPRICED = transaction(f"{OPTIONS}_REPRICING", "2024-09-01", "G", new_exercise_price=yuan("1"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("message", "transactions"),
     [
@@ -247,6 +248,7 @@ def limited(date, shares):
 EARLY = {**OPTION, "early_exercisable": True, "vestings": [{"date": "2090-01-01", "amount": "400"}]}
 
 
+@pytest.mark.quick_cases("date-harmful0-harmless0")
 @pytest.mark.parametrize(
     ("field", "harmful", "harmless"),
     [

@@ -101,6 +101,7 @@ def test_an_issuer_that_has_not_paid():
     assert reported(market) == {"unfunded_action": [("issuer", "200.00")]}
 
 
+@pytest.mark.slow
 def test_a_bond_that_waits_for_its_fixing():
     market = servicing.market()
     market.do(bonds.bond(**bonds.FLOATING), "issuer", "csdc")
@@ -109,6 +110,7 @@ def test_a_bond_that_waits_for_its_fixing():
     assert reported(market)["waiting_bond"] == [("issuer", "0")]
 
 
+@pytest.mark.slow
 def test_a_fail_its_penalty_and_an_unmatched_instruction():
     market = fails.market()
     market.do(fails.mandate(fails.ALICE, 0), "alice")
@@ -135,6 +137,7 @@ def test_a_repo_margin_call_and_a_failed_repurchase(world):
     assert reported(world)["late_repo"] == [("alice", "0")]
 
 
+@pytest.mark.slow
 def test_a_contract_with_a_margin_call_and_one_that_is_late():
     market, _ = margin.margined()
     margin.publish(market, 1, "900")
@@ -168,6 +171,7 @@ def test_a_quarantine_a_break_an_order_and_a_parked_task(break_task):
     assert (found["quarantine"], found["break"], found["order"]) == ([("icbc", "0")], [(None, "10")], [("dave", "0")])
 
 
+@pytest.mark.slow
 def test_a_hold_and_a_fail_are_found_among_more_trades_than_other_kinds_may_read(monkeypatch):
     monkeypatch.setattr(attention, "MAX_ROWS", 30)
     market = founded()

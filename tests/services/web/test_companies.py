@@ -13,8 +13,6 @@ from p2pledger.sync import Cluster
 from tests.services.web.clients import closed as closed
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair
 
-pytestmark = pytest.mark.slow
-
 SHARE, GRANT = "US0378331005@CSDC", "-it's <b>$HOME</b>"
 TODAY = datetime.now(UTC).date()
 
@@ -77,6 +75,7 @@ def test_responses_fit_their_schemas(web: Web) -> None:
     assert [line["number"] for line in web.get("companies/broker-8/history?after=3")["lines"]] == [2, 1]
 
 
+@pytest.mark.slow
 def test_a_closed_network_shows_each_reader_its_own_part(web: Web, readers: list[dict[str, str]]) -> None:
     def seen(path: str) -> list[object]:
         return [web.get(path, **reader) for reader in readers]
@@ -102,6 +101,7 @@ def test_a_closed_network_shows_each_reader_its_own_part(web: Web, readers: list
     assert ([each["label"] for each in chain["lines"]], len(chain["unread"])) == ([allotted], 1)
 
 
+@pytest.mark.slow
 def test_the_commands_answer_the_decisions(cluster: Cluster, web: Web) -> None:
     chosen = {
         "broker-1": {"buy_part", "elect", "exercise", "for", "reject", "withdraw"},

@@ -14,8 +14,6 @@ from p2pledger.services.web.guard import MOST_BODY_BYTES, Reach
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import Web, bearer, keypair, served
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     ("headers", "status", "code"),
@@ -68,6 +66,7 @@ def test_what_is_final_is_sent_once(web: Web) -> None:
     assert newest.getheader("Cache-Control") == "private, no-cache"
 
 
+@pytest.mark.slow
 def test_behind_a_proxy(cluster: Cluster) -> None:
     reach = Reach.of(["ledger.example"], "ledger/", ["127.0.0.1"])
     with served(folder_of(cluster.directory), reach=reach) as web:
@@ -83,6 +82,7 @@ def test_behind_a_proxy(cluster: Cluster) -> None:
             assert json.loads(body)["next"].startswith(begins)
 
 
+@pytest.mark.slow
 def test_a_proxy_may_strip_the_prefix_api(cluster: Cluster) -> None:
     with served(folder_of(cluster.directory), reach=Reach.of((), "/api", ())) as web:
         for path in ("/api/api/v1/parties?limit=1", "/api/v1/parties?limit=1"):
@@ -136,5 +136,6 @@ def test_beyond_this_machine_it_lets_in_whom_the_node_lets_in(cluster: Cluster) 
             assert web.post("transactions", b"x", status=401, **who)["code"] == "no_member"
 
 
+@pytest.mark.slow
 def test_a_body_that_names_no_length_is_counted(web: Web) -> None:
     assert web.post("transactions", iter([bytes(MOST_BODY_BYTES), b"x"]), status=413)["code"] == "too_large"

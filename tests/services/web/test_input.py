@@ -8,8 +8,6 @@ from p2pledger.oversight.reports.period import read_height
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair
 
-pytestmark = pytest.mark.slow
-
 TRANSFER = {"source": "broker-1", "target": "broker-2", "asset": CNY, "amount": "50"}
 LEGS = [
     {"giver": "broker-1", "taker": "broker-2", "asset": CND, "amount": "1"},
@@ -31,6 +29,7 @@ def token(cluster: Cluster, web: Web) -> dict[str, str]:
     return bearer(web, keypair(cluster, "broker-1"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "named"),
     [
@@ -54,6 +53,7 @@ def test_a_value_is_assumed_once(explorer: Web, objects: dict[str, str]) -> None
     assert "twice" in explorer.get(path, status=400)["detail"]
 
 
+@pytest.mark.slow
 def test_a_parameter_may_repeat_its_value(web: Web) -> None:
     assert len(web.get("parties?limit=1&limit=1")["lines"]) == 1
 
@@ -84,6 +84,7 @@ def test_a_doubtful_body_is_refused_by_name(web: Web, token: dict[str, str], tex
     assert named in web.post("drafts", text.encode(), status=400, **token)["detail"]
 
 
+@pytest.mark.slow
 def test_amounts_count_whole_units_and_comments_change_nothing(web: Web, token: dict[str, str]) -> None:
     def fields(text: str) -> dict[str, str]:
         return web.post("drafts", text.encode(), **token)["operations"][0]["fields"]
@@ -97,6 +98,7 @@ def test_amounts_count_whole_units_and_comments_change_nothing(web: Web, token: 
     assert fields(body("place_offer", OFFER, expires_ms=1_900_000_000_000))["expires_ms"] == "2030-03-17T17:46:40Z"
 
 
+@pytest.mark.slow
 def test_a_submission_does_not_ignore_an_amended_draft(web: Web, token: dict[str, str]) -> None:
     draft = web.post("drafts", body("transfer", TRANSFER).encode(), **token)
     path = f"drafts/{draft['id']}/submission"

@@ -22,9 +22,8 @@ from tests.services.certificates import client_tls, issue, trust
 from tests.services.web.clients import signed
 from tests.services.web.conftest import bearer, keypair, served
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 def test_a_flood_of_refusals_is_counted_and_hides_nothing_else(cluster, caplog, monkeypatch):
     monkeypatch.setattr(log_limit, "INTERVAL_S", inf)
     caplog.set_level("INFO", "p2pledger.access")

@@ -12,8 +12,6 @@ from p2pledger.sync import Cluster
 from tests.services.web.conftest import CND, CNY, Web, keypair
 from tests.services.web.market import FUND
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def trade(cluster: Cluster, web: Web) -> Any:
@@ -47,6 +45,7 @@ def test_the_register_comes_in_pages_of_one_height(web: Web, trade: Any) -> None
     assert sum(int(line["free"]) for line in lines) == int(whole["outstanding"])
 
 
+@pytest.mark.slow
 def test_a_transaction_in_words(web: Web, trade: Any) -> None:
     found = web.get(f"transactions/{trade.id.hex()}")
     assert (found["code"], found["block"]["height"]) == ("ok", trade.height)
@@ -87,6 +86,7 @@ def test_a_long_chinese_name_registers_and_is_found_by_its_part(cluster: Cluster
     assert web.get(f"parties/{quote(FUND)}")["account"] == account
 
 
+@pytest.mark.slow
 def test_the_interface_can_be_described() -> None:
     """Two response classes of one name would keep the explorer from starting."""
     assert "/api/v1/views/votes" in described(RESOURCES)["paths"]

@@ -17,8 +17,6 @@ from p2pledger.sync import Cluster
 from tests.services.web.clients import signed
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair, served_apart
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_signed_transaction_is_simulated_submitted_and_found(cluster: Cluster, web: Web) -> None:
     data = signed(cluster, "12.50")
@@ -142,6 +140,7 @@ def test_proofs_hold_for_whoever_knows_the_genesis(cluster: Cluster, web: Web) -
     assert check_finality(data, genesis.hash).header.height == 2
 
 
+@pytest.mark.slow
 def test_proofs_hold_in_later_epochs_and_after_a_restore() -> None:
     short = replace(development_parameters("consortium", "simplex", 1), epoch_blocks=8)
     with (
@@ -161,6 +160,7 @@ def test_proofs_hold_in_later_epochs_and_after_a_restore() -> None:
             assert web.get(f"transactions/{done[-1].id.hex()}")["code"] == "ok"
 
 
+@pytest.mark.slow
 def test_a_draft_names_an_asset_that_was_defined_a_moment_ago(cluster: Cluster, web: Web) -> None:
     token = bearer(web, keypair(cluster, "broker-1"))
     for asset in ("CHF@ICBC", "NOK@ICBC", "SEK@ICBC"):

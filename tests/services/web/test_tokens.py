@@ -24,8 +24,6 @@ from p2pledger.sync import Cluster
 from tests.services.web.clients import closed as closed
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair
 
-pytestmark = pytest.mark.slow
-
 KEY = Keypair.from_seed(bytes(32))
 NOW_MS = 1_800_000_000_000
 
@@ -64,6 +62,7 @@ def test_others_are_refused_by_name(text: str, code: str) -> None:
     assert refusal.value.code == code
 
 
+@pytest.mark.slow
 def test_in_a_closed_network_each_reads_what_concerns_him(cluster: Cluster, web: Web, closed: None) -> None:
     one, other, bank = (bearer(web, keypair(cluster, name), name) for name in ("broker-1", "broker-2", "ICBC"))
     done = cluster.ledger("broker-1").transfer("broker-1", "broker-3", CNY, 5).check()
@@ -120,6 +119,7 @@ def test_nothing_tells_strangers_of_a_trade_or_a_draft(cluster: Cluster, web: We
         ], path
 
 
+@pytest.mark.slow
 def test_no_route_or_command_of_a_running_node_shows_a_marked_secret(
     cluster: Cluster, web: Web, closed: None, tmp_path: Path
 ) -> None:

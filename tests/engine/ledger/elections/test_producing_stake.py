@@ -91,6 +91,7 @@ def walk(seed, blocks, before_block=lambda chain: None):
     return roots, results
 
 
+@pytest.mark.slow
 def test_abandoned_blocks_and_snapshots_change_no_root(tmp_path):
     def restore_and_fork(chain):
         if chain.height not in (3, 4, 30, 66, 67, 68, 75):  # Around the upgrade, and as keys leave the list.

@@ -3,6 +3,8 @@
 import random
 from hashlib import sha256
 
+import pytest
+
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections import ranking
 from p2pledger.engine.ledger.elections.dpos import Schedule
@@ -19,6 +21,7 @@ def stake(number: int, candidate: int, amount: int) -> tx.Stake:
     return tx.Stake(ALICE, amount, number.to_bytes(16, "big"), sha256(b"%d" % candidate).digest())
 
 
+@pytest.mark.slow
 def test_an_upgraded_network_elects_the_same_delegates() -> None:
     old, new = chains = [Chain(network("dpos", delegates=4, epoch_rounds=1), rules_version=4) for _ in range(2)]
     chance, made, served = random.Random(1), [], set()
@@ -61,6 +64,7 @@ def test_an_election_keeps_the_delegates_until_the_ranking_is_built(monkeypatch)
     assert Books(chain.version).row(Ranking, Ranking.key()).is_complete
 
 
+@pytest.mark.slow
 def test_an_election_reads_as_many_rows_among_many_candidates() -> None:
     def rows_read(count: int) -> int:
         chain = Chain(network("dpos", delegates=4, epoch_rounds=3), rules_version=5)

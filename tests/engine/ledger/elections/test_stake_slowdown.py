@@ -11,6 +11,7 @@ MAX_SLOWDOWN = 32
 """Twice the factor that the rule aims at."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "cap", "divisor"), [(16, 16, 10), (100, 1_000, 16), (100, 1_000, 1)])
 def test_replacing_aged_stakes_with_a_new_one_slows_blocks_by_a_bounded_factor(count, cap, divisor):
     chain = founded([64_000 // count] * count, coin_age_cap=cap)
@@ -29,6 +30,7 @@ def test_withdrawals_do_not_outrun_the_difficulty_with_a_window_of_one_block():
     assert expected_slots(chain) <= MAX_SLOWDOWN * pos.SLOTS_PER_BLOCK
 
 
+@pytest.mark.slow
 def test_stakes_that_leave_one_by_one_as_they_win_keep_blocks_coming():
     """Such a stake withdraws no coin-age, so only the late blocks show the loss."""
     chain = founded([1_000] * 40, coin_age_cap=1_000)
@@ -43,6 +45,7 @@ def test_stakes_that_leave_one_by_one_as_they_win_keep_blocks_coming():
     assert sum(slots > MAX_SLOWDOWN * pos.SLOTS_PER_BLOCK for slots in waits) <= 1  # After the last rested stake wins.
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rules_version", "leaving", "is_lowered"), [(4, 10, False), (5, 1, False), (5, 10, True)])
 def test_a_late_block_lowers_the_difficulty_to_its_floor_only_while_stake_leaves(rules_version, leaving, is_lowered):
     chain = founded([1_000] * 100, coin_age_cap=1_000)
@@ -56,6 +59,7 @@ def test_a_late_block_lowers_the_difficulty_to_its_floor_only_while_stake_leaves
     assert (ratio == pytest.approx(64, rel=0.001)) if is_lowered else (ratio > 96)
 
 
+@pytest.mark.slow
 def test_staking_and_withdrawing_in_one_block_keeps_the_difficulty():
     chains = [founded([1_000] * 50, coin_age_cap=1_000) for _ in range(2)]
     large = stake(50_000)

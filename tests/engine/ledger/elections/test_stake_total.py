@@ -87,6 +87,7 @@ def test_after_an_upgrade_the_stakes_are_added_up_a_page_at_a_time(monkeypatch):
     assert total(chain) == StakeTotal(1_330, 2_330, b"", True, b"", 0, (PRODUCER,) * 4, 1_000, 2_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rules_version", "expected"), [(4, None), (5, 9_200)])
 def test_a_node_knows_the_total_however_many_keys_have_stake(rules_version, expected):
     many = tuple(Stake(ALICE, 1, n.to_bytes(32, "big")) for n in range(8_200))
@@ -96,6 +97,7 @@ def test_a_node_knows_the_total_however_many_keys_have_stake(rules_version, expe
     assert stakes.total_stake(chain.version) == expected
 
 
+@pytest.mark.quick_cases("2")
 @pytest.mark.parametrize("window", [2, WINDOW, 300])
 def test_the_fastest_permitted_exit_slows_blocks_by_a_bounded_factor(window):
     """Every block takes its expected time, and withdraws all that it may."""

@@ -36,6 +36,7 @@ def test_simulation_follows_a_rising_average():
     assert predicted_and_executed(chain, tx.Unstake(ALICE, large.id)) == ("stake_needed", "stake_needed")
 
 
+@pytest.mark.slow
 def test_a_refused_transaction_changes_neither_total_nor_target():
     results = []
     for is_sent in (False, True):

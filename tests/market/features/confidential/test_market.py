@@ -93,6 +93,7 @@ def test_only_the_owner_withdraws_and_only_to_its_own_account():
     assert (world.free("alice", BOND), balances(world, BOND)) == (970, {"alice": 30})
 
 
+@pytest.mark.quick_cases("False-scope0")
 @pytest.mark.parametrize("scope", [{"party": DAVE}, {"account": DAVE}, {"party": DAVE, "asset": BOND}])
 @pytest.mark.parametrize("catches_later", [False, True])
 def test_a_withdrawal_escapes_no_freeze_of_an_owner_without_public_units(scope, catches_later):

@@ -76,6 +76,7 @@ def swap(convention: str) -> dict[str, Any]:
     }
 
 
+@pytest.mark.quick_cases("18")
 @pytest.mark.parametrize("seed", range(0, 32, 3))
 def test_random_calendar_changes_repeat_and_skip_nothing(seed: int) -> None:
     rng, convention = random.Random(seed), CONVENTIONS[seed % 8]
@@ -128,6 +129,7 @@ def test_an_instalment_brought_forward_under_version_4_is_not_repeated(conventio
     assert changes(world, before) == {("alice", "cash"): 200, ("bob", "cash"): -200}
 
 
+@pytest.mark.quick_cases("reopened-SCMF")
 @pytest.mark.parametrize("convention", ["SCMF", "SCMP", "CSP"])
 @pytest.mark.parametrize("change", ["withdrawn", "reopened", "declared", "closed"])
 def test_a_calendar_change_after_the_upgrade_repeats_and_skips_nothing(convention: str, change: str) -> None:
@@ -185,6 +187,7 @@ def test_a_coupon_of_version_4_is_announced_once_when_its_holiday_is_withdrawn()
     assert paid(world) == [92, 12], "57 days, then eight, rounded down for each of two holders"
 
 
+@pytest.mark.quick_cases("bought before the holidays are declared-{'deliverySettlement': 'S'}")
 @pytest.mark.parametrize("settlement", [{"deliverySettlement": "S"}, {"settlementPeriod": "P1D"}], ids=str)
 @pytest.mark.parametrize("case", ["plain", "bought", "bought before the holidays are declared"])
 def test_holidays_drop_no_payment_of_a_forward(settlement: dict[str, str], case: str) -> None:

@@ -237,6 +237,7 @@ def test_collateral_passes_only_to_a_creditor_that_may_hold_it() -> None:
 # Fault
 
 
+@pytest.mark.quick_cases("4-5-500")
 @pytest.mark.parametrize(("first", "then", "delivered"), [(5, 5, 500), (4, 5, 500), (4, 4, 510)])
 def test_a_late_buyer_alone_pays_the_penalty(first: int, then: int, delivered: int) -> None:
     world = founded(rules_version=first)
@@ -250,6 +251,7 @@ def test_a_late_buyer_alone_pays_the_penalty(first: int, then: int, delivered: i
     assert (world.free("bob", BOND), world.free("bob", CASH)) == (1_000 + delivered, 20_000 - 10_200)
 
 
+@pytest.mark.quick_cases("quarantine-10000")
 @pytest.mark.parametrize(("obstacle", "repaid"), [("quarantine", 10_000), ("shortage", 10_200)])
 def test_a_payment_that_is_late_at_the_upgrade_bears_a_penalty_only_for_a_shortage(obstacle: str, repaid: int) -> None:
     """The quarantine ends between the last attempt under version 4 and the first under version 5."""
@@ -270,6 +272,7 @@ def test_a_payment_that_is_late_at_the_upgrade_bears_a_penalty_only_for_a_shorta
     assert (row_of(world, identifier).status, world.free("bob", CASH)) == (ContractStatus.ENDED, 15_000 - repaid)
 
 
+@pytest.mark.quick_cases("closed day")
 @pytest.mark.parametrize("obstacle", ["closed day", "missing rate"])
 def test_a_payment_that_waits_for_the_previous_one_is_not_late(obstacle: str) -> None:
     """Friday's events are held up until Monday, and the loan matures on Saturday."""
@@ -287,6 +290,7 @@ def test_a_payment_that_waits_for_the_previous_one_is_not_late(obstacle: str) ->
     assert (row_of(world, identifier).status, changes(world, before)) == (ContractStatus.ENDED, {})
 
 
+@pytest.mark.quick_cases("False-5-500-9800")
 @pytest.mark.parametrize(("rules_version", "delivered", "paid"), [(5, 500, 9_800), (4, 510, 10_200)])
 @pytest.mark.parametrize("is_price_first", [False, True])
 def test_a_late_seller_pays_its_penalty_in_money(
@@ -304,6 +308,7 @@ def test_a_late_seller_pays_its_penalty_in_money(
     assert (world.free("bob", BOND), world.free("bob", CASH)) == (1_000 + delivered, 50_000 - paid)
 
 
+@pytest.mark.quick_cases("outage")
 @pytest.mark.parametrize("obstacle", ["quarantine", "outage"])
 def test_a_debtors_clock_stops_while_it_cannot_act(obstacle: str) -> None:
     world = with_money(founded())
@@ -393,6 +398,7 @@ def test_the_remainder_of_a_repo_close_out_is_an_obligation() -> None:
     assert [each.amount for each in repos.agreement(world).debts] == [3_036]
 
 
+@pytest.mark.quick_cases("3-True-3")
 @pytest.mark.parametrize(("day", "is_funded", "days"), [(3, True, 3), (3, False, 4), (4, True, 4), (4, False, 7)])
 def test_a_backlog_over_midnight_bears_interest_only_for_a_seller_that_is_still_short(
     day: int, is_funded: bool, days: int
@@ -438,6 +444,7 @@ def test_a_rate_change_agreed_under_version_4_keeps_interest_beyond_64_bits() ->
     assert f"the repurchase price is {price} CNY@ICBC" in line(world, *line(world, repo).successors).next
 
 
+@pytest.mark.quick_cases("False-100")
 @pytest.mark.parametrize(("is_funded", "penalty"), [(True, 0), (False, 100)])
 def test_a_short_backlog_over_midnight_costs_a_penalty_only_if_the_payer_is_still_short(
     is_funded: bool, penalty: int
@@ -460,6 +467,7 @@ def test_a_short_backlog_over_midnight_costs_a_penalty_only_if_the_payer_is_stil
     assert (row_of(world, identifier).status, world.free("bob", CASH)) == (ContractStatus.ENDED, 10_000 - penalty)
 
 
+@pytest.mark.slow
 def test_redemption_money_beyond_64_bits_on_collateral_is_owed_once() -> None:
     """The issuer pays nothing. Bob has passed the bonds on, so he has no claim to assign, and owes all their money."""
     world, units = repo_market(), 2**62

@@ -167,6 +167,7 @@ def test_a_forward_exchanges_bonds_for_money_whole_or_not_at_all() -> None:
     }
 
 
+@pytest.mark.slow
 def test_who_does_not_pay_loses_what_he_has_pledged_up_to_what_he_owes() -> None:
     """Bob owes 100.00 and interest of 1.50 when he defaults; he has pledged 300.00 and bonds."""
     world = founded()
@@ -216,6 +217,7 @@ def test_money_that_covers_a_default_leaves_securities_alone() -> None:
     assert (world.holding("bob", BOND).locked, world.holding("bob", CASH).locked) == (0, 0)
 
 
+@pytest.mark.slow
 def test_who_defaults_on_a_loan_that_is_paid_in_other_money_owes_it_in_that() -> None:
     """100 USD, which nobody has here, at 0.5: 50.00, and interest of 0.75."""
     world = founded()
@@ -237,6 +239,7 @@ def test_who_defaults_on_a_loan_that_is_paid_in_other_money_owes_it_in_that() ->
     }
 
 
+@pytest.mark.slow
 def test_a_lender_who_does_not_lend_keeps_what_he_has_pledged() -> None:
     """The borrower will not have to pay back what he never got."""
     world = founded()
@@ -250,6 +253,7 @@ def test_a_lender_who_does_not_lend_keeps_what_he_has_pledged() -> None:
     assert (world.holding("alice", SHARE).locked, world.holding("alice", CASH).locked) == (0, 0)
 
 
+@pytest.mark.slow
 def test_nobody_gets_what_he_may_not_hold_and_nobody_loses_by_that() -> None:
     world = founded()
     identifier = begun(world, agreed("bob", "alice", **forward()))
@@ -265,6 +269,7 @@ def test_nobody_gets_what_he_may_not_hold_and_nobody_loses_by_that() -> None:
     assert changes(world, before)["bob", "bond"] == 20
 
 
+@pytest.mark.slow
 def test_a_house_does_not_pay_with_what_its_customers_have_in_its_account() -> None:
     world = founded()
     world.open("alice", "pool")
@@ -287,6 +292,7 @@ def test_patience_beyond_all_calendars_stops_nobody(period: str) -> None:
     assert run(world, identifier).status is ContractStatus.ENDED
 
 
+@pytest.mark.slow
 def test_after_the_grace_a_late_payment_costs_more() -> None:
     """1.50 that comes ten days after the grace, at 36.5 % a year: 1 % more, which is 0.015."""
     world = founded()
@@ -303,6 +309,7 @@ def test_after_the_grace_a_late_payment_costs_more() -> None:
     assert changes(world, before) == {("alice", "cash"): 1_515, ("bob", "cash"): 485, ("dave", "cash"): -2_000}
 
 
+@pytest.mark.slow
 def test_the_task_of_a_late_payer_names_the_time_of_its_default() -> None:
     world = founded()
     identifier = begun(world, agreed(**loan(delinquencyPeriod="P2D")))
@@ -342,6 +349,7 @@ def test_an_order_reaches_collateral_when_it_is_free_again(power: Power) -> None
         world.refuse("order_stops", Transfer(account("bob"), account("alice"), BOND, 1), "bob")
 
 
+@pytest.mark.slow
 def test_a_silent_publisher_takes_no_time_from_who_has_to_pay() -> None:
     world = founded()
     identifier = begun(world, agreed(publishers=("auditor",), age=30, **option(gracePeriod="P3D")))
@@ -354,6 +362,7 @@ def test_a_silent_publisher_takes_no_time_from_who_has_to_pay() -> None:
     assert run(world, identifier, at(TODAY + 49)).status is ContractStatus.DEFAULTED
 
 
+@pytest.mark.slow
 def test_closed_days_take_no_time_from_who_has_to_pay() -> None:
     world = founded()
     world.do(calendar("CN"), "operator")

@@ -64,6 +64,7 @@ def test_a_call_is_a_task_and_securities_meet_it_less_their_haircut() -> None:
     assert (tasks(world, "bob"), pledged(world)) == ([], (0, 18_000))
 
 
+@pytest.mark.slow
 def test_who_does_not_meet_a_call_is_closed_out_and_keeps_the_surplus() -> None:
     world, identifier = margined()
     world.do([SecureContract(identifier, BOB, BOND, 1_000), Transfer(BOB, account("dave"), CASH, 49_000)], "bob")
@@ -79,6 +80,7 @@ def test_who_does_not_meet_a_call_is_closed_out_and_keeps_the_surplus() -> None:
     assert (changes(world, before), world.free("bob", BOND)) == (moved, 54)
 
 
+@pytest.mark.slow
 def test_nobody_defaults_on_a_stale_mark() -> None:
     world, identifier = margined(age=0)
     publish(world, 1, "900")
@@ -87,6 +89,7 @@ def test_nobody_defaults_on_a_stale_mark() -> None:
     assert tasks(world, "auditor")[0].startswith("auditor has to publish MARK of 2026-03-06")
 
 
+@pytest.mark.quick_cases("100-10000")
 @pytest.mark.parametrize(("principal", "cover"), [("100", 10_000), ("600", 0)])
 def test_a_loan_is_worth_what_was_really_lent(principal: str, cover: int) -> None:
     """Alice has 500.00."""
@@ -113,6 +116,7 @@ def test_what_does_not_fit_is_refused_by_name(terms: dict[str, Any], rule: str) 
     world.refuse("unauthorised", made, "alice")
 
 
+@pytest.mark.slow
 def test_a_mark_of_zero_after_expiry_does_not_cancel_the_last_payment() -> None:
     world, identifier = margined()
     world.do([SecureContract(identifier, BOB, BOND, 1_000), Transfer(BOB, account("dave"), CASH, 50_000)], "bob")
@@ -123,6 +127,7 @@ def test_a_mark_of_zero_after_expiry_does_not_cancel_the_last_payment() -> None:
     assert changes(world, before) == {("alice", "bond"): 220, ("bob", "bond"): -220}
 
 
+@pytest.mark.quick_cases("call")
 @pytest.mark.parametrize(("day", "name"), [(1, "MARK"), (10, "ACME")], ids=["call", "payment"])
 def test_nobody_defaults_for_lack_of_money_that_is_in_quarantine(day: int, name: str) -> None:
     world, identifier = margined()
@@ -132,6 +137,7 @@ def test_nobody_defaults_for_lack_of_money_that_is_in_quarantine(day: int, name:
     assert not row_of(world, identifier).ended_ms
 
 
+@pytest.mark.slow
 def test_a_pledged_bond_that_is_redeemed_is_worth_its_money_without_a_price() -> None:
     world, identifier = margined(age=0)
     world.do([SecureContract(identifier, BOB, BOND, 1_000), Transfer(BOB, account("issuer"), CASH, 50_000)], "bob")

@@ -154,6 +154,7 @@ def with_option(**terms):
     return world, begun(world, agreed(publishers=("auditor", "sse"), age=5, **call))
 
 
+@pytest.mark.quick_cases("the day's price comes late-True")
 @pytest.mark.parametrize("is_delayed", [False, True])
 @pytest.mark.parametrize(
     "sent",
@@ -232,6 +233,7 @@ def test_a_correction_ends_a_margin_call():
     assert repos.agreement(world).called == 0
 
 
+@pytest.mark.slow
 def test_a_note_observes_the_corrected_price_and_takes_no_correction_for_a_split():
     world = founded()
     world.do(Issue(CASH, account("broker"), 100_000), "icbc")
@@ -285,6 +287,7 @@ LOSING = {
 }
 
 
+@pytest.mark.quick_cases("FXOUT")
 @pytest.mark.parametrize("kind", LOSING)
 def test_a_default_costs_as_much_as_performing(kind):
     """The contracts are agreed under version 6. Bob loses on each, and prices stay as they are."""

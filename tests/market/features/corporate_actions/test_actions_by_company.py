@@ -41,6 +41,7 @@ def has_ended(world):
     return not any(world.books.rows(Obligation))
 
 
+@pytest.mark.quick_cases("merger", "redemption")
 @pytest.mark.parametrize("action", ACTIONS)
 def test_an_open_offering_is_refunded_unless_its_units_stay_as_they_are(action):
     world = copy(_market())
@@ -53,6 +54,7 @@ def test_an_open_offering_is_refunded_unless_its_units_stay_as_they_are(action):
     assert not world.version.count(Table.ENCUMBRANCES)
 
 
+@pytest.mark.quick_cases("split")
 @pytest.mark.parametrize("action", ACTIONS)
 def test_the_lead_investor_has_its_outturns_locked_and_returns_the_securities_at_a_stop(action):
     world, (outturn, income) = copy(_market()), ACTIONS[action]

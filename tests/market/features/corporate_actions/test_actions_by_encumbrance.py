@@ -163,7 +163,7 @@ def check_end(world, case, action):
     assert not any(world.books.holding(asset, case.owner).locked for asset in ASSETS)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("dividend-repo_margin")
 @pytest.mark.parametrize("name", BUILDERS)
 @pytest.mark.parametrize("action", ACTIONS)
 def test_cell(action, name):
@@ -246,6 +246,7 @@ def slowly(action):
     return world, cases, terms
 
 
+@pytest.mark.quick_cases("merger")
 @pytest.mark.parametrize("action", ["reverse_split", "merger"])
 def test_no_operation_relies_on_old_units_while_they_convert(action):
     world, cases, terms = slowly(action)

@@ -34,7 +34,13 @@ def take_effect(world, action):
     check(world)
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases(
+    "forced_conversion-committed",
+    "forced_conversion-resting",
+    "merger-locked_with_two_buyers",
+    "redemption-matched_pair",
+    "rights-resting",
+)
 @pytest.mark.parametrize("story", OBJECTS, ids=lambda story: story.__name__)
 @pytest.mark.parametrize("action", ACTIONS)
 def test_each_cell(action, story):

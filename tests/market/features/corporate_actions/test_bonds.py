@@ -18,6 +18,7 @@ from tests.market.market_world import BOND, CASH, account
 from tests.market.trading import TODAY, at, calendar
 
 
+@pytest.mark.quick_cases("RPL")
 @pytest.mark.parametrize("role", ["RPA", "RPL"])
 def test_ten_coupons_and_the_principal_reach_the_holders_of_their_time(role: str) -> None:
     world = market()
@@ -129,6 +130,7 @@ def test_units_that_are_encumbered_earn_no_coupon_after_the_bond_was_called() ->
     assert gains(world, before) == {"bob": 10_100}
 
 
+@pytest.mark.slow
 def test_new_terms_do_not_pay_a_coupon_twice() -> None:
     world = market()
     world.do(replace(bond(), record_days=10), "issuer", "csdc")

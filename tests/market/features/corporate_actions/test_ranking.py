@@ -21,6 +21,7 @@ def serviced(cash, rules_version=7):
     return world
 
 
+@pytest.mark.quick_cases("130-coupons0-1000-outage")
 @pytest.mark.parametrize("is_down", [False, True], ids=["control", "outage"])
 @pytest.mark.parametrize(
     ("cash", "coupons", "bonds"), [(130, [120], 1_000), (20_000, [120, 40], 1_000), (20_160, [120, 40], 0)]

@@ -125,6 +125,7 @@ def pooled(world: World) -> bytes:
     return pool
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("blocks_before", range(7))
 def test_customers_of_the_record_day_get_their_part_of_a_coupon(blocks_before: int) -> None:
     """One holder is written down in a block; shares change before, while and after their turn comes."""

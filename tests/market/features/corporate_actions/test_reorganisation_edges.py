@@ -97,6 +97,7 @@ def test_rights_are_paid_before_their_units_change(world):
     announce(world, MANDATORY["split"], 7)
 
 
+@pytest.mark.quick_cases("lapsing-roll")
 @pytest.mark.parametrize("event", ["start", "roll", "earlier income"])
 @pytest.mark.parametrize(
     "terms", [VOLUNTARY["tender"], terms_of(Kind.MERGER, outturn(CASH, 1_000))], ids=["voluntary", "lapsing"]

@@ -75,7 +75,7 @@ def dividend(world, days, kind=ActionKind.DIVIDEND, money=CASH, amount=3):
     return terms
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("1024-cash_merger-expected5")
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
@@ -325,6 +325,7 @@ def test_nobody_mixes_old_and_new_units():
     assert not any(world.books.rows(Postponed))
 
 
+@pytest.mark.quick_cases("1024")
 @pytest.mark.parametrize("due_per_block", [1, 1_024])
 def test_record_dates_keep_their_order_after_an_outage(due_per_block):
     world = with_outturns(founded(due_per_block=due_per_block))

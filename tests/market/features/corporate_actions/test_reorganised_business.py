@@ -116,6 +116,7 @@ def worth(world, day=1, **more):
         return None
 
 
+@pytest.mark.quick_cases("stock_dividend-180")
 @pytest.mark.parametrize(
     ("action", "expected"),
     [("split", 100), ("reverse_split", 1_400), ("stock_dividend", 180), ("partial_call", 200), ("spin_off", None)],
@@ -136,6 +137,7 @@ def test_a_new_price_values_no_old_units(world):
     assert worth(world) == 100
 
 
+@pytest.mark.quick_cases("merger-1")
 @pytest.mark.parametrize("kind", [RepoKind.PLEDGED_REPO, RepoKind.TITLE_TRANSFER])
 @pytest.mark.parametrize("action", ["split", "reverse_split", "spin_off", "merger"])
 def test_a_repo_has_no_false_call_and_frees_no_margin(world, action, kind):
@@ -214,6 +216,7 @@ def test_the_seller_gets_no_income_that_an_outturn_paid_before(world):
     assert free(world, "alice") == (0, 900, 66_000)
 
 
+@pytest.mark.quick_cases("0-expected1")
 @pytest.mark.parametrize(("ratio", "expected"), [(2, [600]), (0, [])])
 def test_rights_that_a_repo_buyer_still_owes_follow_or_lapse(world, ratio, expected):
     repo(world, RepoKind.TITLE_TRANSFER)
@@ -259,6 +262,7 @@ def option(world, days=3):
     return made.id
 
 
+@pytest.mark.quick_cases("reverse_split-14.7-210")
 @pytest.mark.parametrize(
     ("action", "share", "old_share"),
     [
@@ -293,6 +297,7 @@ def test_a_trail_repeats_an_execution_after_reorganisations_from_single_rows(wor
     assert [each.payoff for one in executions for each in one.events if each.payoff != "0"] == ["50"]
 
 
+@pytest.mark.slow
 def test_an_option_that_is_agreed_after_a_split_counts_new_units(world):
     reorganise(world, MANDATORY["reverse_split"])
     option(world)
@@ -321,6 +326,7 @@ def test_a_forward_follows_a_merger_and_then_a_split_of_the_successor(world):
     assert free(world, "bob") == (0, 90, 50_000 - 14_000 + 70 * 125)
 
 
+@pytest.mark.slow
 def test_a_late_delivery_is_converted_once(world):
     identifier = forward(world, "dave", 1)
     world.pass_days(1.1)
@@ -364,6 +370,7 @@ def test_retained_collateral_secures_the_outturns_of_the_debt(world):
 # Regulatory orders
 
 
+@pytest.mark.quick_cases("split", "tender")
 @pytest.mark.parametrize("action", MANDATORY | VOLUNTARY)
 def test_a_freeze_of_all_holders_stops_whatever_pays_value_out(world, action):
     world.do(order := by_authority(power=Power.FREEZE, asset=SHARE, catches_later=True), *REGULATORS)
@@ -377,6 +384,7 @@ def movable(world, holder=ALICE):
     return tuple(disposable(world.books, world.place, asset, holder) for asset in (SHARE, NEW_SHARE, CASH))
 
 
+@pytest.mark.quick_cases("reverse_split-expected1-False")
 @pytest.mark.parametrize("catches_later", [False, True])
 @pytest.mark.parametrize(
     ("action", "expected"),
@@ -402,6 +410,7 @@ def test_later_credits_stay_free_under_a_freeze_of_present_units(world):
     assert movable(world) == (200, 200, 10_000)
 
 
+@pytest.mark.quick_cases("account-0-0")
 @pytest.mark.parametrize(("had", "expected"), [(0, 0), (10, 15)])
 @pytest.mark.parametrize("scope", ["account", "party"])
 def test_a_lasting_freeze_extends_to_a_successor_unless_the_holder_had_some(world, scope, had, expected):
@@ -421,6 +430,7 @@ def test_a_lasting_clawback_takes_later_credits_of_the_successor_but_no_money(wo
     assert (free(world, "bob"), free(world, "dave")) == ((0, 0, 50_005), (0, 5, 0))
 
 
+@pytest.mark.quick_cases("13")
 @pytest.mark.parametrize("step", [Step.CHECK, Step.CONVERT_POSITIONS, Step.RESTATE, Step.REOPEN])
 def test_a_party_is_frozen_while_one_of_its_assets_converts(world, step):
     world.set_parameters(due_per_block=1)
@@ -483,6 +493,7 @@ def test_issue_size_and_holder_counts_follow(world):
     world.do(Issue(SHARE, BOB, 17), "issuer")
 
 
+@pytest.mark.quick_cases("1-3-True", "5-2-False")
 @pytest.mark.parametrize(("new", "old", "lapses"), [(5, 2, False), (1, 4, False), (1, 3, True)])
 def test_a_split_does_not_change_what_a_serviced_bond_pays(new, old, lapses):
     """An uneven one lapses under rules version 5."""
@@ -496,6 +507,7 @@ def test_a_split_does_not_change_what_a_serviced_bond_pays(new, old, lapses):
     assert (world.free("bob", BOND), world.free("bob", CASH)) == (0, 50_000 + 2 * 150 + 10_000)
 
 
+@pytest.mark.slow
 def test_a_serviced_bond_follows_uneven_splits_until_it_gets_new_terms(world):
     terms = Terms.read(contracts.loan(maturityDate="2027-03-03")).encode()
     world.do([Issue(BOND, BOB, 800), ServiceBond(ISSUER, BOND, 1_000, terms)], "issuer", "csdc")

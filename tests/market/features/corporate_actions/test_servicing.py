@@ -240,6 +240,7 @@ def test_what_does_not_fit_is_refused_by_name(terms: dict[str, Any], reason: str
     world.refuse(reason, coupon(**terms), "issuer", "csdc", rule=rule)
 
 
+@pytest.mark.slow
 def test_only_the_issuer_announces_with_the_keeper_and_not_too_much_at_once() -> None:
     world = market()
     foreign = replace(coupon(), by=account("alice"))

@@ -27,6 +27,7 @@ def redeemed(world: World, **terms: object) -> None:
     run_to(world, at(TODAY + 1))
 
 
+@pytest.mark.quick_cases("bob-1")
 @pytest.mark.parametrize("funds", [1, 80_000])
 @pytest.mark.parametrize("buyer", ["bob", "alice"])
 def test_a_repo_buyer_passes_on_the_paid_part_and_its_claim(buyer: str, funds: int) -> None:
@@ -48,6 +49,7 @@ def test_a_repo_buyer_passes_on_the_paid_part_and_its_claim(buyer: str, funds: i
         assert world.free(name, CASH) + claims[account(name)] == 150_000
 
 
+@pytest.mark.quick_cases("True")
 @pytest.mark.parametrize("is_buyer_late", [False, True])
 def test_a_forward_seller_delivers_the_paid_part_and_its_claim(is_buyer_late: bool) -> None:
     world = issuer_with(80_000)

@@ -102,6 +102,7 @@ def test_a_claim_that_waited_under_version_4_is_owed_after_the_upgrade() -> None
     assert (claims(world), debts(world)) == (0, [(DAVE, CAROL, 1_500)])
 
 
+@pytest.mark.quick_cases("0-4")
 @pytest.mark.parametrize("first_rules", [4, 5])
 @pytest.mark.parametrize("kind", [ActionKind.INTEREST, ActionKind.REDEMPTION])
 def test_an_underfunded_action_pays_pro_rata_after_30_days(kind: ActionKind, first_rules: int) -> None:
@@ -197,6 +198,7 @@ def test_the_last_buyer_of_a_chain_bears_the_default_of_the_issuer(run: int) -> 
     assert owed_by_issuer(world) == {ALICE: 9_000, BOB: 10_000, DAVE: 1_000}
 
 
+@pytest.mark.quick_cases("32")
 @pytest.mark.parametrize("batch", [1, 32])
 def test_the_later_money_of_an_issuer_is_shared_pro_rata(batch: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two coupons rank equally, and before a younger debt. A second payment on account waits for the next period."""

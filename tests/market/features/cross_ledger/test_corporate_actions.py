@@ -56,7 +56,7 @@ def has(world, who):
     return +Counter({asset: world.books.holding(asset, who).free for asset in ASSETS})
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("redemption")
 @pytest.mark.parametrize("action", ACTIONS)
 def test_cell(action):
     a, b, terms = earmarked()
@@ -87,6 +87,7 @@ def test_the_receiver_gets_the_dividend_of_an_outturn_whose_merger_ran_late():
     assert has(a, DAVE) == {NEW_SHARE: 101, CASH: 266 + 101}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["reverse_split", "merger"])
 def test_a_vote_in_any_block_of_a_conversion_only_delays_that_trade(action):
     a, b, terms = earmarked()
@@ -109,6 +110,7 @@ def test_a_vote_in_any_block_of_a_conversion_only_delays_that_trade(action):
     assert delayed > 5
 
 
+@pytest.mark.slow
 def test_income_before_and_after_a_split_follows_a_trade_that_waits_for_months():
     a, b, terms = earmarked(retention_days=1)
     a.enact(b.link(trust_period_s=366 * 86_400))
@@ -154,6 +156,7 @@ def test_caps_places_and_trust_limits_follow_a_split():
     assert (a.free("bob", SHARE), a.row(LimitRow, key).used, check_invariants(a.version)) == (20, 0, [])
 
 
+@pytest.mark.quick_cases("partial_call")
 @pytest.mark.parametrize("action", ["split", "spin_off", "partial_call"])
 def test_the_second_mover_cannot_deliver_new_units_for_the_old_price(action):
     a, b = linked()

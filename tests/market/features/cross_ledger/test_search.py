@@ -13,6 +13,7 @@ def test_no_trade_splits_or_sticks(count):
     assert result.ends == {(1_000, 0, 0), (600, 0, 400)}, "it can return, and it can settle"
 
 
+@pytest.mark.quick_cases("time_out-A: deadline")
 @pytest.mark.parametrize(
     ("fault", "step"),
     [
@@ -21,12 +22,12 @@ def test_no_trade_splits_or_sticks(count):
         (model.early_retirement, "A: nine days"),
     ],
 )
-@pytest.mark.slow
 def test_a_planted_fault_splits_a_trade(fault, step):
     with fault():
         assert step in search(2).split
 
 
+@pytest.mark.slow
 def test_votes_that_never_retire_are_found():
     with model.no_retirement():
         assert search(2).stuck == ["A: earmark"]

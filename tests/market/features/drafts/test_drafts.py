@@ -171,6 +171,7 @@ def test_what_cannot_be_posted(world: World) -> None:
     world.refuse("unknown_party", replace(good, by=world.open("alice", "spare")), "alice", "spare")
 
 
+@pytest.mark.slow
 def test_a_party_has_a_limited_number_open_and_they_come_in_pages(world: World) -> None:
     posts = [posting(world, *TRADE) for _ in range(MOST_OPEN)]
     world.block(*(world.signed(post, "alice") for post in posts))

@@ -348,6 +348,7 @@ def test_a_simulation_foresees_a_claim_in_such_a_block(monkeypatch):
     world.refuse("block_full", FulfilEscrow(opened.id), "bob")
 
 
+@pytest.mark.quick_cases("7-8")
 @pytest.mark.parametrize(("deadline_days", "kept_days"), [(7, 8), (100_000, 91)])
 def test_retention_keeps_the_secret_until_after_the_deadline_but_not_for_ever(deadline_days, kept_days):
     world = founded(retention_days=1)

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.features.exchange.order_rules import MAX_MATCHES
 from p2pledger.market.history.report import told
@@ -95,6 +97,7 @@ def test_each_end_says_who_or_what_caused_it():
     assert lines(executed(world, at_ms=world.now_ms + 60_000)) == [(0, "expired", "", 0, 0, 0)]
 
 
+@pytest.mark.slow
 def test_scheduled_fills_are_an_auction_unless_a_large_order_continues():
     world = listed()
     phase(world, "call")

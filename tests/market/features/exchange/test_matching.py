@@ -234,6 +234,7 @@ def dust():
     return world
 
 
+@pytest.mark.slow
 def test_an_order_with_many_matches_continues_in_a_task_and_others_wait(dust):
     world, large, late = copy(dust), bid("carol", 300, 20, **IOC), bid("bob", 1, 20)
     world.refuse("not_filled", bid("carol", MAX_MATCHES + 1, 20, **FOK), "carol")

@@ -65,7 +65,7 @@ def test_more_options_and_rankings_that_leave_some_out():
         assert schulze_winners(prefer) == winners_by_definition(rankings, range(5))
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("1-1")
 @pytest.mark.parametrize("default", Default)
 @pytest.mark.parametrize("method", Method)
 def test_no_missing_vote_could_change_an_early_decision_and_the_deadline_ends_all(method, default):

@@ -70,7 +70,7 @@ def test_five_of_seven_decide_and_the_next_block_enacts():
     assert next_due_ms(world.version) is None
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("0-0")
 @pytest.mark.parametrize("method", Method)
 @pytest.mark.parametrize("question", Question)
 def test_every_question_ends_by_its_deadline_although_f_members_are_silent(question, method):
@@ -283,6 +283,7 @@ def test_the_operator_does_not_take_a_seat_that_is_being_voted_on():
     enact(world, to.SeatValidator("eighth", NEW_KEY))
 
 
+@pytest.mark.quick_cases("2")
 @pytest.mark.parametrize("method", Method)
 def test_three_of_seven_do_not_unseat_the_others_because_one_votes_against(method):
     world = council()

@@ -91,7 +91,7 @@ def test_a_repeat_needs_no_fee_and_no_other_signer():
     assert run(world, *sent) == ["already_done", "already_done", "cannot_pay_fee"]
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("6")
 @pytest.mark.parametrize("earlier_blocks", range(0, 9, 2))
 def test_a_key_outlasts_every_transaction_that_is_signed_within_a_day(earlier_blocks):
     world = founded()

@@ -63,7 +63,7 @@ def watch_unlisted_rows(monkeypatch):
     return unlisted
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("split")
 @pytest.mark.parametrize("action", ["split", "merger"])
 def test_no_row_that_an_index_leaves_out_has_to_follow(monkeypatch, action):
     world, _ = encumbered()
@@ -150,6 +150,7 @@ def test_older_rows_are_indexed_by_asset_while_business_goes_on(monkeypatch):
     assert_split_once(world, trades)
 
 
+@pytest.mark.quick_cases("fast indexing")
 @pytest.mark.parametrize("batch", [1, 512], ids=["slow indexing", "fast indexing"])
 def test_a_split_that_is_upgraded_between_two_rows_follows_each_once(monkeypatch, batch):
     monkeypatch.setattr(maintenance, "BATCH", batch)
@@ -192,6 +193,7 @@ def test_both_cores_list_a_swap_under_each_security_once():
     assert check_invariants(world.version) == []
 
 
+@pytest.mark.slow
 def test_a_node_from_a_snapshot_indexes_and_splits_as_one_that_never_stopped(monkeypatch):
     monkeypatch.setattr(maintenance, "BATCH", 4)
     world = founded(rules_version=5, due_per_block=8)

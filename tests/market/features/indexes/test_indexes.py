@@ -141,6 +141,7 @@ def test_an_index_gives_the_answers_of_a_scan():
     assert_answers_as_a_scan(world)
 
 
+@pytest.mark.slow
 def test_older_rows_are_indexed_in_batches_while_trading_goes_on(monkeypatch):
     monkeypatch.setattr(maintenance, "BATCH", 60)
     world = house(alice={BOND: 10**6}, bob={CASH: 10**8})

@@ -99,6 +99,7 @@ def after(held: Counter[bytes], trades: Iterable[Instruct]) -> Counter[bytes]:
     return left
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("seed", range(30))
 def test_a_cycle_against_every_subset(seed: int) -> None:
     """What step 1 of the published order keeps settles, and no subset that could settle contains more than what did."""
@@ -207,6 +208,7 @@ def test_a_cycle_closes_once_and_nobody_touches_its_instructions_meanwhile() -> 
     world.refuse("wrong_time", CloseCycle(NET, 2), "sse", at_ms=at(TODAY, 17))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 3, 4, 7])
 def test_work_is_bounded_while_balances_change_and_orders_come(seed: int) -> None:
     dice, central = random.Random(seed), "dealer" * (seed % 2)
@@ -299,6 +301,7 @@ def test_a_cycle_opens_on_a_record_day_and_closes_the_next_morning() -> None:
     assert (world.free("alice", CASH), world.free("bob", CASH)) == (1_000 + 15, 1 + 1_500)
 
 
+@pytest.mark.quick_cases("1")
 @pytest.mark.parametrize("blocks", range(1, 34, 3))
 def test_buyers_get_the_coupon_once_wherever_the_end_of_the_record_day_interrupts_a_close(blocks: int) -> None:
     world = house(due_per_block=1, alice={BOND: 30}, bob={CASH: 1}, carol={CASH: 1}, issuer={CASH: 1_000_000})
@@ -337,6 +340,7 @@ def test_terms_that_do_not_fit_are_refused_by_name() -> None:
             read(world, CycleNets, "cycle_nets", *arguments, b"", b"")
 
 
+@pytest.mark.quick_cases("5")
 @pytest.mark.parametrize("due_per_block", [2, 5])
 def test_the_core_gathers_and_confirms_what_is_plain(due_per_block: int) -> None:
     """Every block is also executed in Python, and must give the same root."""
@@ -359,6 +363,7 @@ def test_the_core_gathers_and_confirms_what_is_plain(due_per_block: int) -> None
     assert all(is_settled(world, each.id) for each in (*plain, *pairs))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_the_core_and_python_agree_whatever_happens_during_a_close(seed: int) -> None:
     dice, holds = random.Random(seed), {name: {BOND: 40, CASH: 4_000} for name in PEOPLE}

@@ -101,6 +101,7 @@ def test_cover_at_a_later_default_pays_an_open_shortfall_once() -> None:
     assert (losses(world, "bob"), world.free("bob", CASH)) == ({ALICE: (7_000, 7_000, 0)}, 6_000)
 
 
+@pytest.mark.quick_cases("alice-failing0", "bob-failing2")
 @pytest.mark.parametrize("failing", [("alice",), ("bob",), ("alice", "bob")])
 @pytest.mark.parametrize("loser", ["alice", "bob"])
 def test_a_close_out_moves_the_net_value_once_whoever_fails(failing: tuple[str, ...], loser: str) -> None:

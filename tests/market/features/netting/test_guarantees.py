@@ -38,6 +38,7 @@ def is_novated(world: World, identifier: bytes) -> bool:
     return state(world, identifier).rule == NOVATED
 
 
+@pytest.mark.quick_cases("1300-True-short", "1301-False-held")
 @pytest.mark.parametrize("path", ["short", "held", "default"])
 @pytest.mark.parametrize(("price", "fits"), [(1_300, True), (1_301, False), (999, False)])
 def test_a_trade_is_novated_only_within_the_caps_of_both_sides(path: str, price: int, fits: bool) -> None:

@@ -124,6 +124,7 @@ def test_a_middleman_is_not_blamed_in_a_circle_for_its_supplier(budget) -> None:
     assert debtors == [account("carol"), BOB]
 
 
+@pytest.mark.quick_cases("1000-1024")
 @pytest.mark.parametrize("budget", [1, 1_024])
 @pytest.mark.parametrize("committed", [0, 1_000])
 def test_a_fully_committed_purchase_that_fails_does_not_move_another_penalty(committed, budget) -> None:

@@ -81,6 +81,7 @@ def test_cover_under_an_order_pays_only_for_trades_that_are_older(power: Power) 
     assert losses(world, "bob") == {ALICE: (200, 200, 0), CAROL: (800, 0, 800)}
 
 
+@pytest.mark.quick_cases("1-True")
 @pytest.mark.parametrize("defaults", [False, True])
 @pytest.mark.parametrize("fate", list(LockedTrades))
 def test_a_quarantine_does_not_cost_a_solvent_debtor_its_cover(fate: LockedTrades, defaults: bool) -> None:

@@ -109,6 +109,7 @@ def test_the_lead_investor_cannot_withdraw(world):
     )
 
 
+@pytest.mark.quick_cases("stopped by the investors")
 @pytest.mark.parametrize(
     "ending", ["milestone 1 missed", "milestone 1 not approved", "stopped by the investors", "given up by the issuer"]
 )
@@ -302,6 +303,7 @@ def test_a_report_on_the_last_day_gets_its_whole_vote(world):
     assert (shown(world, made).released, world.now_ms > made.milestones[0].due_ms) == ("50.00", True)
 
 
+@pytest.mark.slow
 def test_the_rest_is_shared_exactly_among_many_investors():
     world = founded(due_per_block=50)
     made = opened(world, campaign(world, quantity=500, price=33_333_333))
@@ -428,6 +430,7 @@ def test_a_debtor_cannot_withdraw_a_subscription_past_its_creditors(world):
     world.refuse("insufficient_free", [WithdrawSubscription(BOB, made.id), Transfer(BOB, ALICE, CASH, 50_000)], "bob")
 
 
+@pytest.mark.quick_cases("lapse_of_rights")
 @pytest.mark.parametrize("kind", reorganising.MANDATORY)
 def test_a_campaign_and_the_lock_of_its_lead_investor_survive_a_reorganisation(world, kind):
     made = funded(reorganising.with_outturns(world), lead=BOB, lead_quantity=30)

@@ -348,6 +348,7 @@ def test_a_winner_who_is_frozen_after_the_close_forfeits_its_lot_and_changes_no_
     assert [each.number for each in ask(world, Draw, "draw", made.id, b"").lines if each.has_won] == [frozen, other]
 
 
+@pytest.mark.quick_cases("86400000")
 @pytest.mark.parametrize("after_record_date_ms", [-1, 0, DAY_MS])
 def test_a_split_waits_for_an_allotment_and_cancels_an_open_offering(after_record_date_ms):
     world = founded(due_per_block=30)

@@ -69,6 +69,7 @@ def test_shares_of_a_co_sale(examples):
         assert shares == [(each, 0) for each in row["expected"]]
 
 
+@pytest.mark.slow
 def test_real_treasury_auctions_on_the_ledger(shared_data):
     """The bids are not published. These have the same total, high rate and percentage at that rate."""
     with (shared_data / "offerings/treasury_results.csv").open(encoding="utf-8") as file:

@@ -75,6 +75,7 @@ def test_a_small_investor_cannot_leave_with_its_money_and_its_share(world, award
     assert (cash(world, "bob"), shares(world, "bob")) == ([50_000 - 20 * awarded], [kept])
 
 
+@pytest.mark.quick_cases("spin_off")
 @pytest.mark.parametrize("kind", MANDATORY)
 def test_a_withheld_repayment_can_be_claimed_after_a_reorganisation(world, kind):
     made = withheld_from_bob(with_outturns(world))
@@ -85,6 +86,7 @@ def test_a_withheld_repayment_can_be_claimed_after_a_reorganisation(world, kind)
     assert (line(world, made).status, shown(world, made).unreleased) == ("stopped", "0.00")
 
 
+@pytest.mark.quick_cases("50")
 @pytest.mark.parametrize("called", [50, 1_077])
 def test_every_investor_can_leave_whatever_a_partial_call_has_drawn(world, called):
     stages = (Milestone("launch", 100, world.now_ms + 40 * DAY_MS),)
@@ -99,6 +101,7 @@ def test_every_investor_can_leave_whatever_a_partial_call_has_drawn(world, calle
     assert held == {(0, 2_000)}
 
 
+@pytest.mark.slow
 def test_claims_in_pieces_return_the_shares_of_a_spin_off_too(world):
     made = withheld_from_bob(with_outturns(world))
     reorganise(world, terms_of(Kind.SPIN_OFF, outturn(NEW_SHARE, 1, 3)))
@@ -127,6 +130,7 @@ def test_a_debtor_cannot_return_shares_that_are_reserved_for_its_creditor(world)
     assert (owed_to(world, CAROL), results(world, made)[BOB].withheld) == (0, "14.00")
 
 
+@pytest.mark.quick_cases("in time-plain")
 @pytest.mark.parametrize("lead", [b"", BOB], ids=["plain", "lead"])
 @pytest.mark.parametrize("pays", ["in time", "before the stop", "after the stop"])
 def test_a_redeemed_bond_is_repaid_once(world, pays, lead):
@@ -155,6 +159,7 @@ def test_a_redeemed_bond_is_repaid_once(world, pays, lead):
     assert (line(world, made).status, cash(world, "bob"), owed_to(world, BOB)) == ("stopped", [50_000], 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asset", [SHARE, CASH])
 @pytest.mark.parametrize("power", [Power.FREEZE, Power.CLAWBACK])
 @pytest.mark.parametrize("subject", [ISSUER, BOB])
@@ -168,6 +173,7 @@ def test_an_order_on_either_side_stops_no_other_repayment(world, subject, power,
     assert results(world, made)[BOB].repaid == ("0.00" if is_withheld else "24.00")
 
 
+@pytest.mark.slow
 def test_nobody_is_paid_twice_while_a_closing_waits_in_a_backlog():
     world = founded(due_per_block=1)
     made, investors = opened(world, campaign(world, quantity=200), alice=100), crowd(world, 40, 200)

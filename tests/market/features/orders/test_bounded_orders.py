@@ -80,6 +80,7 @@ def with_customers(count, **options):
     return world, pool
 
 
+@pytest.mark.quick_cases("seizure")
 @pytest.mark.parametrize("case", ["seizure", "seizure of locks", "partial freeze", "movement", "omnibus"])
 def test_the_largest_step_is_the_same_in_a_holding_twice_as_large(case, steps):
     def largest(count):
@@ -308,6 +309,7 @@ def test_two_freezes_do_not_count_the_same_unread_locks():
     world.refuse("order_stops", FulfilEscrow(escrow.id), "bob")
 
 
+@pytest.mark.slow
 def test_a_limit_on_spots_frees_no_unit_that_the_holding_needs(monkeypatch):
     """Free units are held at least as without the limit. A spot is released only if other units cover the orders."""
     world = founded()

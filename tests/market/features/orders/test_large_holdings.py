@@ -62,6 +62,7 @@ def test_the_first_freeze_of_a_party_does_not_rest_on_unread_pledged_units(monke
     world.refuse("order_stops", FulfilEscrow(escrow.id), "bob")
 
 
+@pytest.mark.slow
 def test_the_list_of_holds_hides_no_stop_under_several_orders(monkeypatch):
     world = founded()
     for seed in range(400):

@@ -95,7 +95,7 @@ def revealing_views(market, who):
     return found - {"directory"}  # It lists all parties and accounts, and the broker as this one's owner.
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("closed-issuer")
 @pytest.mark.parametrize("who", ["bob", "sse", "issuer"])
 def test_no_view_reveals_the_customer(market, who):
     assert revealing_views(market, who) == set()

@@ -261,6 +261,7 @@ def test_only_its_setter_or_an_operator_changes_or_drops_it(world: World) -> Non
     world.refuse("unknown_record", DropPermission(OPERATOR, "no transfers"), "operator", rule="no transfers")
 
 
+@pytest.mark.slow
 def test_there_are_so_many_permissions_and_no_more(world: World) -> None:
     world.do([denial(name=f"number {at}", operations=(SetVenue.code,)) for at in range(MOST_PERMISSIONS)], "operator")
     world.refuse("bad_permission", denial(), "operator", rule=f"at most {MOST_PERMISSIONS} permissions")

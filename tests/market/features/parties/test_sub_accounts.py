@@ -55,6 +55,7 @@ from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, calendar, instruct, lock, offer, salt, settle
 
 
+@pytest.mark.quick_cases("False")
 @pytest.mark.parametrize("is_in_debt", [False, True])
 def test_the_price_does_not_pay_the_brokers_lender(is_in_debt):
     world = with_customer(units=100)

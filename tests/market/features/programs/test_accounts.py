@@ -120,6 +120,7 @@ def test_a_program_that_moves_converting_units_is_refused_and_stops_no_node():
     world.refuse("register_closed", call(program, "send", SHARE, BOB, 1), "alice")
 
 
+@pytest.mark.quick_cases("cash_merger")
 @pytest.mark.parametrize("kind", reorganising.MANDATORY)
 def test_a_program_can_work_out_its_outturns(world, kind):
     program = deploy(reorganising.with_outturns(world), DESK)

@@ -154,6 +154,7 @@ def test_a_constructor_that_halts_at_a_missing_instruction_is_told_its_name(worl
     assert world.refuse("program_fault", operation, "broker").startswith("needs CREATE (")
 
 
+@pytest.mark.slow
 def test_the_scan_of_any_code_ends_within_steps_in_proportion():
     draw = random.Random(1)
     for _ in range(300):
@@ -171,6 +172,7 @@ def test_clients_know_the_functions_of_the_ledger():
     assert {name: each.gate for name, each in SYSTEM_FUNCTIONS.items()} == LEDGER_FUNCTIONS
 
 
+@pytest.mark.quick_cases("escrow")
 @pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED_TEMPLATES])
 def test_a_template_needs_nothing_that_is_missing(name):
     scan = scan_deployment(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode)

@@ -77,6 +77,7 @@ def test_wake_ups_have_their_share_and_wait_in_order(world):
     assert order == [[0, 1], [2, 3], [4, 5]]
 
 
+@pytest.mark.quick_cases("6")
 @pytest.mark.parametrize("due_per_block", [4_096, 6])
 def test_deployers_take_turns_and_calls_keep_their_gas(due_per_block):
     world = founded(due_per_block=due_per_block)
@@ -106,6 +107,7 @@ def test_many_cheap_wake_ups_that_have_waited_run_in_one_block(world):
     assert not [*world.books.rows(LastAdmitted)]
 
 
+@pytest.mark.quick_cases("7200-1")
 @pytest.mark.parametrize("due_per_block", [4_096, 1])
 @pytest.mark.parametrize("late_s", [0, 7_200])
 def test_a_program_sees_an_outage_but_no_wait_for_gas_or_tasks(due_per_block, late_s):
@@ -217,6 +219,7 @@ def test_a_vote_cannot_set_an_unsafe_budget(world, gas):
     assert refusal.value.rule.startswith("program_gas ")
 
 
+@pytest.mark.quick_cases("split-4096")
 @pytest.mark.parametrize("due_per_block", [4_096, 1])
 @pytest.mark.parametrize("ending", ["cancel", "finish", "split"])
 def test_a_waiting_wake_up_is_cancelled_finished_or_postponed_and_the_others_run_once(due_per_block, ending):

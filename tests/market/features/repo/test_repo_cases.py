@@ -235,6 +235,7 @@ def test_the_halves_of_a_novation_stay_paired_when_their_rate_changes(world: Wor
     assert until(world, 26) == START + end(CASH + 10_931 + 27_327)
 
 
+@pytest.mark.quick_cases("<lambda>-end_day-after2")
 @pytest.mark.parametrize(
     ("change", "differing", "after"),
     [

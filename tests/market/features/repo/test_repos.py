@@ -91,6 +91,7 @@ def test_notice_ends_an_open_repo_on_the_next_business_day(world: World) -> None
 # Income
 
 
+@pytest.mark.quick_cases("0-1-1500")
 @pytest.mark.parametrize(
     ("kind", "income", "to_bob"),
     [
@@ -123,6 +124,7 @@ def test_a_buyer_who_has_sold_the_bonds_pays_their_income_but_not_before_a_late_
     assert gains(world, before) == {"alice": 15_000, "bob": -1_500, "dave": 16_500}
 
 
+@pytest.mark.slow
 def test_a_buyer_passes_on_only_the_part_that_the_issuer_paid_and_its_claim_for_the_rest(world: World) -> None:
     started(world, end_day=TODAY + 60)
     world.do(Transfer(account("issuer"), account("icbc"), CASH, world.free("issuer", CASH) - 10_000), "issuer")
@@ -145,6 +147,7 @@ def test_the_record_day_decides_whatever_happens_to_repos_after_it(world: World)
     assert gains(world, before) == {"alice": 15_000, "bob": 15_000}
 
 
+@pytest.mark.quick_cases("1")
 @pytest.mark.parametrize("kind", [PLEDGED_REPO, TITLE])
 def test_the_seller_gets_the_money_of_collateral_that_is_redeemed(world: World, kind: RepoKind) -> None:
     before = money_of(world)
@@ -254,6 +257,7 @@ def test_a_closed_day_moves_the_end(world: World) -> None:
         assert line(world, identifier).status == status
 
 
+@pytest.mark.slow
 def test_nobody_defaults_while_the_money_is_in_quarantine(world: World) -> None:
     called(with_money(world))
     spend(world)
@@ -265,6 +269,7 @@ def test_nobody_defaults_while_the_money_is_in_quarantine(world: World) -> None:
 # Close-out
 
 
+@pytest.mark.quick_cases("1-93-21")
 @pytest.mark.parametrize(("kind", "kept", "surplus"), [(PLEDGED_REPO, 93, 21), (TITLE, 100, 700)])
 def test_the_surplus_of_a_close_out_goes_back(world: World, kind: RepoKind, kept: int, surplus: int) -> None:
     started(world, kind)
@@ -365,6 +370,7 @@ def test_a_price_beyond_all_money_stops_nothing(world: World) -> None:
     assert agreement(world).net_sum == U64_MAX
 
 
+@pytest.mark.slow
 def test_a_full_agreement_starts_over_several_blocks_and_is_closed_out_at_once(world: World) -> None:
     world.do([repo(PLEDGED_REPO, units=64, largest_piece=1) for _ in range(4)], *BOTH)
     world.refuse("bad_repo", repo(), *BOTH, rule="more than 256 repos would be open under the agreement")
@@ -375,6 +381,7 @@ def test_a_full_agreement_starts_over_several_blocks_and_is_closed_out_at_once(w
     assert (world.free("bob", BOND), world.holding("alice", BOND).locked) == (1_231, 0)
 
 
+@pytest.mark.slow
 def test_a_large_book_comes_in_pages(world: World) -> None:
     for name in ("bob", "carol", "dave", "broker"):
         pieces = [repo(buyer=account(name), units=64, largest_piece=1) for _ in range(4)]

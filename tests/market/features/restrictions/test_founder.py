@@ -65,6 +65,7 @@ HELPERS = ("alice", "issuer", "csdc", "dave")
 """Even the depository and the buyer sign whatever the founder asks."""
 
 
+@pytest.mark.slow
 def test_a_drag_pays_every_position_alike_and_needs_no_signature_of_the_dragged():
     world, policy = unrestricted(), Policy.of(key("carol").public_key)
     opens = [Open(CAROL, salt(), policy) for _ in range(150)]
@@ -145,6 +146,7 @@ SQUEEZES = {
 }
 
 
+@pytest.mark.quick_cases("reverse split without cash")
 @pytest.mark.parametrize("name", SQUEEZES)
 def test_no_reorganisation_squeezes_holders_out(name):
     terms, reason = SQUEEZES[name]
@@ -172,6 +174,7 @@ def test_a_reverse_split_does_not_lower_the_floor():
     refuse(world, "below_floor", drag(world, "99.99"), "floor price 100 CNY@ICBC")
 
 
+@pytest.mark.slow
 def test_a_side_loan_that_defaults_brings_the_lender_no_shares():
     world, made = restricted(), agreed("dave", "alice", **loan(maturityDate=day_text(TODAY + 3), **NO_COUPONS))
     world.do(made, "alice", "dave")

@@ -83,6 +83,7 @@ def test_shares_that_were_out_on_repo_come_back():
     assert (shares(world), gains(world)) == ((600, 300, 100, 0, 0), (0,) * 5)
 
 
+@pytest.mark.slow
 def test_a_founder_who_may_not_return_shares_is_in_default():
     world = unrestricted()
     lend(world, ALICE)
@@ -125,6 +126,7 @@ def test_a_founder_cannot_sell_by_a_trade_that_a_merger_transforms():
 RIGHTS = AnnounceAction(ISSUER, salt(), ActionKind.RIGHTS, BOND, 1_000, SHARE, 1, TODAY + 700, TODAY + 701)
 
 
+@pytest.mark.quick_cases("split")
 @pytest.mark.parametrize("name", ["split", "rights"])
 def test_no_announcement_for_a_distant_day_blocks_a_drag(name):
     world = unrestricted()
@@ -196,6 +198,7 @@ def test_investors_waive_nothing_while_the_register_is_closed():
     assert (run_to(world, sale), shares(world)) == ("completed", (400, 200, 100, 300, 0))
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("step", [Step.WAIT, Step.CONVERT_POSITIONS, Step.FOLLOW])
 def test_a_deadline_in_a_closed_register_is_extended_however_soon_it_reopens(step):
     world = restricted(investor_days=1)

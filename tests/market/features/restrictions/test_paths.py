@@ -164,7 +164,7 @@ def test_restrictions_do_not_begin_while_shares_are_in_another_register():
     world.refuse("bad_restriction", TERMS, "issuer", "csdc", rule="some shares are in another register")
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("unlocked instruction")
 @pytest.mark.parametrize("name", PENDING)
 def test_an_earlier_promise_delivers_nothing(name):
     world = copy(_prepared())

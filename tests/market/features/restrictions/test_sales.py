@@ -114,6 +114,7 @@ def test_each_decision_is_a_task_until_silence_waives_it():
     assert not world.version.count(Table.ENCUMBRANCES)
 
 
+@pytest.mark.quick_cases("20-10-80-bought1")
 @pytest.mark.parametrize(
     ("company", "bob", "carol", "bought"),
     [
@@ -231,6 +232,7 @@ def test_the_representatives_amend_and_lift_and_an_accepted_sale_keeps_its_right
     assert (run_to(world, sale), shares(world)) == ("completed", (534, 266, 99, 101, 0))
 
 
+@pytest.mark.quick_cases("buy")
 @pytest.mark.parametrize("side", ["buy", "sell"])
 def test_a_crowd_shares_in_pages_and_each_is_within_one_share_of_its_proportion(side):
     rng, world, policy = random.Random(5), unrestricted(), Policy.of(key("bob").public_key)
@@ -288,6 +290,7 @@ def test_a_buyer_who_may_no_longer_hold_the_share_gets_its_money_back():
     assert require_sale(world.books, sale).note.endswith("3 holders")
 
 
+@pytest.mark.quick_cases("1-7-70-140.00-after1")
 @pytest.mark.parametrize(
     ("new", "old", "floor", "each", "after"),
     [(2, 1, "5", "10.00", (1_066, 534, 400, 0, 0)), (1, 7, "70", "140.00", (75, 38, 28, 0, 0))],

@@ -106,6 +106,7 @@ def test_an_instruction_leaves_within_an_hour_of_its_period(kind):
     assert is_clean(world)
 
 
+@pytest.mark.quick_cases("cancelled")
 @pytest.mark.parametrize("kind", ["settled", "cancelled"])
 def test_long_overdue_rows_are_read_once_a_day_and_leave_when_nothing_needs_them(kind, monkeypatch):
     monkeypatch.setattr(sweep, "_BATCH", 2)
@@ -125,6 +126,7 @@ def test_long_overdue_rows_are_read_once_a_day_and_leave_when_nothing_needs_them
     assert costs[0] == costs[1] > 0
 
 
+@pytest.mark.quick_cases("6-2")
 @pytest.mark.parametrize(("rules_version", "days"), [(4, 0), (5, 2), (6, 0), (6, 2), (7, 0)])
 def test_instructions_from_before_the_upgrade_or_the_vote_retire(rules_version, days, monkeypatch):
     monkeypatch.setattr(maintenance, "BATCH", 1)  # The index of version 4 is unfinished during the first round.

@@ -285,6 +285,7 @@ def test_a_fault_leaves_its_row_and_the_pass_goes_on(monkeypatch):
     assert stays(world, sale.id)
 
 
+@pytest.mark.slow
 def test_the_time_up_to_which_records_have_retired_survives_a_longer_period():
     world = founded(retention_days=1)
     sale, _ = traded(world)

@@ -120,6 +120,7 @@ def test_who_is_moved_again_and_again_names_the_first_days() -> None:
     assert 900 < len(settled.moved) <= 1_000
 
 
+@pytest.mark.slow
 def test_a_closure_costs_a_block_no_more_than_its_budget() -> None:
     """Hundreds of instructions are due on the day: closing it touches none, and they move block by block."""
     world = founded(due_per_block=10)

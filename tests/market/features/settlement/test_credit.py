@@ -374,6 +374,7 @@ def test_limits_come_in_pages(world: World) -> None:
     assert (len(first.lines), len(last.lines), last.next) == (1_000, 5, b"")
 
 
+@pytest.mark.slow
 def test_a_busy_market_adds_up_in_the_core_as_in_python(world: World) -> None:
     dice, people = random.Random(7), ("alice", "bob", "carol")
     authorise(world, "alice")

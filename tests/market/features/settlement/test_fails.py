@@ -87,6 +87,7 @@ def test_10000_liquid_shares_at_50_two_business_days_late_cost_100(due: int, lat
     assert is_idle(world)
 
 
+@pytest.mark.quick_cases("-CIOGEU-2500", "sme_non_debt-ESVUFR-1250")
 @pytest.mark.parametrize(
     ("category", "cfi", "amount"),
     [
@@ -219,6 +220,7 @@ def test_whatever_the_market_publishes_nobody_is_debited_beyond_his_mandate() ->
     assert world.free("alice", CASH) == 50_000 - 1_400
 
 
+@pytest.mark.slow
 def test_many_debts_wait_while_the_money_is_frozen_and_are_paid_after() -> None:
     world = market()
     trades = [instruct("alice", [leg("alice", "bob", SHARE, 1_200)], "bob", calendar="TARGET") for _ in range(70)]
@@ -410,6 +412,7 @@ def test_nobody_gets_a_trade_or_a_counterparty_that_he_did_not_agree_to() -> Non
 # Quarantine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", list(LockedTrades))
 def test_a_quarantine_says_whether_locked_trades_settle_or_hold_both_legs(fate: LockedTrades) -> None:
     world = with_money(market())

@@ -106,6 +106,7 @@ TRADES = {
 }
 
 
+@pytest.mark.quick_cases("the seller pays a broker-5")
 @pytest.mark.parametrize("version", [None, 4, 5], ids=["not novated", "4", "5"])
 @pytest.mark.parametrize("name", TRADES)
 def test_each_side_sees_the_causes_of_the_trade(statements, name, version):

@@ -31,6 +31,7 @@ def entered(*authorising, legs=LEGS, **parameters):
     return world, trade
 
 
+@pytest.mark.quick_cases("icbc-amounts3")
 @pytest.mark.parametrize(
     ("reader", "amounts"),
     [

@@ -80,6 +80,7 @@ WITH, WITHOUT = "buyer", "seller"
 """Whose the dividend is."""
 
 
+@pytest.mark.quick_cases("bought with it, and due after the record day")
 @pytest.mark.parametrize(
     ("ex_day", "trade_day", "settle_day", "settles_day", "owner"),
     [

@@ -30,6 +30,7 @@ def upload(world, by, made):
     return not outcome.told
 
 
+@pytest.mark.quick_cases("wide tolerances")
 @pytest.mark.parametrize(
     ("sold", "bought"),
     [
@@ -116,7 +117,6 @@ def test_a_mismatch_is_named_against_the_instruction_with_the_same_reference():
     assert told(world, InstructionReasons, "instruction_reasons", wrong.id).why == "the quantities differ, 6 against 5"
 
 
-@pytest.mark.slow
 def test_pairs_that_version_4_left_unmatched_match_after_the_upgrade():
     world = founded(rules_version=4)
     world.witnessed = False

@@ -68,6 +68,7 @@ def test_affirming_pairs_with_the_own_instruction(entered, affirmed, bonds, orde
     assert delivered(world) == bonds
 
 
+@pytest.mark.quick_cases("terms0-R")
 @pytest.mark.parametrize("own", ["", "R"])
 @pytest.mark.parametrize(
     "terms", [{"price": 701}, {"quantity": 70}, {"quantity": 9, "price": 900}, {"settle_day": TODAY + 1}]
@@ -122,6 +123,7 @@ def test_a_correction_keeps_holds_and_drops_other_deliverers():
     assert world.judged(step, "bob")[0] == "instruction_closed"
 
 
+@pytest.mark.slow
 def test_both_sides_see_the_same_breaks_among_many_instructions():
     world = founded()
     pairs = [((10 + n, 2_000 + 37 * n), (10 + n, 2_001 + 37 * n)) for n in range(40)]

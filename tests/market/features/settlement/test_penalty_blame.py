@@ -48,6 +48,7 @@ def debtors(world):
     return {row.debtor for _, row in world.books.rows(Penalty)}
 
 
+@pytest.mark.quick_cases("order1")
 @pytest.mark.parametrize("order", list(permutations(range(3))))
 def test_a_funded_chain_settles_at_once_in_any_order(order):
     world = market()
@@ -90,6 +91,7 @@ def test_units_that_arrive_before_an_extended_cut_off_are_in_time():
     assert not [*world.books.rows(Waiting)]
 
 
+@pytest.mark.slow
 def test_more_holdings_than_a_block_samples_are_retried_before_the_cut_off():
     world = market()
     holders = [world.open("alice", f"fund {number}") for number in range(MAX_SAMPLED + 4)]
@@ -173,6 +175,7 @@ def test_a_funded_seller_is_not_fined_for_the_buyers_later_hold():
     assert debtors(world) == {BOB}
 
 
+@pytest.mark.quick_cases("other side's freeze", "small freeze")
 @pytest.mark.parametrize(
     ("obstacle", "fined"),
     [
@@ -192,6 +195,7 @@ def test_no_penalty_runs_while_the_trade_could_not_settle_anyway(obstacle, fined
     assert debtors(world) == fined
 
 
+@pytest.mark.quick_cases("stale assessment")
 @pytest.mark.parametrize(
     ("last_block_ms", "back_ms", "days"),
     [

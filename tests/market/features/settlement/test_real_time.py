@@ -122,6 +122,7 @@ def test_cover_after_the_cut_off_settles_at_the_opening_with_one_penalty():
     assert [each[:3] for each in charges(world)] == [(0, ALICE, 5_000)]
 
 
+@pytest.mark.slow
 def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch):
     monkeypatch.setattr(reviews, "WAITING_PAGE", 5)
     monkeypatch.setattr("p2pledger.market.features.settlement.fails.waiting.MAX_SAMPLED", 1)
@@ -134,6 +135,7 @@ def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch):
         assert not idle(world, 60)
 
 
+@pytest.mark.quick_cases("expiry")
 @pytest.mark.parametrize("end", ["release", "expiry", "quarantine"])
 def test_blocked_trades_settle_page_by_page_when_the_obstacle_ends(end):
     world, end_ms = opened(), at(TODAY, 15)
@@ -196,6 +198,7 @@ def test_real_time_excludes_netting_and_needs_version_7():
     assert calendar(real_time=True).min_rules_version() == 7
 
 
+@pytest.mark.quick_cases("6-TARGET-1772463600000-1772546400000-True", "7-HALF-1772462400000-1772464500999-False")
 @pytest.mark.parametrize("is_locked", [False, True])
 @pytest.mark.parametrize(
     ("rules_version", "name", "matched_ms", "settled_ms"),

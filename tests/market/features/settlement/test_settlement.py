@@ -282,6 +282,7 @@ CHANGES = (
 )
 
 
+@pytest.mark.quick_cases("quarantine_the_bank")
 @pytest.mark.parametrize("change", CHANGES)
 def test_what_is_locked_settles_at_its_date_whatever_lies_between(change: object) -> None:
     world = founded()
@@ -735,6 +736,7 @@ def ring(count: int, *, last: int = 1) -> list[Leg]:
     return [*legs[:-1], replace(legs[-1], amount=last)]
 
 
+@pytest.mark.slow
 def test_a_thousand_legs_settle_by_one_operation() -> None:
     world = founded()
     legs = ring(1_000)
@@ -749,6 +751,7 @@ def test_a_thousand_legs_settle_by_one_operation() -> None:
     assert world.free("alice", BASE_CASH) == 166
 
 
+@pytest.mark.slow
 def test_the_same_with_its_last_leg_short_fails_whole_with_that_leg_named() -> None:
     world = founded()
     legs = ring(1_000, last=50_000)  # dave gives 166 before, and has 50,000

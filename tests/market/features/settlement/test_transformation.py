@@ -75,6 +75,7 @@ def plus(amounts, cash):
 # Market claims
 
 
+@pytest.mark.quick_cases("merger-closed")
 @pytest.mark.parametrize("days", [3, 40], ids=["open", "closed"])
 @pytest.mark.parametrize("action", ["split", "merger", "cash_merger"])
 def test_an_earlier_dividend_is_passed_on_for_the_old_units(action, days):
@@ -224,7 +225,7 @@ def test_penalties_count_the_units_and_prices_of_their_own_days():
 # While the conversion is half done
 
 
-@pytest.mark.slow
+@pytest.mark.quick_cases("merger")
 @pytest.mark.parametrize("action", ["reverse_split", "merger"])
 def test_no_operation_or_task_sees_a_mix(action):
     world = market(due_per_block=1)

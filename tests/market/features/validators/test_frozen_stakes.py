@@ -21,6 +21,7 @@ def attempts(chain):
     return chain.titles(chain.signed(NEW, "alice"), chain.signed(tx.Pay(ALICE, BOB, 5), "alice"))
 
 
+@pytest.mark.quick_cases("terms0-dpos")
 @pytest.mark.parametrize("engine", ["pos", "dpos"])
 @pytest.mark.parametrize("terms", [{}, {"catches_later": True}, {"party": b"", "account": ALICE}])
 def test_a_frozen_party_stakes_neither_itself_nor_through_another_until_it_is_released(engine, terms):

@@ -26,6 +26,7 @@ KNOWN_FAULTS = {
 }
 
 
+@pytest.mark.quick_cases("a barred party trades by offer")
 @pytest.mark.parametrize("fault", KNOWN_FAULTS)
 def test_a_random_seed_finds_a_known_fault_of_version_6_only(fault):
     seed, *expected = KNOWN_FAULTS[fault]
@@ -36,6 +37,7 @@ def test_a_random_seed_finds_a_known_fault_of_version_6_only(fault):
     assert play(pair, NEWEST_RULES).findings == []
 
 
+@pytest.mark.slow
 def test_a_finding_shrinks_to_its_cause():
     """Version 6 counts a price in yuan as one in dollars."""
     pair = Pair(Route("offer", ("buyer",)), Route("repo", (), 2, 2), (CreditLine("seller"),), 4)
@@ -74,6 +76,7 @@ NEEDS = {
 }
 
 
+@pytest.mark.quick_cases("Legitimate.ENTRY")
 @pytest.mark.parametrize("difference", Legitimate)
 def test_each_legitimate_difference_occurs_and_is_counted(difference):
     route, *met = NEEDS[difference]

@@ -62,6 +62,7 @@ def test_a_bad_setting_is_named(tmp_path, top, sessions, words):
     assert "secret" not in str(caught.value)
 
 
+@pytest.mark.slow
 def test_the_starter_files_work_together(tmp_path):
     KeyFile("SSE", development_keypair(7, "member", "SSE")).save(tmp_path / "keys" / "SSE.json")
     folder = tmp_path / "gateway"
@@ -78,6 +79,7 @@ def test_the_starter_files_work_together(tmp_path):
     assert "exists" in run(*words).stderr
 
 
+@pytest.mark.quick_cases("broker-2-broker-2")
 @pytest.mark.parametrize(("party", "account"), [("SSE", "*"), ("broker-2", "broker-2")])
 def test_only_a_venue_starts_with_every_account(exchange, tmp_path, party, account):
     assert run("fix", "init", tmp_path, "--as", party, "--directory", exchange).exit_code == 0
@@ -86,6 +88,7 @@ def test_only_a_venue_starts_with_every_account(exchange, tmp_path, party, accou
     assert client.requires_face_value
 
 
+@pytest.mark.slow
 def test_the_certificate_has_the_given_names(tmp_path):
     KeyFile("SSE", development_keypair(7, "member", "SSE")).save(tmp_path / "keys" / "SSE.json")
     words = ("fix", "init", tmp_path, "--as", "SSE", "--directory", tmp_path)
@@ -98,6 +101,7 @@ def test_the_certificate_has_the_given_names(tmp_path):
     assert "no gateway with this store answers" in run("fix", "reload", tmp_path / "gateway.toml").stderr
 
 
+@pytest.mark.slow
 def test_the_command_hashes_a_password(tmp_path):
     hashed = run("fix", "password", given="correct horse\n").stdout.strip()
     tenant = {"party": "SSE", "sessions": [ONE | {"password_hash": hashed}]}

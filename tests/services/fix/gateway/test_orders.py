@@ -10,10 +10,10 @@ from p2pledger.services.fix.store import Store
 from p2pledger.services.fix.tags import Tag
 from tests.services.fix.gateway.market import BOND, VENUE, session
 
-pytestmark = pytest.mark.slow
 versions = pytest.mark.parametrize("version", ["4.4", "5.0SP2"])
 
 
+@pytest.mark.quick_cases("5.0SP2")
 @versions
 async def test_an_order_fills_is_replaced_and_is_cancelled(site, version):
     tenant = site.tenant(VENUE, session("ONE", ["broker-1"], version=version))
@@ -86,6 +86,7 @@ async def test_times_in_force_and_market_orders(site):
         await one.report("GTC", "4", "4", 0, 0, "by the venue", ExecRestatementReason=8)
 
 
+@pytest.mark.quick_cases("5.0SP2")
 @versions
 async def test_whatever_the_ledger_cannot_honour_is_refused_by_name(site, version):
     is_5 = version != "4.4"
@@ -178,6 +179,7 @@ async def test_requests_take_effect_in_the_order_sent(site):
         await one.expect_nothing_more()
 
 
+@pytest.mark.slow
 async def test_a_sweep_that_defers_the_book_keeps_the_order_of_requests(site):
     terms = {"by": "broker-2", "book": site.book, "side": "sell", "quantity": 1, "price": "10"}
     for _ in range(6):
@@ -195,6 +197,7 @@ async def test_a_sweep_that_defers_the_book_keeps_the_order_of_requests(site):
         await one.report("END", "4", "4", 300, 0)
 
 
+@pytest.mark.slow
 async def test_an_identifier_trades_once_and_fills_wait_for_the_client(site):
     tenant = site.tenant(VENUE, session("ONE", ["broker-1"]))
     resent = {"PossResend": "Y"}
@@ -228,6 +231,7 @@ async def test_an_identifier_trades_once_and_fills_wait_for_the_client(site):
         await one.report("A", "8", "8", 0, 0, "identifier_used", OrdRejReason=6)
 
 
+@pytest.mark.slow
 async def test_a_venue_and_a_broker_share_a_gateway_with_drop_copies(site):
     await site.list_book(symbol=f"{site.symbol}B", security=BOND, quoted_per=100, lot=100)
     copy = {"rights": ["drop_copy"], "version": "5.0SP2"}

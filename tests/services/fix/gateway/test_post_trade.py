@@ -10,7 +10,6 @@ from p2pledger.services.fix.tags import Tag
 from tests.polling import await_until
 from tests.services.fix.gateway.market import BOND, CASH, SHARE, VENUE, Site, opening, session
 
-pytestmark = pytest.mark.slow
 versions = pytest.mark.parametrize("version", ["4.4", "5.0SP2"])
 BUYER, SELLER = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
 
@@ -19,6 +18,7 @@ async def instruction(site, identifier):
     return (await site.ledger.client.instruction(identifier)).statement
 
 
+@pytest.mark.quick_cases("4.4")
 @versions
 async def test_a_venue_reports_a_trade(site, version):
     both = session("BACK", ["broker-1", "broker-2"], ["trade_capture"], version, require_face_value=False)
@@ -91,6 +91,7 @@ async def test_a_venue_reports_a_trade(site, version):
         await back.expect("P", "a venue cannot allocate", AllocStatus=1)
 
 
+@pytest.mark.quick_cases("5.0SP2")
 @versions
 async def test_two_brokers_match_a_trade_and_one_allocates_it(site, version):
     first, second = await site.sub_accounts("broker-6", 2)
@@ -151,6 +152,7 @@ async def test_two_brokers_match_a_trade_and_one_allocates_it(site, version):
         ]
 
 
+@pytest.mark.slow
 async def test_trades_and_an_allocation_settle_in_a_netting_cycle(tmp_path):
     """The two trades form a ring that neither broker could settle gross."""
     async with Cluster([VENUE], seed=7, directory=tmp_path / "c", index=True, processes=False) as cluster:

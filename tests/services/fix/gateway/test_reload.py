@@ -17,7 +17,6 @@ from p2pledger.services.fix.store import Store
 from tests.services.certificates import client_tls, issue, trust
 from tests.services.fix.gateway.market import VENUE, Screen, Site, session, write_config
 
-pytestmark = pytest.mark.slow
 NEW = "a new password"
 REPLACED = {"password_hash": argon2id.str(NEW.encode(), opslimit=1, memlimit=8_192).decode()}
 ONE, TWO = session("ONE", ["broker-1"], ["orders", "market_data"]), session("TWO", ["broker-2"])
@@ -51,6 +50,7 @@ async def trade(trader, reference, **more):
     await trader.report(reference, "0", "0", 0, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [{}, {"message_quota_mib": 9}])
 async def test_a_replaced_password_ends_its_connection_and_loses_no_report(site, change):
     with Store() as store:
@@ -77,6 +77,7 @@ async def test_a_logon_that_was_checked_before_the_reload_is_refused(site, monke
         reloaded.set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("party", [VENUE, "broker-2"])
 async def test_a_client_or_tenant_comes_and_goes_while_a_subscription_continues(site, party):
     two, before = TWO | {"cancel_on_disconnect": True}, site.tenant(VENUE, ONE)
@@ -112,6 +113,7 @@ async def test_accounts_and_keys_change_within_a_connection_but_a_lost_right_end
         await expect_logout(one, "settings were changed")
 
 
+@pytest.mark.slow
 async def test_a_tenant_that_cannot_start_reads_its_key_file_again(site):
     keys, key = site.directory / "keys", site.folder / "key.json"
     key.write_bytes((keys / "broker-1.json").read_bytes())
@@ -121,6 +123,7 @@ async def test_a_tenant_that_cannot_start_reads_its_key_file_again(site):
         await trade(two, "A")
 
 
+@pytest.mark.slow
 async def test_a_faulty_file_changes_nothing(site):
     good, other_key = site.tenant(VENUE, ONE | REPLACED), str(site.directory / "keys" / "broker-2.json")
     async with reloadable(site, site.tenant(VENUE, ONE)) as reload:
@@ -139,6 +142,7 @@ async def test_a_faulty_file_changes_nothing(site):
         await expect_refusal(site, "ONE", password=NEW)
 
 
+@pytest.mark.slow
 async def test_access_is_withdrawn_while_the_ledger_is_away(tmp_path):
     async with Cluster([VENUE], seed=7, directory=tmp_path / "c", index=True, processes=False) as cluster:
         site = Site(cluster.directory, tmp_path, None)
@@ -149,6 +153,7 @@ async def test_access_is_withdrawn_while_the_ledger_is_away(tmp_path):
             await one.expect_nothing_more()
 
 
+@pytest.mark.slow
 async def test_certificates_are_replaced_and_health_checks_are_not_logged(site, caplog):
     issue(folder := site.folder, "server", "one", "two")
     trust(folder, "one", "two")
