@@ -40,7 +40,8 @@ def test_each_frozen_version_and_upgrade_gives_the_released_results(release):
         versions |= {block.header.protocol_version for block in stage.log}
     assert versions == set(FROZEN_RULES)
     # Transactions that need newer rules are left out, which must not empty the walk.
-    for operation in ("instruct", "affirm", "settle", "settle_part", "cancel", "set_fail_rules", "execute_approved"):
+    entries = ("instruct", "affirm", "correct_instruction", "cancel")
+    for operation in (*entries, "settle", "settle_part", "set_fail_rules", "execute_approved"):
         assert tally.succeeded[operation] >= 5, operation
     for reason in ("late", "too_early", "insufficient_free", "approval_ended", "already_done", "key_reused"):
         assert tally.refused[reason], reason

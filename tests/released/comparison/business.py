@@ -20,6 +20,7 @@ from p2pledger.primitives.market.instructions import (
     Affirm,
     AuthoriseVenue,
     Cancel,
+    CorrectInstruction,
     Instruct,
     Leg,
     LockInstruction,
@@ -101,7 +102,21 @@ def _draw_entry(room, trade):
         side = replace(side, **room.pick(changes))
     affirmed = room.pick((trade, replace(trade, legs=(delivery, payment))))
     affirm = Affirm(trade.id, buyer, affirmed.digest)
+    if Gate.TRADES_SETTLE_ONCE.applies(room.stage.rules_version) and room.one_in(2):
+        return _draw_own_sides(room, trade, side)
     return room.pick(([trade], [trade, affirm], [trade, affirm], [trade, side], [side, trade], [side, trade, affirm]))
+
+
+def _draw_own_sides(room, trade, side):
+    """Both firms give own references. The buyer may repeat its side, correct it, or affirm the seller's."""
+    trade, side = (replace(each, own_reference=f"R{room.dice.below(12)}") for each in (trade, side))
+    repeat = replace(side, salt=room.salt())
+    wrong_side = replace(side, trade_day=side.trade_day - 1)
+    terms = (trade.reference, trade.trade_day, trade.settle_day, trade.calendar, trade.legs)
+    correction = CorrectInstruction(side.id, side.by, *terms)
+    affirm = Affirm(trade.id, side.by, trade.digest, separate=room.one_in(3))
+    steps = ([side, repeat], [side, correction], [wrong_side, correction, repeat], [wrong_side, affirm], [affirm, side])
+    return [trade, *room.pick(steps)]
 
 
 def _draw_actions(room, trade):
