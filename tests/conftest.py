@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from p2pledger import core
 from tests import forking, shares, skips
 from tests.public_data import DATA, PublicData
 from tests.sizes import FULL_SIZE
@@ -61,7 +62,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     option = config.option
-    is_partial = option.share != "all" or option.keyword or option.markexpr or "::" in "".join(config.args)
+    is_filtered = any(config.getoption(name, None) for name in ("keyword", "markexpr", "deselect", "lf", "stepwise"))
+    is_partial = is_filtered or option.share != "all" or "::" in "".join(config.args)
     if option.record_durations and is_partial:
         raise pytest.UsageError("--record-durations needs --share=all, and whole files or folders")
 
@@ -73,10 +75,19 @@ def _is_selected(item: pytest.Item, share: str | None) -> bool:
     return any(share in ("all", str(each)) for each in shares.shares_with(item.nodeid, marks))
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    quick_cases = item.get_closest_marker("quick_cases")
-    if quick_cases and item.callspec.id not in quick_cases.args:
-        item.add_marker("slow")
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem(name: str):
+    """Mark the cases of a test function as slow that its ``quick_cases`` does not name."""
+    cases = yield
+    mark = cases[0].get_closest_marker("quick_cases") if isinstance(cases, list) and cases else None
+    if mark:
+        by_id = {case.callspec.id: case for case in cases if hasattr(case, "callspec")}
+        # Without the compiled core, the cases of its CPU levels do not exist.
+        if (unknown := [each for each in mark.args if each not in by_id]) and core.compiled:
+            raise pytest.Collector.CollectError(f"{name}: quick_cases names {unknown}, but the IDs are {list(by_id)}")
+        for case_id in by_id.keys() - mark.args:
+            by_id[case_id].add_marker("slow")
+    return cases
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -104,7 +115,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatu
     config = terminalreporter.config
     if config.option.record_durations and exitstatus == pytest.ExitCode.OK and not hasattr(config, "workerinput"):
         # The category without a name has the reports of setups and teardowns.
-        shares.record_durations([*terminalreporter.stats.get("passed", ()), *terminalreporter.stats.get("", ())])
+        reports = [report for name in ("passed", "skipped", "") for report in terminalreporter.stats.get(name, ())]
+        shares.record_durations([report for report in reports if isinstance(report, pytest.TestReport)])
 
 
 @pytest.fixture(scope="session", autouse=True)

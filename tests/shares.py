@@ -23,7 +23,9 @@ EVERY_RUN = (
     "tests/released/test_chains.py::",
     "tests/released/test_comparison.py::",
     "tests/released/test_stored_data.py::",
+    "tests/released/test_stored_texts.py::",
     "tests/released/test_surface.py::",
+    "tests/source/",
     "tests/test_build.py::test_the_compiled_core_",
     "tests/test_documented_commands.py::test_marked_commands_run[README.md]",
     "tests/test_shares.py::",
@@ -41,7 +43,7 @@ def file_of(test_id):
 
 
 def read_durations(path=DURATIONS):
-    rows = (line.split(maxsplit=1) for line in path.read_text("utf-8").splitlines())
+    rows = (line.split(maxsplit=1) for line in path.read_text("utf-8").splitlines() if line.strip())
     return {unit: int(seconds) for seconds, unit in rows}
 
 
@@ -80,8 +82,10 @@ def shares_with(test_id, marks):
 
 
 def record_durations(reports, path=DURATIONS):
-    """Replace the durations of the files in pytest's reports, and drop those of deleted files."""
+    """Replace the durations of the files in pytest's reports, unless a test skipped. Drop those of deleted files."""
     dealt = [report for report in reports if len(shares_with(report.nodeid, report.keywords)) == 1]
+    incomplete_files = {file_of(report.nodeid) for report in dealt if report.skipped}
+    dealt = [report for report in dealt if file_of(report.nodeid) not in incomplete_files]
     long_tests = {report.nodeid for report in dealt if report.when == "call" and report.duration >= LONG_TEST_S}
     durations = Counter()
     for report in dealt:

@@ -10,9 +10,9 @@ from tests.changed import REPOSITORY, UNMIRRORED, changed_files, select_tests
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
-        ("p2pledger/engine/storage/deleted.py", {"tests/engine/storage"}),
-        ("p2pledger/services/web/static/pages/new.js", {"tests/services/web"}),
-        ("p2pledger/validation.py", {"tests/test_validation.py"}),
+        ("p2pledger/engine/signers/deleted.py", {"tests/engine/signers", "tests/source"}),
+        ("p2pledger/lab/sim/checkers/new.py", {"tests/lab/sim", "tests/source"}),
+        ("p2pledger/validation.py", {"tests/test_validation.py", "tests/source"}),
         ("tests/cli/test_demo.py", {"tests/cli/test_demo.py"}),
         ("tests/cli/test_deleted.py", set()),
         ("tests/cluster/nodes.py", {"tests/cluster"}),
@@ -34,9 +34,13 @@ def test_a_rule_also_selects_the_walk_and_the_comparison_with_the_release():
     assert selected >= {"tests/market/features/settlement", "tests/market/walk", "tests/released/test_comparison.py"}
 
 
+def test_storage_also_selects_the_stored_data_of_the_releases():
+    assert "tests/released/test_stored_data.py" in select_tests("p2pledger/engine/storage/new.py")
+
+
 def test_every_part_of_the_package_selects_tests():
     paths = [*REPOSITORY.glob("p2pledger/*.py*"), *REPOSITORY.glob("p2pledger/*/__init__.py")]
-    assert [path for path in paths if not select_tests(path.relative_to(REPOSITORY).as_posix())] == []
+    assert [path for path in paths if select_tests(path.relative_to(REPOSITORY).as_posix()) == {"tests/source"}] == []
 
 
 def test_the_table_names_existing_files():

@@ -8,6 +8,7 @@ from collections import Counter
 
 import pytest
 
+from p2pledger import core
 from tests import shares
 from tests.shares import EVERY_RUN, REPOSITORY, SHARES, TARGETS
 
@@ -35,7 +36,18 @@ def test_each_test_is_quick_or_in_every_share_or_in_exactly_one(tmp_path):
     repeated = [test for test, count in counts.items() if count > 1]
     assert [test for test in repeated if not test.startswith(EVERY_RUN)] == []
     assert [prefix for prefix in EVERY_RUN if not any(test.startswith(prefix) for test in repeated)] == []
-    assert set(selections["named_quick"]) - set(selections["quick"]) == set(), "quick_cases names these in vain"
+    assert set(selections["named_quick"]) - set(selections["quick"]) == set(), "another mark makes these slow"
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not core.compiled, reason="the core is not compiled")
+@pytest.mark.parametrize("decorator", ["", "@pytest.mark.parametrize('seed', [2])"])
+def test_an_unknown_quick_case_is_an_error(decorator, tmp_path):
+    path = tmp_path / "test_sample.py"
+    path.write_text(f"import pytest\n@pytest.mark.quick_cases('1')\n{decorator}\ndef test_seed(seed): ...\n")
+    done = run_python("-m", "pytest", "-c", "pyproject.toml", "--noconftest", "-p", "tests.conftest", path)
+    assert done.returncode == pytest.ExitCode.INTERRUPTED
+    assert "test_seed: quick_cases names ['1']" in done.stdout
 
 
 def test_each_make_target_is_in_exactly_one_share():
@@ -81,6 +93,8 @@ def test_recording_replaces_the_durations_of_the_files_that_ran(tmp_path):
         report("test_short", "call", 2),
         report("test_long[a b]", "setup", 1, "full_size"),
         report("test_long[a b]", "call", 30, "full_size"),
+        pytest.TestReport("tests/test_site.py::test_skips", None, {"slow": 1}, "passed", None, "setup"),
+        pytest.TestReport("tests/test_site.py::test_skips", None, {"slow": 1}, "skipped", None, "call"),
         report("test_quick", "call", 5, "parametrize"),
     ]
     shares.record_durations(reports, path)

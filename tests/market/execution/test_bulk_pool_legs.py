@@ -79,7 +79,7 @@ CASES = {  # name: (changes of the market, the operations after the instruction,
 }  # fmt: skip
 
 
-@pytest.mark.quick_cases("a late cancellation-5", "a locked call, under a freeze-8")
+@pytest.mark.quick_cases("a late cancellation-5", f"a locked call, under a freeze-{NEWEST_RULES}")
 @pytest.mark.parametrize("rules_version", [5, NEWEST_RULES])
 @pytest.mark.parametrize("case", CASES)
 def test_a_pools_leg_is_refused_except_where_the_core_of_version_5_decided(case, rules_version):

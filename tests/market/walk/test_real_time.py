@@ -1,6 +1,5 @@
 """The walk disturbs real-time markets, and its books notice a trade that is left waiting."""
 
-import os
 from dataclasses import replace
 
 import pytest
@@ -13,8 +12,9 @@ from tests.market.trading import calendar
 from tests.market.walk import episodes
 from tests.market.walk.episode_runs import play
 from tests.market.walk.episodes import chain, income, quarantine, real_time
+from tests.sizes import sized
 
-SEEDS = range(6 if os.environ.get("P2PLEDGER_FULL_SIZE") else 1)
+SEEDS = range(sized(1, full=6))
 
 
 @pytest.mark.slow

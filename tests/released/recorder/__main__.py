@@ -35,7 +35,7 @@ STORIES = (
     "--ignore-glob=*busy*",
     "--deselect=tests/market/test_version_differences.py::test_an_operation_of_the_highest_code_runs_end_to_end",
     "-m",
-    "not slow and not reference_core",
+    "not reference_core",
 )
 """The release's tests whose blocks are candidates. ``scenarios.py`` has shorter walks.
 
