@@ -21,7 +21,7 @@ from tests.changed import REPOSITORY, UNMIRRORED, changed_files, select_tests
         ("tests/durations.txt", set()),
         ("README.md", {"tests/test_documented_commands.py::test_marked_commands_run[README.md]"}),
         ("docs/start/settlement-day.md", {"tests/cli/test_settlement_day.py"}),
-        ("docs/deleted.md", set()),
+        ("DELETED.md", set()),
         ("CHANGELOG.md", set()),
     ],
 )

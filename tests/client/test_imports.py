@@ -103,7 +103,7 @@ def by_institution(tmp_path):
         yield {"directory": str(tmp_path / "broker-1"), "keys": [str(other)]}
 
 
-@pytest.mark.quick_cases("sync-by_institution")
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("program", "way"),
     [

@@ -63,6 +63,7 @@ def circle(graph: Mapping[str, set[str]]) -> list[str]:
     return []
 
 
+@pytest.mark.slow
 def test_c_files_do_not_need_each_other_in_a_circle() -> None:
     included, uses = c_order(NATIVE)
     assert circle(included) == []

@@ -6,6 +6,8 @@ import tomllib
 from collections.abc import Iterable
 from pathlib import Path
 
+import pytest
+
 REPOSITORY = Path(__file__).resolve().parents[2]
 PROJECT = tomllib.loads((REPOSITORY / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 EXTRAS = PROJECT["optional-dependencies"]
@@ -38,6 +40,7 @@ def undeclared(found: dict[str, list[str]], extras: Iterable[str]) -> dict[str, 
     return {module: files for module, files in found.items() if module.lower() not in declared}
 
 
+@pytest.mark.slow
 def test_the_package_and_its_examples_import_only_declared_packages():
     assert undeclared(importers("p2pledger", "examples"), EXTRAS.keys() - {"test", "dev"}) == {
         "pytest": ["p2pledger/pytest_plugin.py"],  # Only pytest loads it.
@@ -48,6 +51,7 @@ def test_the_package_and_its_examples_import_only_declared_packages():
     }
 
 
+@pytest.mark.slow
 def test_the_tests_import_only_declared_packages():
     found = importers("tests", "scripts")
     scripts = [path for folder in ("benchmarks", "tests/released/recorder") for path in (REPOSITORY / folder).iterdir()]

@@ -189,6 +189,7 @@ def test_no_files_import_each_other_in_a_cycle() -> None:
     assert not found, "\nimports ".join(found)
 
 
+@pytest.mark.slow
 def test_files_that_are_named_are_there() -> None:
     """File names in docstrings and in the architecture page must follow a move."""
     faults = [fault for path in (*modules(PACKAGE), ARCHITECTURE) for fault in lost_names(path)]

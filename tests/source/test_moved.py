@@ -21,6 +21,7 @@ def is_old(module: str) -> bool:
     return present_path(module) != module
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("old", sorted(MODULES))
 def test_a_module_that_moved_is_the_module_itself(old: str) -> None:
     assert import_module(old) is import_module(MODULES[old])

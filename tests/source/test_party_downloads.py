@@ -91,6 +91,7 @@ def iterating_functions(node, function=""):
         yield from iterating_functions(child, function or (child.name if is_function else ""))
 
 
+@pytest.mark.slow
 def test_only_the_listed_functions_iterate_over_all_names():
     found = set()
     for path in modules(PACKAGE):

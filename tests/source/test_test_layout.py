@@ -18,6 +18,7 @@ def imported_test_files(source: str) -> list[str]:
     return [each.module for each in imports(ast.parse(source), TESTS) if re.match(r"tests\b.*\.test_", each.module)]
 
 
+@pytest.mark.slow
 def test_nothing_imports_a_test_file():
     found = [
         f"{path.relative_to(REPOSITORY)} imports {module}"

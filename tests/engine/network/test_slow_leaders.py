@@ -200,7 +200,7 @@ def test_a_network_that_is_slow_everywhere_skips_nobody_for_good(kind, delay_ms)
     assert not any(each.is_skipped for subject in validators for each in reports(validators, subject))
 
 
-@pytest.mark.quick_cases("suspects1-True")
+@pytest.mark.slow
 @pytest.mark.parametrize("has_byzantine", [False, True])
 @pytest.mark.parametrize("suspects", [(1, 2, 0), (2, 2, 0)])
 def test_validators_that_disagree_settle_and_come_to_agree(suspects, has_byzantine):

@@ -118,6 +118,7 @@ def test_worlds_count_the_rivals_that_informed_weight_foretells(engine: str, lat
         assert abs(share - wrong) > bound(counted.foretold, counted.heights)
 
 
+@pytest.mark.slow
 def test_where_lots_are_drawn_in_slots_an_integral_over_all_time_misses_most_rivals() -> None:
     """Blocks that arrive in a small part of a slot: hardly anything is missed in between, much is won twice."""
     counted = count("pos", 20)

@@ -60,6 +60,7 @@ def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, seed, finding)
     assert finding in findings(alone(seed))
 
 
+@pytest.mark.slow
 def test_one_run_has_every_kind_of_business():
     evidence = sound(4)
     faults, counts = audit(evidence, replay(evidence))

@@ -83,7 +83,7 @@ async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once(caplo
         assert (sum(await cash(desk, A)), sum(await cash(desk, B)) - before) == (67, 33)
 
 
-@pytest.mark.quick_cases("False")
+@pytest.mark.slow
 @pytest.mark.parametrize("in_notes", [True, False])
 async def test_a_half_distributed_coupon_is_finished_only_with_the_predecessors_keys(monkeypatch, caplog, in_notes):
     caplog.set_level("INFO", "p2pledger.keeper")

@@ -165,6 +165,7 @@ async def test_a_relayer_whose_clock_is_ahead_refuses_no_trade_of_its_payer(monk
         assert (await linked.finish(terms)).status == "settled"
 
 
+@pytest.mark.slow
 async def test_a_relayer_reports_a_fork_that_somebody_else_has_relayed():
     async with linked_clusters(relay=False, **SMALL) as pair, Cluster(name="cash", **{**SMALL, "seed": 8}) as twin:
         linked, forged = pair.ledgers, await twin.ledger()
