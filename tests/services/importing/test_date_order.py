@@ -1,0 +1,27 @@
+"""The order of day and month in a table's dates."""
+
+import pytest
+
+from p2pledger.services.importing.cells import Spelling
+from p2pledger.services.importing.columns import Column
+from p2pledger.services.importing.mapping import Format
+
+AMBIGUOUS, MONTH_FIRST = "03/04/2026", "03/25/2026"
+
+
+def make_date_reader(given):
+    spelling = Spelling(given, has_dotted_days=True)
+    for cell in (AMBIGUOUS, MONTH_FIRST):
+        spelling.observe_date(cell)
+    spelling.decide()
+    return spelling.reader(Column("trade_date", "date"))
+
+
+def test_a_given_date_order_overrides_the_inferred_one():
+    read_inferred = make_date_reader(Format())
+    assert read_inferred(AMBIGUOUS) == "2026-03-04"
+
+    read_day_first = make_date_reader(Format(dates="dmy"))
+    assert read_day_first(AMBIGUOUS) == "2026-04-03"
+    with pytest.raises(ValueError, match="this table has the day first"):
+        read_day_first(MONTH_FIRST)
