@@ -3,13 +3,11 @@
 import json
 import random
 import sqlite3
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from p2pledger.primitives.chain.blocks import Block
-from tests.polling import await_until
 
 
 def damage(folder: Path, height: int, chance: random.Random) -> None:
@@ -31,7 +29,3 @@ def damage(folder: Path, height: int, chance: random.Random) -> None:
 def events(folder: Path, name: str) -> list[dict[str, Any]]:
     lines = (folder / "node.log").read_text().split("\n")[:-1]
     return [json.loads(line) for line in lines if f'"event": "{name}"' in line]
-
-
-async def until(holds: Callable[[], object]) -> None:
-    await await_until(holds, interval_s=0.1)

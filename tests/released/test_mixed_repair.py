@@ -9,8 +9,9 @@ import trio
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.oversight.verification.stores import audit_directory
-from tests.cluster.damage import damage, events, until
+from tests.cluster.damage import damage, events
 from tests.cluster.trades import trade
+from tests.polling import await_until
 from tests.released.history import REPOSITORY, environment_of, program_of
 from tests.released.mixed_network import PATIENCE_S, program_that_runs
 
@@ -36,8 +37,9 @@ async def test_a_released_node_serves_a_repair(tmp_path: Path, monkeypatch: pyte
         async with cluster.connect("broker-1", new) as client:
             with pytest.raises(RequestFailed, match="is damaged"):  # The start has not needed its receipts.
                 await client.block(height)
-            with trio.fail_after(PATIENCE_S):
-                await until(lambda: len(events(folder, "repaired")) == 2)
+            await await_until(
+                lambda: len(events(folder, "repaired")), lambda count: count == 2, timeout_s=PATIENCE_S, interval_s=0.1
+            )
             await trade(cluster, client, 1)
         assert not events(tmp_path / "nodes" / old, "stopped")
     assert audit_directory(tmp_path)[2] == []
