@@ -1,0 +1,419 @@
+"""An executable model of ``docs/reference/protocol/sides.md``. It shares no code with the product.
+
+Each step takes an immutable ``State`` and returns the set of states that the page allows, or raises ``RefusedError``.
+
+    "a"      a firm, and its main account
+    "a/1"    a sub-account, for which the firm signs
+    "a:1"    an account of the firm with its own keys
+
+A trade is one delivery against payment between two firms, and a firm has one scope of own references. The model has no
+fees, calendars, locks, parts, allocations, corporate actions, duplicate window or instructions without own references.
+Comments that begin with "Assumption" decide what the page leaves open.
+"""
+
+from enum import StrEnum, auto
+from itertools import permutations
+from typing import NamedTuple
+
+VENUE = "venue"
+
+
+class RefusedError(Exception):
+    """The step changes nothing. Of the reasons, the page specifies only ``identifier_used`` and ``retired``."""
+
+
+class Status(StrEnum):
+    WAITING = auto()
+    CONFLICTING = auto()
+    LAPSED = auto()
+    REJECTED = auto()
+    MATCHED = auto()
+    LINKED = auto()
+    SETTLED = auto()
+    CANCELLED = auto()
+
+
+UNMATCHED = (Status.WAITING, Status.CONFLICTING, Status.LAPSED, Status.REJECTED)
+BOOKED = (Status.MATCHED, Status.LINKED, Status.SETTLED)
+
+
+def firm_of(account):
+    return signer_of(account).partition(":")[0]
+
+
+def signer_of(account):
+    return account.partition("/")[0]
+
+
+class Terms(NamedTuple):
+    seller: str
+    buyer: str
+    quantity: int
+    cash: int
+    common_reference: str = ""
+    security: str = "bond"
+    trade_date: int = 0
+    settlement_date: int = 2
+
+    @property
+    def accounts(self):
+        return self.seller, self.buyer
+
+    @property
+    def firms(self):
+        return firm_of(self.seller), firm_of(self.buyer)
+
+    @property
+    def trade_key(self):
+        if not self.common_reference:
+            return None
+        return self.common_reference, frozenset(self.firms), self.security, self.trade_date
+
+    @property
+    def mandatory_fields(self):
+        return self.firms, self.security, self.quantity, self.trade_date, self.settlement_date
+
+    def account_of(self, firm):
+        return self.accounts[self.firms.index(firm)]
+
+
+class SideId(NamedTuple):
+    firm: str
+    own_reference: str
+
+
+class Side(NamedTuple):
+    id: SideId
+    terms: Terms
+    tolerance: int = 0
+    status: Status = Status.WAITING
+    is_held: bool = False
+    trade: int | None = None
+    """The number of the trade that it is booked on or conflicts with."""
+
+
+class Trade(NamedTuple):
+    terms: Terms
+    is_from_venue: bool
+    unaffirmed: frozenset[str]
+    """The deliverers' accounts that have yet to affirm."""
+    status: Status = Status.MATCHED
+    holds: frozenset[str] = frozenset()
+    cancellation_requests: frozenset[str] = frozenset()
+    is_retired: bool = False
+
+    @property
+    def is_live(self):
+        return self.status is not Status.CANCELLED
+
+
+class State(NamedTuple):
+    sides: tuple[Side, ...] = ()
+    trades: tuple[Trade, ...] = ()
+    """A trade's number is its position."""
+
+    def side(self, side_id):
+        return next((side for side in self.sides if side.id == side_id), None)
+
+    def sides_of(self, number):
+        return [side for side in self.sides if side.trade == number]
+
+    def booked_firms(self, number):
+        return {side.id.firm for side in self.sides_of(number) if side.status in BOOKED}
+
+    def live_trades(self, key):
+        return [at for at, trade in enumerate(self.trades) if key and trade.is_live and trade.terms.trade_key == key]
+
+    def with_side(self, side, **changes):
+        others = [other for other in self.sides if other.id != side.id]
+        return State(tuple(sorted([*others, side._replace(**changes)])), self.trades)
+
+    def with_trade(self, number, **changes):
+        trades = list(self.trades)
+        trades[number] = trades[number]._replace(**changes)
+        return State(self.sides, tuple(trades))
+
+
+# Steps that name a side
+
+
+def enter(state, side_id, terms, tolerance=0):
+    if state.side(side_id):
+        raise RefusedError("identifier_used")
+    return _place(state, Side(side_id, terms, tolerance))
+
+
+def correct(state, side_id, terms):
+    side = _require_side(state, side_id, UNMATCHED)
+    return _place(state, side._replace(terms=terms))
+
+
+def affirm(state, side_id, other_id, account=None, tolerance=0):
+    """Enter or correct a side with the terms of ``other_id``. Only a new side takes ``account`` and ``tolerance``."""
+    terms = _require_side(state, other_id, (Status.WAITING,)).terms
+    firm = side_id.firm
+    if firm == other_id.firm or firm not in terms.firms:
+        raise RefusedError("not the counterparty")
+    # Assumption: the side is placed like any other, so it need not pair with the affirmed one.
+    own = state.side(side_id)
+    if own is None:
+        return enter(state, side_id, _with_account(terms, account or terms.account_of(firm)), tolerance)
+    if _references_differ(own.terms, terms):
+        raise RefusedError("the common references differ")
+    terms = terms._replace(common_reference=terms.common_reference or own.terms.common_reference)
+    return correct(state, side_id, _with_account(terms, own.terms.account_of(firm)))
+
+
+def hold(state, side_id, is_held=True):
+    allowed = Status.WAITING, Status.CONFLICTING, Status.LAPSED, Status.MATCHED, Status.LINKED
+    side = _require_side(state, side_id, allowed)
+    state = state.with_side(side, is_held=is_held)
+    if side.trade is None:
+        return {state}
+    # Assumption: a conflict with a settled trade refuses the hold, since it cannot reach the trade.
+    return hold_trade(state, side.trade, side_id.firm, is_held)
+
+
+def release(state, side_id):
+    return hold(state, side_id, is_held=False)
+
+
+def cancel(state, side_id, by):
+    """Cancel a side as its sender, or reject it as its counterparty."""
+    side = _require_side(state, side_id, tuple(Status))
+    if by not in side.terms.firms:
+        raise RefusedError("not a participant")
+    if side.status is Status.CANCELLED:
+        return {state}
+    if side.status in BOOKED:
+        return cancel_trade(state, side.trade, by)
+    if by != side_id.firm:
+        return {state.with_side(side, status=Status.REJECTED, trade=None)}
+    if side.status is Status.CONFLICTING:
+        raise RefusedError("the side is conflicting")
+    return {state.with_side(side, status=Status.CANCELLED)}
+
+
+def pass_deadline(state, side_id):
+    side = _require_side(state, side_id, tuple(Status))
+    if side.status in UNMATCHED:
+        return {state.with_side(side, status=Status.CANCELLED, trade=None)}
+    if side.status in (Status.MATCHED, Status.LINKED):
+        return expire_trade(state, side.trade)
+    return {state}
+
+
+# Steps on trades
+
+
+def enter_from_venue(state, terms, unauthorised=()):
+    """Enter a venue's trade. The accounts in ``unauthorised`` gave it no standing authority."""
+    key = terms.trade_key
+    # Assumption: a retired pair counts too, but an earlier trade of a venue does not.
+    if any(not state.trades[number].is_from_venue for number in state.live_trades(key)):
+        return {state}  # The instruction is rejected, which is a status and not a refusal.
+    state = State(state.sides, (*state.trades, Trade(terms, True, frozenset(unauthorised))))
+    placeable = Status.WAITING, Status.CONFLICTING
+    affected = [side for side in state.sides if key and side.terms.trade_key == key and side.status in placeable]
+    outcomes = set()
+    for order in permutations(affected):  # Assumption: the order is arbitrary.
+        states = {state}
+        for side in order:
+            states = {after for before in states for after in _place_again(before, side.id)}
+        outcomes |= states
+    return outcomes
+
+
+def affirm_delivery(state, number, account):
+    trade = _require_open(state, number)
+    if account not in trade.terms.accounts:
+        raise RefusedError("not a participant")
+    return {state.with_trade(number, unaffirmed=trade.unaffirmed - {account})}
+
+
+def hold_trade(state, number, firm, is_held=True):
+    trade = _require_open(state, number)
+    if firm not in trade.terms.firms:
+        raise RefusedError("not a participant")
+    # Assumption: a firm has one hold on a trade, which stays when a conflicting side leaves.
+    holds = trade.holds | {firm} if is_held else trade.holds - {firm}
+    return {state.with_trade(number, holds=holds)}
+
+
+def cancel_trade(state, number, by):
+    trade = _require_open(state, number)
+    required = set(trade.terms.firms)
+    if trade.is_from_venue:
+        required.add(VENUE)  # Assumption: two firms do not undo a venue's trade without it.
+    if by not in required:
+        raise RefusedError("not a participant")
+    if by != VENUE and _may_reject(state, number, by):
+        return {_end_trade(state, number, rejected_by=by)}
+    requests = trade.cancellation_requests | {by}
+    if requests == required:
+        return {_end_trade(state, number)}
+    return {state.with_trade(number, cancellation_requests=requests)}
+
+
+def expire_trade(state, number):
+    _require_open(state, number)
+    return {_end_trade(state, number)}
+
+
+def settle(state, unfunded=()):
+    """Settle each affirmed trade that has no hold, and no account in ``unfunded``."""
+    for number, trade in enumerate(state.trades):
+        is_funded = set(trade.terms.accounts).isdisjoint(unfunded)
+        if trade.status is Status.MATCHED and is_funded and not trade.holds and not trade.unaffirmed:
+            state = state.with_trade(number, status=Status.SETTLED)
+            for side in state.sides_of(number):
+                if side.status in BOOKED:
+                    state = state.with_side(side, status=Status.SETTLED)
+    return {state}
+
+
+def retire(state):
+    """Retire the settled trades. Their trade keys and own references stay in use."""
+    for number, trade in enumerate(state.trades):
+        if trade.status is Status.SETTLED:
+            state = state.with_trade(number, is_retired=True)
+    return {state}
+
+
+# Placement
+
+
+def _place(state, side):
+    side = side._replace(status=Status.WAITING, trade=None)
+    state = state.with_side(side)
+    unbooked = [at for at in state.live_trades(side.terms.trade_key) if side.id.firm not in state.booked_firms(at)]
+    present = [at for at in unbooked if not state.trades[at].is_retired]
+    # Assumption: the choice among several trades with one trade key is arbitrary.
+    if equal := [at for at in present if _has_terms(side, state.trades[at].terms)]:
+        return {_book(state, side, at, Status.LINKED) for at in equal}
+    if present:
+        return {_attach(state, side, at, Status.CONFLICTING) for at in present}
+    if unbooked:  # Assumption: the booking that the retired trade lacked is this firm's.
+        raise RefusedError("retired")
+    if candidates := [other for other in state.sides if other.status is Status.WAITING and _agree(side, other)]:
+        best = min(_rank(side, other) for other in candidates)
+        return {_pair(state, side, other) for other in candidates if _rank(side, other) == best}
+    return {state}
+
+
+def _place_again(state, side_id):
+    side = state.side(side_id)
+    if side.status not in (Status.WAITING, Status.CONFLICTING):
+        return {state}
+    try:
+        return _place(state, side)
+    except RefusedError:  # Assumption: a side that cannot be placed does not stop the venue.
+        return {state}
+
+
+def _agree(side, other):
+    return (
+        side.id.firm != other.id.firm
+        and side.terms.mandatory_fields == other.terms.mandatory_fields
+        and abs(side.terms.cash - other.terms.cash) <= min(side.tolerance, other.tolerance)
+        and not _references_differ(side.terms, other.terms)
+        and _accepts_account(side, other.terms.account_of(other.id.firm))
+        and _accepts_account(other, side.terms.account_of(side.id.firm))
+    )
+
+
+def _has_terms(side, terms):
+    return (
+        side.terms.mandatory_fields == terms.mandatory_fields
+        and abs(side.terms.cash - terms.cash) <= side.tolerance
+        and all(_accepts_account(side, account) for account in terms.accounts)
+    )
+
+
+def _accepts_account(side, account):
+    firm = firm_of(account)
+    return side.terms.account_of(firm) in (account, firm)
+
+
+def _references_differ(terms, other):
+    return len({terms.common_reference, other.common_reference} - {""}) == 2
+
+
+def _rank(side, other):
+    reference = side.terms.common_reference
+    # Assumption: two absent references are not an equal reference.
+    is_preferred = bool(reference) and reference == other.terms.common_reference
+    return not is_preferred, abs(side.terms.cash - other.terms.cash)
+
+
+def _with_account(terms, account):
+    if firm_of(account) == firm_of(terms.seller):
+        return terms._replace(seller=account)
+    return terms._replace(buyer=account)
+
+
+def _pair(state, side, other):
+    sale, purchase = (side, other) if side.id.firm == firm_of(side.terms.seller) else (other, side)
+    # Assumption: the common reference of either half gives the pair its trade key.
+    reference = sale.terms.common_reference or purchase.terms.common_reference
+    terms = sale.terms._replace(buyer=purchase.terms.buyer, common_reference=reference)
+    number = len(state.trades)
+    state = State(state.sides, (*state.trades, Trade(terms, False, frozenset(terms.accounts))))
+    for half in (sale, purchase):
+        state = _book(state, half, number, Status.MATCHED)
+    return state
+
+
+def _book(state, side, number, status):
+    trade = state.trades[number]
+    for other in state.sides_of(number):
+        if other.id.firm == side.id.firm:
+            state = state.with_side(other, status=Status.LAPSED, trade=None)
+    unaffirmed = frozenset(account for account in trade.unaffirmed if signer_of(account) != side.id.firm)
+    state = state.with_trade(number, unaffirmed=unaffirmed)
+    return _attach(state, side, number, Status.SETTLED if trade.status is Status.SETTLED else status)
+
+
+def _attach(state, side, number, status):
+    trade = state.trades[number]
+    if side.is_held and trade.status is Status.MATCHED:
+        state = state.with_trade(number, holds=trade.holds | {side.id.firm})
+    return state.with_side(side, status=status, trade=number)
+
+
+# Cancellation and preconditions
+
+
+def _may_reject(state, number, firm):
+    awaited = {firm_of(account) for account in state.trades[number].unaffirmed}
+    # Assumption: a firm can also reject a venue's trade that it has neither authorised, affirmed nor booked.
+    is_unbound = firm in awaited and firm not in state.booked_firms(number)
+    return is_unbound or bool(awaited - {firm})
+
+
+def _end_trade(state, number, rejected_by=None):
+    for side in state.sides_of(number):
+        if side.status is Status.CONFLICTING:
+            status = Status.LAPSED  # Assumption: also if the trade is rejected.
+        elif rejected_by in (None, side.id.firm):
+            status = Status.CANCELLED
+        else:
+            status = Status.REJECTED
+        state = state.with_side(side, status=status, trade=None)
+    return state.with_trade(number, status=Status.CANCELLED)
+
+
+def _require_side(state, side_id, statuses):
+    side = state.side(side_id)
+    if side is None:
+        raise RefusedError("the side is unknown")
+    if side.status not in statuses:
+        raise RefusedError(f"the side is {side.status}")
+    return side
+
+
+def _require_open(state, number):
+    trade = state.trades[number]
+    if trade.status is not Status.MATCHED:
+        raise RefusedError(f"the trade is {trade.status}")
+    return trade

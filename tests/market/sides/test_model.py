@@ -1,0 +1,207 @@
+"""Checks the model alone, on all sequences of up to five steps over two bookings.
+
+The guarantee has conditions: a firm uses one own reference for a booking, a venue reports it once, and the sides of a
+venue's trade state its trade key. Separate tests show that each condition is necessary.
+"""
+
+from collections import Counter
+from contextlib import suppress
+from typing import NamedTuple
+
+import pytest
+
+from tests.market.sides import model
+from tests.market.sides.model import UNMATCHED, VENUE, RefusedError, SideId, State, Status, Terms
+
+A1, A2, B1, B2 = (SideId(firm, reference) for firm in "ab" for reference in "12")
+PLAIN = Terms("a", "b", 7, 700)
+FIRST = PLAIN._replace(common_reference="T-1")
+SECOND = PLAIN._replace(common_reference="T-2")
+
+
+class Booking(NamedTuple):
+    """A trade as it was made, and an error that either firm may make in its side."""
+
+    own_reference: str
+    terms: Terms
+    error: dict
+    is_on_venue: bool = False
+    unauthorised: tuple[str, ...] = ()
+
+    @property
+    def side_ids(self):
+        return [SideId(firm, self.own_reference) for firm in self.terms.firms]
+
+    def terms_of(self, firm):
+        """Return the terms in a firm's books, which lack the other firm's account."""
+        seller, buyer = self.terms.firms
+        return self.terms._replace(buyer=buyer) if firm == seller else self.terms._replace(seller=seller)
+
+
+SCENARIOS = {
+    "equal trades": (Booking("1", PLAIN, {"cash": 707}), Booking("2", PLAIN, {"cash": 701})),
+    "sub-accounts": (
+        Booking("1", FIRST._replace(seller="a/1"), {"trade_date": 1}),
+        Booking("2", SECOND._replace(buyer="b/1"), {"seller": "a/2"}),
+    ),
+    "venue": (
+        Booking("1", FIRST._replace(seller="a/1"), {"quantity": 70}, is_on_venue=True),
+        Booking("2", PLAIN, {"security": "share"}),
+    ),
+    "three firms": (
+        Booking("1", FIRST, {"seller": "b", "buyer": "a"}, is_on_venue=True, unauthorised=("b",)),
+        Booking("2", FIRST._replace(buyer="c:1"), {"common_reference": "T-9"}),
+    ),
+}
+
+
+def is_venue_report(trade, booking):
+    return booking.is_on_venue and trade.is_from_venue and trade.terms == booking.terms
+
+
+def possible_steps(state, bookings):
+    yield (model.settle,)
+    yield (model.retire,)
+    for number, trade in enumerate(state.trades):
+        yield from ((model.cancel_trade, number, by) for by in (*trade.terms.firms, VENUE))
+        yield from ((model.affirm_delivery, number, account) for account in trade.unaffirmed)
+    for booking in bookings:
+        if booking.is_on_venue and not any(is_venue_report(trade, booking) for trade in state.trades):
+            yield model.enter_from_venue, booking.terms, booking.unauthorised
+        for own, other in (booking.side_ids, booking.side_ids[::-1]):
+            right = booking.terms_of(own.firm)
+            for terms in (right, right._replace(**booking.error)):
+                yield model.enter, own, terms, 1
+                yield model.correct, own, terms
+            yield model.affirm, own, other, right.account_of(own.firm), 1
+            yield from ((step, own) for step in (model.hold, model.release, model.pass_deadline))
+            yield from ((model.cancel, own, by) for by in right.firms)
+
+
+def explore(bookings, depth):
+    """Return each reachable state with a shortest sequence that leads to it."""
+    paths = {State(): ()}
+    for length in range(depth):
+        for state in [state for state, path in paths.items() if len(path) == length]:
+            for step, *arguments in possible_steps(state, bookings):
+                with suppress(RefusedError):
+                    for after in step(state, *arguments):
+                        paths.setdefault(after, (*paths[state], (step.__name__, *arguments)))
+    return paths
+
+
+def attempt(states, step, *arguments):
+    outcomes = set()
+    for state in states:
+        try:
+            outcomes |= step(state, *arguments)
+        except RefusedError:
+            outcomes.add(state)
+    return outcomes
+
+
+def finish(state, bookings):
+    """Return the outcomes after all firms state the true terms, release their holds, affirm and settle."""
+    states = {state}
+    for booking in bookings:
+        for own in booking.side_ids:
+            step = model.correct if state.side(own) else model.enter
+            states = attempt(states, step, own, booking.terms_of(own.firm))
+            states = attempt(states, model.release, own)
+    outcomes = set()
+    for each in states:
+        for number, trade in enumerate(each.trades):
+            for account in trade.unaffirmed:
+                (each,) = attempt({each}, model.affirm_delivery, number, account)
+        outcomes |= model.settle(each)
+    return outcomes
+
+
+def count_settlements(state, bookings):
+    """Count the deliveries for each firm's booking. A venue's trade counts whether or not a side is linked to it."""
+    counts = Counter()
+    for number, trade in enumerate(state.trades):
+        if trade.status is Status.SETTLED:
+            owners = {side.id for side in state.sides_of(number) if side.status not in UNMATCHED}
+            owners |= {own for booking in bookings if is_venue_report(trade, booking) for own in booking.side_ids}
+            assert sorted(own.firm for own in owners) == sorted(trade.terms.firms)
+            counts.update(owners)
+    return counts
+
+
+def agreed_bookings(state, bookings):
+    """Return the bookings without a cancelled side. Sides with equal terms can take each other's counterparts."""
+    cancelled = {side.id for side in state.sides if side.status is Status.CANCELLED}
+    abandoned = {each.terms.mandatory_fields for each in bookings if cancelled.intersection(each.side_ids)}
+    return [each for each in bookings if each.terms.mandatory_fields not in abandoned]
+
+
+@pytest.mark.parametrize("depth", [2, pytest.param(5, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_no_booking_settles_twice_and_agreed_bookings_settle(scenario, depth):
+    bookings = SCENARIOS[scenario]
+    for state, path in explore(bookings, depth).items():
+        agreed = [own for booking in agreed_bookings(state, bookings) for own in booking.side_ids]
+        for outcome in finish(state, bookings):
+            counts = count_settlements(outcome, bookings)
+            assert set(counts.values()) <= {1}, path
+            assert all(counts[own] == 1 for own in agreed), path
+
+
+def play(*steps):
+    state = State()
+    for step, *arguments in steps:
+        (state,) = step(state, *arguments)
+    return state
+
+
+def delivered(state):
+    (state,) = model.settle(state)
+    return sum(trade.terms.quantity for trade in state.trades if trade.status is Status.SETTLED)
+
+
+@pytest.mark.parametrize("terms", [PLAIN, SECOND, FIRST._replace(trade_date=1), FIRST._replace(security="share")])
+def test_the_guarantee_needs_the_trade_key_of_a_venue(terms):
+    state = play((model.enter_from_venue, FIRST), (model.enter, A1, terms), (model.affirm, B1, A1), (model.settle,))
+    assert count_settlements(state, [Booking("1", FIRST, {}, is_on_venue=True)]) == {A1: 2, B1: 2}
+
+
+def test_the_guarantee_needs_one_own_reference_for_a_booking():
+    steps = [(model.enter, own, FIRST) for own in (A1, B1, A2, B2)]
+    assert delivered(play(*steps[:3])) == 7
+    assert delivered(play(*steps)) == 14
+
+
+def test_the_guarantee_needs_one_report_from_the_venue():
+    assert delivered(play((model.enter_from_venue, FIRST), (model.enter_from_venue, FIRST))) == 14
+
+
+def test_crossed_pairs_settle_only_after_a_common_reference_is_dropped():
+    steps = [(model.enter, *side) for side in ((A1, FIRST), (B2, PLAIN), (B1, FIRST), (A2, SECOND))]
+    assert delivered(play(*steps)) == 7
+    assert delivered(play(*steps, (model.correct, B1, PLAIN))) == 14
+
+
+def test_each_equal_counterpart_is_an_outcome():
+    outcomes = model.enter(play((model.enter, A1, PLAIN), (model.enter, A2, PLAIN)), B1, PLAIN)
+    assert {state.sides_of(0)[0].id for state in outcomes} == {A1, A2}
+
+
+def test_each_firm_chooses_its_account_and_the_cash_of_the_seller_settles():
+    state = play((model.enter, A1, Terms("a/1", "b", 7, 700), 1), (model.enter, B1, Terms("a", "b/1", 7, 701), 5))
+    assert [trade.terms for trade in state.trades] == [Terms("a/1", "b/1", 7, 700)]
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        [(model.enter_from_venue, FIRST)],
+        [(model.enter_from_venue, FIRST._replace(cash=707))],
+        [(model.cancel, A1, "b"), (model.correct, A1, PLAIN), (model.affirm, B1, A1)],
+    ],
+    ids=["linked", "conflicting", "rejected and corrected"],
+)
+def test_a_hold_passes_to_the_trade(steps):
+    held = (model.enter, A1, FIRST), (model.hold, A1), *steps
+    assert delivered(play(*held)) == 0
+    assert delivered(play(*held, (model.release, A1))) == 7
