@@ -90,11 +90,23 @@ def pytest_pycollect_makeitem(name: str):
     return cases
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    """Every second worker collects backwards. In a fresh checkout, two workers then each compile half of the files."""
+    report = yield
+    worker = getattr(collector.config, "workerinput", {}).get("workerid", "gw0")
+    if isinstance(collector, pytest.Directory) and int(worker.removeprefix("gw")) % 2:
+        report.result.reverse()
+    return report
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Select by size or share. The longest tests come first, so that no core waits for them at the end."""
     selected = {item: _is_selected(item, config.option.share) for item in items}
     config.hook.pytest_deselected(items=[item for item in items if not selected[item]])
     items[:] = [item for item in items if selected[item]]
+    if hasattr(config, "workerinput"):
+        items.sort(key=lambda item: item.path.parts)  # All workers need the same order.
     items.sort(key=lambda item: (item.path.parent.name != "hosts", item.path.name != "test_documented_commands.py"))
 
 

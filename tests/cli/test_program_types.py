@@ -350,6 +350,7 @@ def test_errors_are_decoded(arguments, reason, desk, ledger, run, web):
     assert web.get(f"programs/{desk}/calls")["lines"][0]["failure"] == reason
 
 
+@pytest.mark.slow
 def test_a_program_with_the_abi_of_the_last_release_verifies_and_has_its_decimals(ledger):
     compiled = compile_source(DESK.encode(), "earlier")
     program = ledger.deploy_program("broker-1", replace(compiled, abi=compiled.abi_versions[1])).check().made

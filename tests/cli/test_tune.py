@@ -78,6 +78,7 @@ def test_bad_input_is_refused_before_anything_is_written(tune, tmp_path, options
     assert message in done.talk
 
 
+@pytest.mark.slow
 def test_the_printed_options_and_proposal_work_when_pasted(tune, p2pledger):
     told = tune("--set", "batch_delay_ms=7", "--set", "epoch_blocks=99", "--json").values
     options, recommended = shlex.split(told["genesis_options"]), told["recommended"]

@@ -29,7 +29,7 @@ BOND = "CND100000017@CSDC"
 OPENING_BONDS = 1_000_000
 
 
-@pytest.fixture(params=RELEASED[1:])
+@pytest.fixture(params=[*(pytest.param(each, marks=pytest.mark.slow) for each in RELEASED[1:-1]), RELEASED[-1]])
 def release(request):
     return request.param
 

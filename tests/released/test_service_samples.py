@@ -49,7 +49,7 @@ FORMATS = {"8f7fdf91": (5, 2, 1), "c7905d87": (6, 3, 2), "ee852d0a": (6, 3, 2)}
 """Release -> the formats of its index, its FIX store and its keeper's store."""
 
 
-@pytest.fixture(params=RELEASED[2:])
+@pytest.fixture(params=[*(pytest.param(each, marks=pytest.mark.slow) for each in RELEASED[2:-1]), RELEASED[-1]])
 def release(request):
     return request.param
 

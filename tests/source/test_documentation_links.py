@@ -40,11 +40,13 @@ def exists(file: Path, anchor: str) -> bool:
     return file.exists() and (not anchor or anchor in anchors(file))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_links_resolve(page: Path) -> None:
     assert [f"{file}#{anchor}" for file, anchor in links(page) if not exists(file, anchor)] == []
 
 
+@pytest.mark.slow
 def test_cited_pages_exist() -> None:
     """Docstrings, comments, help texts and error hints cite a page by its path from the root of the repository."""
     sources = [*PAGES, REPOSITORY / "Makefile", *filter(Path.is_file, REPOSITORY.glob("deploy/**/*"))]
@@ -60,6 +62,7 @@ def test_cited_pages_exist() -> None:
     assert missing == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", sorted(set(DOCS.rglob("*.md")) - {DOCS / "README.md"}), ids=name_of)
 def test_an_index_lists_the_page(page: Path) -> None:
     """The index of a page is named after its folder, or else the nearest other README.md in its folder or above."""

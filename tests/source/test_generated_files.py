@@ -6,9 +6,8 @@ from scripts.generate import GENERATORS, stale_files
 from scripts.generate.markdown import section_files
 
 
-@pytest.mark.parametrize(
-    "generator", [pytest.param(name, marks=pytest.mark.slow if name == "templates" else ()) for name in GENERATORS]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("generator", GENERATORS)
 def test_generated_files_are_current(generator):
     stale = list(stale_files(generator))
     assert stale == [], "run make generate"

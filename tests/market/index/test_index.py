@@ -183,6 +183,7 @@ async def test_a_node_without_one_says_what_to_do(tmp_path: Path) -> None:
         await trio.lowlevel.checkpoint()
 
 
+@pytest.mark.slow
 async def test_a_process_beside_the_node_reads_every_view_at_every_height(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)

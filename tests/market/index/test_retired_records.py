@@ -109,6 +109,7 @@ def test_a_command_says_that_a_record_has_retired(market: Retired) -> None:
     assert "has retired" not in market.run(*show, "--at", last).talk
 
 
+@pytest.mark.slow
 def test_proof_record_names_parties_and_units(market: Retired) -> None:
     done = market.run("proof", "record", "T-1", "--as", "broker-1")
     assert f"giver broker-2, taker broker-1, asset {CASH}, amount 30000" in done.data

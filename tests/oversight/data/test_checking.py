@@ -37,6 +37,7 @@ def forge(file: Path, change: Callable[[Rows], Rows]) -> None:
     file.write_text("".join(json.dumps(row) + "\n" for row in rows))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["parquet", pytest.param("csv", marks=pytest.mark.slow)])
 def test_the_ledger_proves_all_tables(export: Callable[..., Path], verify: Command, form: str) -> None:
     file = export("all", "--format", form, "--to", 70)

@@ -81,6 +81,7 @@ def failures(folder, text, directory, name="Harbour"):
     return failed(trio.run(checked, folder / "venues.toml", directory, name))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("step", "old", "new"),
     [

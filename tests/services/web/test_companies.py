@@ -54,6 +54,7 @@ def readers(cluster: Cluster, web: Web, closed: None) -> list[dict[str, str]]:
     return [bearer(web, keypair(cluster, name), name) for name in ("broker-8", "broker-1", "broker-5")]
 
 
+@pytest.mark.slow
 def test_responses_fit_their_schemas(web: Web) -> None:
     schema = schemathesis.openapi.from_dict(web.get("openapi.json"))
     for path, query in (

@@ -48,6 +48,7 @@ def test_a_doubtful_parameter_is_refused_by_name(web: Web, path: str, named: str
     assert named in web.get(path, status=400)["detail"]
 
 
+@pytest.mark.slow
 def test_a_value_is_assumed_once(explorer: Web, objects: dict[str, str]) -> None:
     path = f"contracts/{objects['contract']}?assume=SHIBOR-3M=0.018,SHIBOR-3M=0.02"
     assert "twice" in explorer.get(path, status=400)["detail"]

@@ -46,6 +46,7 @@ def test_a_flood_of_refusals_is_counted_and_hides_nothing_else(cluster, caplog, 
     ]
 
 
+@pytest.mark.slow
 def test_certificates_are_reloaded_while_other_clients_stay_connected(cluster, tmp_path):
     issue(tmp_path, "server", "one", "two")
     trust(tmp_path, "one", "two")
