@@ -426,6 +426,9 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "Held": "p2pledger.market.conditions.held:Held",
             "holds_on": "p2pledger.market.conditions.held:holds_on",
         },
+        "p2pledger.market.features.settlement.agreement": {
+            "take_legs": "p2pledger.market.features.settlement.entry:take_legs",
+        },
         "p2pledger.market.features.settlement.rows": {
             "RULES": "p2pledger.market.features.settlement.instruction_rules:RULES",
             "close": "p2pledger.market.features.settlement.agreement:close",

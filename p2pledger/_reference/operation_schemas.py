@@ -1142,6 +1142,16 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("text", 0, 16),
             ("list", 1, 16, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
         )),
+        (8, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 0, 35),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 0, 16),
+            ("list", 1, 16, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+            ("bytes or nothing", 32),
+        )),
     ),
     140: (  # open_channel
         (6, 0, (

@@ -57,8 +57,9 @@ from p2pledger.market.features.governance import progress
 from p2pledger.market.features.obligations.collection import claimed_action
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
-from p2pledger.market.features.settlement.agreement import schedule_reindexing
 from p2pledger.market.features.settlement.market_claims import claims_of
+from p2pledger.market.features.settlement.matching_upgrade import begin_matching_upgrade
+from p2pledger.market.features.settlement.searches import schedule_reindexing
 from p2pledger.market.features.settlement.unmatched import schedule_review
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
@@ -106,6 +107,9 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
 def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> ScheduledTasksResult:
     run = _Run(branch, place, in_bulk and is_compiled(branch))
     books = Books(branch)
+    if begin_matching_upgrade(books, place):  # Also in a stop, which a transaction of this block may end.
+        books.post(branch)
+        books = Books(branch)
     if (stop := current_stop(books)) is not None:
         has_ended = stop.until_ms < place.time_ms
         is_resumed = has_ended and resume_market(books, place, stop)

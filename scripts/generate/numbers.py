@@ -57,6 +57,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
+from p2pledger.market.features.settlement.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.packed import MAX_ENTRIES
@@ -197,6 +198,8 @@ def header() -> str:
     effort = {
         "MAX_EFFORT_MATCHES": MAX_EFFORT // MATCH_WORK,
         "USUAL_SETTLED_LEGS": USUAL_SETTLED_LEGS,
+        "KEYED_INSTRUCTION": KeyedInstruction.kind,
+        "MATCHING_UPGRADE": MatchingUpgrade.kind,
         "NEW_SIDE": NewSide.kind,
         "AFFIRMED_SIDES": AffirmedSides.kind,
         "MAX_AFFIRMED_LISTED": MAX_AFFIRMED_LISTED,

@@ -149,9 +149,9 @@ class NodeQueries(Failover):
 
         ``after`` is the previous page's last key.
         """
-        if table in _ABRIDGED_TABLES:
+        for known in (8, True) if table in _ABRIDGED_TABLES else ():  # True stands for rules version 7.
             try:
-                return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit, True)
+                return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit, known)
             except RequestFailed as error:
                 if error.code != "bad_arguments":  # An older node has neither the argument nor such fields.
                     raise

@@ -90,6 +90,7 @@ from p2pledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.market.features.orders.stop import require_open
 from p2pledger.market.features.programs.receipts import runs_in, stored
 from p2pledger.market.features.settlement.fails.reviews import schedule_retries
+from p2pledger.market.features.settlement.trade_keys import forget_trade_keys
 from p2pledger.market.features.validators.elastic import count_block
 from p2pledger.market.holdings.backlog import note_backdated
 from p2pledger.market.holdings.due import next_due_ms
@@ -173,6 +174,8 @@ def _execute(
             forget_ended_offers(branch, place, limit or _MAX_FORGOTTEN)
         if place.has(Gate.IDEMPOTENCY_KEYS):
             forget_keys(branch, place, limit or _MAX_FORGOTTEN)
+        if place.has(Gate.FIRMS_MATCH):
+            forget_trade_keys(branch, limit or _MAX_FORGOTTEN)
         if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
             execute_restart(parent, branch, restart, spec.restarted)
         due = run_due(branch, place, in_bulk=in_bulk)

@@ -40,6 +40,7 @@ from p2pledger.market.features.offers.ended import EndedOffer
 from p2pledger.market.features.programs.bulk import records_in
 from p2pledger.market.features.retention.feature import RETENTION
 from p2pledger.market.features.retention.rows import RetiredRoot
+from p2pledger.market.features.settlement.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.holdings.packed import Page
 from p2pledger.market.overview.identifiers import KINDS
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -72,7 +73,9 @@ UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
 
 Each retirement rewrites a whole page of these rows, and the index's search keys already have the same information.
 """
-_BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind}).union(
+_BOOKKEEPING_KINDS: Final = frozenset(
+    {*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind, KeyedInstruction.kind, MatchingUpgrade.kind}
+).union(
     row.kind
     for feature in FEATURES
     for row in feature.rows

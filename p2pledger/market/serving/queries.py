@@ -122,8 +122,9 @@ def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Ans
 
 def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
     count, respond = _OF_STATES[query.kind]
-    if query.kind == "rows" and query.arguments[count:] == (True,):
-        return _rows(state, Fields(query.arguments[:count], what="query rows", count=count), reader, is_whole=True)
+    if query.kind == "rows" and query.arguments[count:] in ((True,), (8,)):
+        fields = Fields(query.arguments[:count], what="query rows", count=count)
+        return _rows(state, fields, reader, rules_version=8 if query.arguments[count] == 8 else 7)
     return respond(state, Fields(query.arguments, what=f"query {query.kind}", count=count), reader)
 
 
@@ -168,8 +169,8 @@ def _party(state: State, fields: Fields, reader: Reader) -> answers.PartyAnswer:
     return answers.PartyAnswer(state.final_height, name, tuple(roles), row.policy.values())
 
 
-def _rows(state: State, fields: Fields, reader: Reader, *, is_whole: bool = False) -> answers.RowsAnswer:
-    """Return a page of a table's rows in key order, without proofs."""
+def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 6) -> answers.RowsAnswer:
+    """Return a page of a table's rows in key order, without proofs, for a client that knows ``rules_version``."""
     table = fields.integer("table", most=63)
     if table not in KEY_WIDTHS:
         raise NoAnswer("bad_arguments", f"there is no table {table}")
@@ -181,9 +182,17 @@ def _rows(state: State, fields: Fields, reader: Reader, *, is_whole: bool = Fals
     while hidden := next((key for key, _ in found if is_private_row(table, key)), None):
         found, after = [line for line in found if line[0] < hidden], hidden[:1].ljust(len(hidden), b"\xff")
         found += state.final_version.scan(table, after=after, limit=limit - len(found))
-    if not is_whole:
+    if rules_version < 8:
+        found = [(key, _as_in_version_7(table, data)) for key, data in found]
+    if rules_version < 7:
         found = [(key, _as_in_version_6(table, data)) for key, data in found]
     return answers.RowsAnswer(state.final_height, tuple(found))
+
+
+def _as_in_version_7(table: int, data: bytes) -> bytes:
+    if table == Table.INSTRUCTIONS and data[3] > 4:
+        return replace(InstructionRow.decode(data), firms=b"", stated_digest=b"", links=b"", conflict=b"").encode()
+    return data
 
 
 def _as_in_version_6(table: int, data: bytes) -> bytes:

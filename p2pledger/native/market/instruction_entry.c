@@ -4,10 +4,9 @@
 
 #include "market/concerns.h"
 #include "market/credit.h"
+#include "market/firms.h"
 #include "market/matching.h"
-
-/* Most participants: both sides, and a giver for each leg. */
-enum { PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
+#include "market/trade_keys.h"
 
 /* Parts of an instruction --------------------------------------------------------------------------------------- */
 
@@ -147,15 +146,6 @@ static int check_leg(struct p2l_dealings *dealings, const struct p2l_leg *leg, u
            (!exists(state, ASSETS, leg->asset) && p2l_decline_leg(&dealings->rule, P2L_REASON_UNKNOWN_ASSET, index));
 }
 
-static void add_to_digest(uint8_t digest[32], const struct p2l_leg *leg)
-{
-    uint8_t said[32 + 1 + P2L_LEG_MAX];
-    memcpy(said, digest, 32);
-    said[32] = 0x94;
-    memcpy(said + 33, leg->fields.data, leg->fields.size);
-    p2l_sha256_tagged("p2pl.lg1", said, 33 + leg->fields.size, digest);
-}
-
 /* Checks and writes the legs, and adds who gives. */
 static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_instruct *operation,
                      struct p2l_leg *legs, uint64_t *kinds)
@@ -170,32 +160,81 @@ static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row,
                                            (from_venue && p2l_venue_is_on(dealings->conditions, row->by, leg->asset) != 1))) ||
             !p2l_leg_write(journal, row->id, i, leg) || !add_giver(journal, row, leg->giver, from_venue))
             return 0;
-        add_to_digest(row->legs_digest, leg);
+        p2l_digest_add(row->legs_digest, leg);
     }
     row->legs_there = operation->there;
     return 1;
 }
 
-/* Where the chain over the legs begins. */
-static void terms_digest(const struct p2l_instruction *row, uint8_t digest[32])
+/* Trade keys ---------------------------------------------------------------------------------------------------- */
+
+static int matches_by_firm(const struct p2l_dealings *dealings)
 {
-    uint8_t said[1 + P2L_TERMS_MAX] = {0x93};
-    memcpy(said + 1, row->days.data, row->days.size);
-    p2l_sha256_tagged("p2pl.lg1", said, 1 + row->days.size, digest);
+    return dealings->rules_version >= GATE_FIRMS_MATCH;
+}
+
+static int is_side(const struct p2l_instruction *row)
+{
+    return row != NULL && row->origin == ORIGIN_PARTY && row->counterparty != NULL && row->own_reference_size > 0;
+}
+
+/* Lists a party's trade that has just matched for the firms without a booking on it. `pair` may be NULL. */
+static int list_trade(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_instruction *pair)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    const int has_reference = row->reference.size > 0 || (pair != NULL && pair->reference.size > 0);
+    struct p2l_trade_key key;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    uint64_t kinds[P2L_LEGS_MAX];
+    int count, has_key, booked;
+    if (!matches_by_firm(dealings) || !has_reference || (is_side(row) && is_side(pair)))
+        return 1;
+    if ((count = read_legs(state, row->id, legs, kinds)) < 0)
+        return 0;
+    if ((has_key = p2l_trade_key_make(&key, state, row, pair, legs, kinds, count)) <= 0)
+        return has_key == 0;
+    booked = is_side(row) ? key.sender_bit : is_side(pair) ? p2l_trade_key_bit(&key, state, pair->by) : 0;
+    return booked >= 0 && p2l_trade_key_list(&key, &dealings->journal, P2L_BOTH_FIRMS & ~booked, row->id);
+}
+
+/* Whether sides_with in linking.py has anything to read. */
+static int may_have_sides(struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t *besides)
+{
+    return p2l_trade_key_may_be_earlier(key, state) || p2l_trade_key_lists_any(key, state, P2L_KEYED_SIDE, besides);
+}
+
+/* Whether attach_to_trade in linking.py has anything to read. */
+static int may_have_trade(struct p2l_trade_key *key, const struct p2l_state *state)
+{
+    return p2l_trade_key_may_be_earlier(key, state) || p2l_trade_key_lists_any(key, state, key->sender_bit, NULL) ||
+           p2l_trade_key_lists_any(key, state, P2L_BOTH_FIRMS, NULL);
+}
+
+static int list_venue_trade(struct p2l_journal *journal, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                            const uint64_t *kinds, int count)
+{
+    struct p2l_trade_key key;
+    const int has_key = p2l_trade_key_make(&key, journal->state, row, NULL, legs, kinds, count);
+    if (has_key <= 0)
+        return has_key == 0;
+    return !may_have_sides(&key, journal->state, NULL) && p2l_trade_key_list(&key, journal, P2L_BOTH_FIRMS, row->id);
 }
 
 /* Matching ------------------------------------------------------------------------------------------------------ */
 
 /* Whether the first cash of these legs goes to this account or its party: 1, 0, or -1 if that cannot be read.
  * A broker also sells for its sub-account, unless it is the buyer. */
-static int sells(const struct p2l_state *state, const uint8_t *by, const struct p2l_leg *legs, const uint64_t *kinds,
-                 int leg_count)
+static int sells(const struct p2l_state *state, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                 const uint64_t *kinds, int leg_count)
 {
+    const uint8_t *by = row->by;
     for (int i = 0; i < leg_count; i++) {
         const uint8_t *broker;
         int found;
         if (kinds[i] != KIND_MONEY)
             continue;
+        if (row->firms_size > 0)
+            return p2l_firms_are_same(state, by, legs[i].taker);
         if ((found = p2l_same_party(state, by, legs[i].taker)) != 0 || p2l_customer_of(state, legs[i].taker) == NULL)
             return found;
         if (!p2l_holder_of(state, legs[i].taker, &broker) || (found = p2l_same_party(state, by, legs[i].giver)) < 0)
@@ -206,15 +245,18 @@ static int sells(const struct p2l_state *state, const uint8_t *by, const struct 
 }
 
 /* What the participants of the follower have said counts for the principal too. */
-static int carry(struct p2l_journal *journal, struct p2l_instruction *head, const struct p2l_instruction *tail)
+static int carry(struct p2l_dealings *dealings, struct p2l_instruction *head, const struct p2l_instruction *tail)
 {
-    struct p2l_affirmation said[PARTICIPANTS_MAX], present;
+    struct p2l_journal *journal = &dealings->journal;
+    struct p2l_affirmation said[P2L_PARTICIPANTS_MAX], present;
     int same_legs = memcmp(head->legs_digest, tail->legs_digest, 32) == 0;
-    int count = p2l_affirmations_of(journal->state, tail->id, said, PARTICIPANTS_MAX);
+    int count = p2l_affirmations_of(journal->state, tail->id, said, P2L_PARTICIPANTS_MAX);
     for (int i = 0; i < count; i++) {
         /* Who instructed agrees to the counterpart within the tolerance; others agreed to the legs that they saw. */
         int agrees = memcmp(said[i].account, tail->by, 32) == 0 || (said[i].affirmed && same_legs);
-        if (!add_participant(journal, head, said[i].account, 0) ||
+        if (!agrees && said[i].affirmed && matches_by_firm(dealings))
+            agrees = p2l_firms_are_same(journal->state, said[i].account, tail->by);
+        if (agrees < 0 || !add_participant(journal, head, said[i].account, 0) ||
             p2l_affirmation_read(journal->state, head->id, said[i].account, &present) != 1)
             return 0;
         head->affirmed += (uint64_t)(agrees && !present.affirmed);
@@ -258,7 +300,7 @@ static int set_matched(struct p2l_dealings *dealings, const struct p2l_calendar 
     int64_t day = (int64_t)row->effective_day;
     const char *reason = p2l_calendar_day_of(calendar, dealings->time_ms) < day ? "FUTU" : "CYCL";
     row->matched = MATCHED;
-    row->rule_size = 0;
+    row->rule_size = row->firms_size = 0;
     p2l_instruction_reason(row, row->holds != 0 ? "PREA" : reason);
     return !p2l_calendar_is_closed(calendar, day) && p2l_use_limits(dealings, row) &&
            p2l_instruction_due(&dealings->journal, row, DUE_SETTLE, first_attempt_ms(dealings, calendar, row));
@@ -270,7 +312,7 @@ static int join(struct p2l_dealings *dealings, const struct p2l_calendar *calend
 {
     struct p2l_journal *journal = &dealings->journal;
     if (p2l_calendar_is_closed(calendar, (int64_t)head->effective_day) || !p2l_instruction_due(journal, tail, 0, 0) ||
-        !carry(journal, head, tail))
+        !carry(dealings, head, tail))
         return 0;
     tail->has_pair = head->has_pair = 1;
     memcpy(tail->pair, head->id, 32);
@@ -279,7 +321,19 @@ static int join(struct p2l_dealings *dealings, const struct p2l_calendar *calend
     if (head->effective_day < tail->effective_day)
         head->effective_day = tail->effective_day;
     head->settle_from_ms = (uint64_t)p2l_calendar_opening_ms(calendar, (int64_t)head->effective_day);
-    return set_matched(dealings, calendar, head) && p2l_instruction_write_both(journal, head, tail);
+    return set_matched(dealings, calendar, head) && p2l_instruction_write_both(journal, head, tail) &&
+           list_trade(dealings, head, tail);
+}
+
+/* require_able_to_trade in agreement.py. */
+static int is_able_to_trade(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                            const struct p2l_leg *legs, int count)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    for (int i = 0; i < count; i++)
+        if (!may_trade(state, legs[i].giver) || !may_trade(state, legs[i].taker))
+            return 0;
+    return may_trade(state, row->by) && !p2l_names_defaulter(dealings, row);
 }
 
 /* The counterpart was found: the seller's instruction becomes the principal; without one, that which came first. */
@@ -293,8 +347,12 @@ static int join_seller(struct p2l_dealings *dealings, const struct p2l_calendar 
     int count = read_legs(state, found, legs, kinds), other_sells;
     if (count < 0 || !p2l_instruction_read(state, found, &other))
         return 0;
-    other_sells = sells(state, other.by, legs, kinds, count);
+    other_sells = sells(state, &other, legs, kinds, count);
     if (other_sells < 0)
+        return 0;
+    /* Otherwise both name the same accounts, which the new instruction has just checked. */
+    if (row->firms_size + other.firms_size > 0 &&
+        !(is_able_to_trade(dealings, &other, legs, count) && p2l_firms_exchange_accounts(&dealings->journal, row, &other)))
         return 0;
     return is_selling && !other_sells ? join(dealings, calendar, row, &other) : join(dealings, calendar, &other, row);
 }
@@ -337,27 +395,6 @@ static int wait_for_counterpart(struct p2l_dealings *dealings, struct p2l_instru
     return p2l_matching_wait(journal, row->id, mine) && keep_waiting(dealings, row, reason);
 }
 
-/* Whether the index of references may list an earlier instruction of this side, which Python then compares. */
-static int may_be_repeat(const struct p2l_state *state, const uint8_t subject[32])
-{
-    enum { ENTRY = INDEX_SUBJECT_BYTES + 6 };
-    uint8_t after[81] = {INDEX_PAGE, INDEX_REFERENCES};
-    struct p2l_cursor cursor;
-    struct p2l_span key, page;
-    memcpy(after + 2, subject, INDEX_SUBJECT_BYTES);
-    p2l_cursor_open(&cursor, state, SHARED, after, 2, after);
-    while (p2l_cursor_next(&cursor, &key, &page)) {
-        struct p2l_reader reader = p2l_reader_over(page);
-        const uint8_t *entry;
-        if (!p2l_read_versioned(&reader, 2) || !p2l_read_binary(&reader, 0, SIZE_MAX, &entry))
-            return 1;
-        for (; reader.data + reader.position - entry >= ENTRY; entry += ENTRY)
-            if (memcmp(entry, subject, INDEX_SUBJECT_BYTES) >= 0)
-                return memcmp(entry, subject, INDEX_SUBJECT_BYTES) == 0;
-    }
-    return 0;
-}
-
 /* Writes a side's `NewSide` row. Returns 0 if it may repeat one of this block or of an earlier one. */
 static int note_new_side(struct p2l_journal *journal, const struct p2l_instruction *row)
 {
@@ -370,7 +407,7 @@ static int note_new_side(struct p2l_journal *journal, const struct p2l_instructi
     p2l_side_subject(row->by, row->trade_day, (struct p2l_span){row->own_reference, row->own_reference_size}, key + 1);
     memcpy(key + 33, row->id, 32);
     p2l_cursor_open(&cursor, journal->state, SHARED, key, 33, NULL);
-    return !p2l_cursor_next(&cursor, &found, &value) && !may_be_repeat(journal->state, key + 1) &&
+    return !p2l_cursor_next(&cursor, &found, &value) && !p2l_references_may_list(journal->state, key + 1) &&
            p2l_journal_put(journal, SHARED, key, EMPTY, sizeof EMPTY);
 }
 
@@ -388,8 +425,8 @@ static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruct
         return 0;
     if (row->origin == ORIGIN_VENUE)
         return row->counterparty == NULL && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;
-    if (row->counterparty == NULL)
-        return 1;
+    if (row->counterparty == NULL) /* Python finds a side's implied counterparty. */
+        return row->own_reference_size == 0 || !matches_by_firm(dealings);
     if (!may_trade(state, row->counterparty))
         return !exists(state, ACCOUNTS, row->counterparty) && p2l_decline(&dealings->rule, P2L_REASON_UNKNOWN_ACCOUNT, "");
     is_same = p2l_same_party(state, row->by, row->counterparty);
@@ -405,49 +442,74 @@ static int moves_security(const uint64_t *kinds, int count)
     return 0;
 }
 
+/* place_instruction in placing.py, and match_by_account before it. */
+static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, struct p2l_instruction *row,
+                 const struct p2l_leg *legs, const uint64_t *kinds, int count)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    const struct p2l_state *state = journal->state;
+    struct p2l_own_statement mine;
+    struct p2l_trade_key key;
+    uint8_t found[32];
+    int has_key = 0, is_selling, is_found;
+    if (matches_by_firm(dealings)) {
+        if (!p2l_firms_affirm_own(journal, row) || !p2l_firms_set(state, row, legs, count))
+            return 0;
+        has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, NULL, legs, kinds, count) : 0;
+        if (has_key < 0 || (has_key && may_have_trade(&key, state)))
+            return 0;
+    }
+    if (!p2l_statement_make(&mine, row, legs, kinds, count, dealings->rules_version) ||
+        (is_found = p2l_matching_take(journal, &mine, dealings->has_surcharges, found)) < 0)
+        return 0;
+    if (has_key && !(is_found && p2l_trade_key_lists_side(&key, state, found)) &&
+        !p2l_trade_key_list(&key, journal, P2L_KEYED_SIDE, row->id))
+        return 0;
+    if (!is_found)
+        return wait_for_counterpart(dealings, row, &mine);
+    is_selling = sells(state, row, legs, kinds, count);
+    return is_selling >= 0 && join_seller(dealings, calendar, row, is_selling, found);
+}
+
 static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation)
 {
     struct p2l_journal *journal = &dealings->journal;
     const struct p2l_state *state = journal->state;
     const struct p2l_calendar *calendar;
     struct p2l_instruction row;
-    struct p2l_own_statement mine;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
-    uint8_t found[32];
-    int count = (int)operation->there, is_selling, is_found;
+    const int count = (int)operation->there;
 
     if (operation->there != operation->leg_count || operation->there > P2L_LEGS_MAX || dealings->time_ms > P2L_TIME_MAX ||
         !p2l_instruction_begin(&row, operation))
         return 0;
     memcpy(row.id, operation->id, 32);
-    if (!may_instruct(dealings, &row))
+    if (!may_instruct(dealings, &row) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal)))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == NULL || !set_day(dealings, calendar, &row))
         return 0;
-    terms_digest(&row, row.legs_digest);
+    p2l_digest_begin(&row, row.legs_digest);
     row.processing = ACCEPTED;
     row.entry = (struct p2l_moment){dealings->height, dealings->time_ms};
     if (!add_participant(journal, &row, row.by, 1) ||
         (row.counterparty != NULL && !add_participant(journal, &row, row.counterparty, 0)) ||
         !take_legs(dealings, &row, operation, legs, kinds) || p2l_names_defaulter(dealings, &row))
         return 0;
+    if (row.origin == ORIGIN_VENUE && matches_by_firm(dealings) && !list_venue_trade(journal, &row, legs, kinds, count))
+        return 0;
     if (row.origin == ORIGIN_VENUE && !(moves_security(kinds, count) && p2l_use_commitments(dealings, &row, legs, count)))
         return 0;
     if (row.origin == ORIGIN_VENUE && row.affirmed < row.participants && find_timeout(dealings, &row))
         return 0; /* Python schedules its timeout. */
-    if (row.origin == ORIGIN_VENUE || (row.counterparty == NULL && row.affirmed == row.participants))
+    if (row.origin == ORIGIN_VENUE)
         return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row);
-    if (row.counterparty == NULL)
+    if (row.counterparty != NULL)
+        return place(dealings, calendar, &row, legs, kinds, count);
+    if (row.affirmed < row.participants)
         return keep_waiting(dealings, &row, "NMAT");
-    if (!p2l_statement_make(&mine, &row, legs, kinds, count, dealings->rules_version))
-        return 0;
-    is_found = p2l_matching_take(journal, &mine, dealings->has_surcharges, found);
-    if (is_found <= 0)
-        return is_found == 0 && wait_for_counterpart(dealings, &row, &mine);
-    is_selling = sells(state, row.by, legs, kinds, count);
-    return is_selling >= 0 && join_seller(dealings, calendar, &row, is_selling, found);
+    return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row) && list_trade(dealings, &row, NULL);
 }
 
 int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation)
@@ -467,15 +529,41 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
 
 /* Affirming ----------------------------------------------------------------------------------------------------- */
 
+/* Whether the checks that rules version 8 adds to a counterparty's affirmation have nothing to read
+ * (settlement/bare_affirmation.py). */
+static int is_affirmable(const struct p2l_state *state, struct p2l_instruction *row, const struct p2l_leg *legs,
+                         const uint64_t *kinds, int count, int is_separate)
+{
+    struct p2l_trade_key key;
+    int has_key;
+    for (int i = 0; i < count; i++)
+        if (kinds[i] == KIND_SECURITY && !has_present_units(state, legs[i].asset, row->trade_day))
+            return 0;
+    if (is_separate)
+        return 1;
+    if (row->firms_size > 0) { /* Earlier affirmations were recorded by account. */
+        struct p2l_own_statement by_account;
+        const size_t firms_size = row->firms_size;
+        row->firms_size = 0;
+        if (!p2l_statement_make(&by_account, row, legs, kinds, count, GATE_FIRMS_MATCH) ||
+            p2l_matching_has_affirmed(state, &by_account))
+            return 0;
+        row->firms_size = firms_size;
+    }
+    has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, NULL, legs, kinds, count) : 0;
+    return has_key == 0 || (has_key > 0 && !may_have_sides(&key, state, row->id));
+}
+
 /* Removes an affirmed instruction from MATCHING. Python decides if the counterparty may have instructed the same trade
  * (settlement/near_matches.py). */
-static int strike(struct p2l_journal *journal, const struct p2l_instruction *row, uint64_t rules_version, int is_separate)
+static int strike(struct p2l_journal *journal, struct p2l_instruction *row, uint64_t rules_version, int is_separate)
 {
     struct p2l_own_statement mine;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
     int count = read_legs(journal->state, row->id, legs, kinds);
     return count >= 0 && p2l_statement_make(&mine, row, legs, kinds, count, rules_version) &&
+           (rules_version < GATE_FIRMS_MATCH || is_affirmable(journal->state, row, legs, kinds, count, is_separate)) &&
            (rules_version < GATE_TRADES_SETTLE_ONCE || p2l_matching_affirm(journal, row, &mine, is_separate)) &&
            p2l_matching_strike(journal, row->id, &mine);
 }
@@ -497,12 +585,14 @@ static int decline_digest(struct p2l_dealings *dealings, const struct p2l_instru
 {
     const struct p2l_state *state = dealings->journal.state;
     uint8_t digest[32];
-    terms_digest(row, digest);
+    if (matches_by_firm(dealings) && (row->has_pair || row->links_size > 0))
+        return 0; /* It may be the digest of a side. */
+    p2l_digest_begin(row, digest);
     for (int i = 0; i < count; i++) {
         if (p2l_same_party(state, operation->account, legs[i].giver) != 1 &&
             p2l_same_party(state, operation->account, legs[i].taker) != 1)
             return 0;
-        add_to_digest(digest, &legs[i]);
+        p2l_digest_add(digest, &legs[i]);
     }
     return memcmp(digest, operation->legs_digest, 32) != 0 && p2l_decline(&dealings->rule, P2L_REASON_BAD_LEGS, "");
 }
@@ -554,7 +644,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
     }
     if (matches) {
         calendar = p2l_calendar_find(&dealings->calendars, journal->state, row.calendar);
-        if (calendar == NULL || !set_matched(dealings, calendar, &row))
+        if (calendar == NULL || !set_matched(dealings, calendar, &row) || !list_trade(dealings, &row, NULL))
             return 0;
     }
     return p2l_instruction_write(journal, &row);

@@ -76,6 +76,7 @@ struct fields {
     const uint8_t *by, *legs_digest;
     struct p2l_span reference, own_reference; /* the second is empty if it repeats the first */
     struct p2l_span side;                     /* the own reference in any case */
+    struct p2l_span counterparty;
     uint64_t trade_day, first_trade_day, participants, outcome, settled_height;
     int is_open_principal;
 };
@@ -103,7 +104,10 @@ static int read_fields(struct p2l_span value, struct fields *row)
     if (value.data == NULL)
         return 1;
     if (!p2l_read_array(&reader, &count) || !skip(&reader, 1) || !p2l_read_bytes(&reader, 32, &row->by) ||
-        !skip(&reader, 2) || !p2l_read_text(&reader, 0, SIZE_MAX, &row->reference.data))
+        !skip(&reader, 1) || !p2l_read_binary(&reader, 0, 32, &row->counterparty.data))
+        return 0;
+    row->counterparty.size = (size_t)(reader.data + reader.position - row->counterparty.data);
+    if (!p2l_read_text(&reader, 0, SIZE_MAX, &row->reference.data))
         return 0;
     row->reference.size = (size_t)(reader.data + reader.position - row->reference.data);
     if (!p2l_read_uint(&reader, &row->trade_day) || !skip(&reader, 4) ||
@@ -240,7 +244,7 @@ static int note_instruction(struct update *update, const struct p2l_state *state
         return 1;
     if (row->is_open_principal &&
         !(other->is_open_principal && row->participants == other->participants &&
-          memcmp(row->legs_digest, other->legs_digest, 32) == 0) &&
+          is_same(row->counterparty, other->counterparty) && memcmp(row->legs_digest, other->legs_digest, 32) == 0) &&
         !note_open(update, state, id, adds))
         return 0;
     for (int i = 0; i < 2; i++) {

@@ -81,7 +81,6 @@ static int copy_terms(struct p2l_instruction *row, const uint8_t *written, size_
 {
     struct p2l_reader reader = {row->terms, 0, size < sizeof row->terms ? size : sizeof row->terms, 0, 0};
     size_t counterparty_at, days_at, calendar_at;
-    const uint8_t *bytes;
     uint64_t number;
     memcpy(row->terms, written, reader.end);
     if (!p2l_read_bytes(&reader, 32, &row->by) || !p2l_read_uint(&reader, &row->origin))
@@ -91,9 +90,10 @@ static int copy_terms(struct p2l_instruction *row, const uint8_t *written, size_
         return 0;
     if (reader.position == counterparty_at + 2)
         row->counterparty = NULL;
-    if (!p2l_read_text(&reader, 0, SIZE_MAX, &bytes))
+    if (!p2l_read_text(&reader, 0, SIZE_MAX, &row->reference.data))
         return 0;
     days_at = reader.position;
+    row->reference.size = (size_t)(row->terms + days_at - row->reference.data);
     if (!p2l_read_uint(&reader, &row->trade_day) || !p2l_read_uint(&reader, &row->settle_day) ||
         !p2l_read_text(&reader, 0, SIZE_MAX, &row->calendar.data))
         return 0;
@@ -150,17 +150,33 @@ static int copy_text(struct p2l_reader *reader, size_t most, void *text, size_t 
     return 1;
 }
 
+static int copy_binary(struct p2l_reader *reader, size_t most, uint8_t *out, size_t *size)
+{
+    const uint8_t *bytes;
+    if (!p2l_read_binary(reader, 0, most, &bytes))
+        return 0;
+    *size = (size_t)(reader->data + reader->position - bytes);
+    memcpy(out, bytes, *size);
+    return 1;
+}
+
+/* The last fields of the fifth schema. A conflicting side is left to Python. */
+static int read_firms_and_links(struct p2l_reader *reader, struct p2l_instruction *row)
+{
+    const uint8_t *conflict;
+    return copy_binary(reader, sizeof row->firms, row->firms, &row->firms_size) &&
+           copy_binary(reader, sizeof row->stated_digest, row->stated_digest, &row->stated_digest_size) &&
+           copy_binary(reader, sizeof row->links, row->links, &row->links_size) && p2l_read_binary(reader, 0, 0, &conflict);
+}
+
 /* The last fields of the fourth schema. A transformed instruction is left to Python. */
 static int read_own_side(struct p2l_reader *reader, struct p2l_instruction *row)
 {
-    const uint8_t *digest;
     uint64_t transformed_ms;
     if (!p2l_read_uint(reader, &transformed_ms) || transformed_ms != 0 ||
         !copy_text(reader, sizeof row->own_reference, row->own_reference, &row->own_reference_size) ||
-        !p2l_read_binary(reader, 0, sizeof row->former_digests, &digest))
+        !copy_binary(reader, sizeof row->former_digests, row->former_digests, &row->former_digests_size))
         return 0;
-    row->former_digests_size = (size_t)(reader->data + reader->position - digest);
-    memcpy(row->former_digests, digest, row->former_digests_size);
     return p2l_read_uint(reader, &row->first_trade_day);
 }
 
@@ -178,7 +194,8 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
     memcpy(row->id, id, 32);
     reader = p2l_reader_over(value);
     if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
-        !((version == 1 && count == 33) || (version == 2 && count == 34) || (version == 4 && count == 38)))
+        !((version == 1 && count == 33) || (version == 2 && count == 34) || (version == 4 && count == 38) ||
+          (version == 5 && count == 42)))
         return 0;
     if (!copy_terms(row, reader.data + reader.position, reader.end - reader.position))
         return 0;
@@ -206,7 +223,8 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
            read_moment(&reader, &row->final) && p2l_read_uint(&reader, &row->rules_version) &&
            p2l_read_uint(&reader, &row->calendar_version) &&
            (version == 1 || copy_text(&reader, sizeof row->moved, row->moved, &row->moved_size)) &&
-           (version < 4 || read_own_side(&reader, row)) && reader.position == reader.end;
+           (version < 4 || read_own_side(&reader, row)) && (version < 5 || read_firms_and_links(&reader, row)) &&
+           reader.position == reader.end;
 }
 
 /* Writes numbers one behind the other; where the next one goes. */
@@ -235,8 +253,17 @@ static uint8_t *write_moment(uint8_t *out, const struct p2l_moment *moment)
     return write_numbers(out, (const uint64_t[2]){moment->height, moment->time_ms}, 2);
 }
 
-int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruction *row)
+static uint8_t *write_binary(uint8_t *out, const uint8_t *bytes, size_t size)
 {
+    *out++ = 0xc4;
+    *out++ = (uint8_t)size;
+    memcpy(out, bytes, size);
+    return out + size;
+}
+
+static int write_row(struct p2l_journal *journal, const struct p2l_instruction *row)
+{
+    const int has_fifth_schema = row->firms_size + row->stated_digest_size + row->links_size > 0;
     uint8_t value[P2L_INSTRUCTION_MAX] = {0xdc, 0, 33, 1}, *out = value + 4;
     memcpy(out, row->terms, row->terms_size);
     out += row->terms_size;
@@ -261,27 +288,32 @@ int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruct
     out = write_moment(out, &row->irrevocable);
     out = write_moment(out, &row->final);
     out = write_numbers(out, (const uint64_t[2]){row->rules_version, row->calendar_version}, 2);
-    if (row->own_reference_size > 0 || row->former_digests_size > 0) {
+    if (row->own_reference_size > 0 || row->former_digests_size > 0 || has_fifth_schema) {
         value[2] = 38;
         value[3] = 4;
         out = write_text(out, row->moved, row->moved_size);
         *out++ = 0; /* transformed_ms */
         out = write_text(out, row->own_reference, row->own_reference_size);
-        *out++ = 0xc4;
-        *out++ = (uint8_t)row->former_digests_size;
-        memcpy(out, row->former_digests, row->former_digests_size);
-        out += row->former_digests_size;
+        out = write_binary(out, row->former_digests, row->former_digests_size);
         out += p2l_write_uint(out, row->first_trade_day);
     } else if (row->moved_size > 0) { /* the second schema has one more field */
         value[2] = 34;
         value[3] = 2;
         out = write_text(out, row->moved, row->moved_size);
     }
+    if (has_fifth_schema) {
+        value[2] = 42;
+        value[3] = 5;
+        out = write_binary(out, row->firms, row->firms_size);
+        out = write_binary(out, row->stated_digest, row->stated_digest_size);
+        out = write_binary(out, row->links, row->links_size);
+        *out++ = 0xc4;
+        *out++ = 0; /* conflict */
+    }
     return p2l_journal_put(journal, INSTRUCTIONS, row->id, value, (size_t)(out - value));
 }
 
-int p2l_instruction_write_both(struct p2l_journal *journal, const struct p2l_instruction *row,
-                               struct p2l_instruction *follower)
+static int write_follower(struct p2l_journal *journal, const struct p2l_instruction *row, struct p2l_instruction *follower)
 {
     follower->processing = row->processing;
     follower->matched = row->matched;
@@ -297,7 +329,24 @@ int p2l_instruction_write_both(struct p2l_journal *journal, const struct p2l_ins
     follower->calendar_version = row->calendar_version;
     memcpy(follower->moved, row->moved, row->moved_size);
     follower->moved_size = row->moved_size;
-    return p2l_instruction_write(journal, row) && p2l_instruction_write(journal, follower);
+    return write_row(journal, follower);
+}
+
+int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruction *row)
+{
+    struct p2l_instruction side;
+    if (!write_row(journal, row))
+        return 0;
+    for (size_t at = 0; at < row->links_size; at += 32)
+        if (!p2l_instruction_read(journal->state, row->links + at, &side) || !write_follower(journal, row, &side))
+            return 0;
+    return 1;
+}
+
+int p2l_instruction_write_both(struct p2l_journal *journal, const struct p2l_instruction *row,
+                               struct p2l_instruction *follower)
+{
+    return p2l_instruction_write(journal, row) && write_follower(journal, row, follower);
 }
 
 void p2l_instruction_reason(struct p2l_instruction *row, const char *reason)
@@ -352,6 +401,28 @@ static int read_fields(struct p2l_reader *reader, struct p2l_leg *leg)
 int p2l_leg_read(struct p2l_reader *reader, struct p2l_leg *leg)
 {
     return p2l_read_fields(reader, 4) && read_fields(reader, leg);
+}
+
+int p2l_leg_is_before(const struct p2l_leg *one, const struct p2l_leg *other)
+{
+    int order = memcmp(one->fields.data, other->fields.data, P2L_LEG_SIDES);
+    return order != 0 ? order < 0 : one->amount < other->amount;
+}
+
+void p2l_digest_begin(const struct p2l_instruction *row, uint8_t digest[32])
+{
+    uint8_t said[1 + P2L_TERMS_MAX] = {0x93};
+    memcpy(said + 1, row->days.data, row->days.size);
+    p2l_sha256_tagged("p2pl.lg1", said, 1 + row->days.size, digest);
+}
+
+void p2l_digest_add(uint8_t digest[32], const struct p2l_leg *leg)
+{
+    uint8_t said[32 + 1 + P2L_LEG_MAX];
+    memcpy(said, digest, 32);
+    said[32] = 0x94;
+    memcpy(said + 33, leg->fields.data, leg->fields.size);
+    p2l_sha256_tagged("p2pl.lg1", said, 33 + leg->fields.size, digest);
 }
 
 static void leg_key(const uint8_t instruction[32], uint32_t index, uint8_t key[36])
@@ -418,6 +489,13 @@ int p2l_affirmation_write(struct p2l_journal *journal, const uint8_t instruction
                             said->cancels ? 0xc3 : 0xc2};
     affirmation_key(instruction, said->account, key);
     return p2l_journal_put(journal, AFFIRMATIONS, key, row, sizeof row);
+}
+
+int p2l_affirmation_delete(struct p2l_journal *journal, const uint8_t instruction[32], const uint8_t *account)
+{
+    uint8_t key[64];
+    affirmation_key(instruction, account, key);
+    return p2l_journal_delete(journal, AFFIRMATIONS, key);
 }
 
 int p2l_affirmations_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_affirmation *said,

@@ -8,6 +8,9 @@
 #include "messagepack.h"
 #include "generated/numbers.h"
 
+/* Instructions of more legs are left to the rules in Python. The participants are both sides, and each leg's deliverer. */
+enum { P2L_LEGS_MAX = 16, P2L_PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
+
 /* The operation, as it stands in scanned bytes. */
 struct p2l_instruct {
     const uint8_t *by;
@@ -40,7 +43,8 @@ struct p2l_moment {
 
 /* A row of INSTRUCTIONS. Its pointers point into `terms`, so it is never copied. A longer `moved` is left to Python. */
 enum { P2L_TERMS_MAX = 34 + 1 + 34 + 37 + 5 + 5 + 17 + 9 + 3, P2L_RULE_MAX = 64, P2L_CLOSURES_MAX = 255 };
-enum { P2L_OWN_REFERENCE_MAX = 35, P2L_INSTRUCTION_MAX = 640 + 2 + P2L_CLOSURES_MAX + 3 + P2L_OWN_REFERENCE_MAX + 66 + 9 };
+enum { P2L_OWN_REFERENCE_MAX = 35, P2L_FIRMS_MAX = 64 + 2 * P2L_LEGS_MAX, P2L_FIFTH_SCHEMA_MAX = 2 + P2L_FIRMS_MAX + 34 + 66 + 2 };
+enum { P2L_INSTRUCTION_MAX = 640 + 2 + P2L_CLOSURES_MAX + 3 + P2L_OWN_REFERENCE_MAX + 66 + 9 + P2L_FIFTH_SCHEMA_MAX };
 struct p2l_instruction {
     uint8_t id[32], terms[P2L_TERMS_MAX]; /* from who made it to the number of its legs, as they are written */
     size_t terms_size;
@@ -48,6 +52,7 @@ struct p2l_instruction {
     struct p2l_span statement;        /* from the counterparty to the tolerance, as it is written */
     struct p2l_span days;             /* trade day, settlement day and calendar, as they are written */
     struct p2l_span calendar;         /* its name */
+    struct p2l_span reference;        /* the common one */
     uint64_t origin, trade_day, settle_day, leg_count;
     uint8_t legs_digest[32];
     uint64_t legs_there, processing, matched, settlement;
@@ -63,6 +68,8 @@ struct p2l_instruction {
     size_t moved_size, own_reference_size, former_digests_size;
     uint8_t own_reference[P2L_OWN_REFERENCE_MAX], former_digests[64];
     uint64_t first_trade_day;
+    size_t firms_size, stated_digest_size, links_size;
+    uint8_t firms[P2L_FIRMS_MAX], stated_digest[32], links[64];
     uint8_t moved[P2L_CLOSURES_MAX]; /* the closed days that postponed it, as text */
 };
 /* The row that such an operation begins; 0 if its terms are too long for one. */
@@ -71,6 +78,7 @@ int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct
 void p2l_side_subject(const uint8_t by[32], uint64_t trade_day, struct p2l_span own_reference, uint8_t subject[32]);
 /* 0 if there is no such row, or not one of this form. */
 int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row);
+/* Also updates the sides that are linked to it. */
 int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruction *row);
 /* Writes a principal, and into the one that follows it what they have in common; `follower` is written over. */
 int p2l_instruction_write_both(struct p2l_journal *journal, const struct p2l_instruction *row,
@@ -87,6 +95,11 @@ struct p2l_leg {
 };
 int p2l_leg_read(struct p2l_reader *reader, struct p2l_leg *leg);
 int p2l_leg_write(struct p2l_journal *journal, const uint8_t instruction[32], uint32_t index, const struct p2l_leg *leg);
+/* Orders legs by deliverer, receiver, asset and amount. */
+int p2l_leg_is_before(const struct p2l_leg *one, const struct p2l_leg *other);
+/* terms_digest, and one step of legs_digest, in primitives/market/instructions.py. */
+void p2l_digest_begin(const struct p2l_instruction *row, uint8_t digest[32]);
+void p2l_digest_add(uint8_t digest[32], const struct p2l_leg *leg);
 /* The legs of an instruction, in order: their number, or -1 if there are more than `most` or one cannot be read. */
 int p2l_legs_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_leg *legs, int most);
 
@@ -100,6 +113,7 @@ int p2l_affirmation_read(const struct p2l_state *state, const uint8_t instructio
                          struct p2l_affirmation *said);
 int p2l_affirmation_write(struct p2l_journal *journal, const uint8_t instruction[32],
                           const struct p2l_affirmation *said);
+int p2l_affirmation_delete(struct p2l_journal *journal, const uint8_t instruction[32], const uint8_t *account);
 /* All participants, in the order of their accounts: their number, or -1 as of legs. */
 int p2l_affirmations_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_affirmation *said,
                         int most);

@@ -2,6 +2,8 @@
 
 #include "market/matching.h"
 
+#include "market/firms.h"
+
 static const char TAG[] = "p2pl.mt1";
 
 /* Statements ---------------------------------------------------------------------------------------------------- */
@@ -115,13 +117,6 @@ static void terms_digest(const struct p2l_statement *statement, uint8_t out[5])
     memcpy(out, digest, 5);
 }
 
-/* By giver, taker, asset and amount. */
-static int leg_before(const struct p2l_leg *one, const struct p2l_leg *other)
-{
-    int order = memcmp(one->fields.data, other->fields.data, P2L_LEG_SIDES);
-    return order != 0 ? order < 0 : one->amount < other->amount;
-}
-
 /* A list has at most P2L_LEGS_MAX items. */
 static uint8_t *write_list_head(uint8_t *out, size_t count)
 {
@@ -146,7 +141,7 @@ static uint8_t *write_legs(uint8_t *out, const struct p2l_leg *legs, const uint6
         size_t at = count;
         if (kinds[i] != kind)
             continue;
-        for (; at > 0 && leg_before(&legs[i], sorted[at - 1]); at--)
+        for (; at > 0 && p2l_leg_is_before(&legs[i], sorted[at - 1]); at--)
             sorted[at] = sorted[at - 1];
         sorted[at] = &legs[i];
         count++;
@@ -168,11 +163,19 @@ static uint8_t *write_legs(uint8_t *out, const struct p2l_leg *legs, const uint6
 int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruction *row, const struct p2l_leg *legs,
                        const uint64_t *kinds, int leg_count, uint64_t rules_version)
 {
+    enum { AT_SENDER = 4, AT_COUNTERPARTY = AT_SENDER + 34 };
+    struct p2l_leg_copies by_firm;
     uint8_t *out = mine->row;
     *out++ = 0x9c;
     *out++ = 1;
     out = append(out, (struct p2l_span){row->terms, 34});
     out = append(out, row->statement);
+    if (row->firms_size > 0) {
+        memcpy(mine->row + AT_SENDER, row->firms, 32);
+        memcpy(mine->row + AT_COUNTERPARTY, row->firms + 32, 32);
+        p2l_firms_legs(row, legs, leg_count, &by_firm);
+        legs = by_firm.legs;
+    }
     out = write_legs(out, legs, kinds, leg_count, KIND_SECURITY);
     out = write_legs(out, legs, kinds, leg_count, KIND_MONEY);
     mine->size = (size_t)(out - mine->row);
@@ -526,6 +529,21 @@ static int has_candidates(const struct p2l_state *state, const struct p2l_own_st
     return 0;
 }
 
+static void rival_group(const struct p2l_own_statement *mine, const uint8_t parties[32], uint8_t group[32])
+{
+    memcpy(group, parties, 16);
+    memcpy(group + 16, mine->says.quantity_count > 0 ? mine->says.securities : mine->says.cash, 16);
+}
+
+int p2l_matching_has_affirmed(const struct p2l_state *state, const struct p2l_own_statement *mine)
+{
+    uint8_t key[81] = {AFFIRMED_SIDES}, parties[32];
+    struct p2l_span found;
+    digests_of(&mine->says, 0, NULL, parties);
+    rival_group(mine, parties, key + 1);
+    return p2l_state_width(state, SHARED) != sizeof key || p2l_state_get(state, SHARED, key, &found);
+}
+
 int p2l_matching_affirm(struct p2l_journal *journal, const struct p2l_instruction *row,
                         const struct p2l_own_statement *mine, int is_separate)
 {
@@ -534,12 +552,10 @@ int p2l_matching_affirm(struct p2l_journal *journal, const struct p2l_instructio
     uint8_t key[81] = {AFFIRMED_SIDES}, due[41], record[2 + 9 + 3 + 32 * MAX_AFFIRMED_LISTED] = {0x93, 1}, *out = record + 2;
     struct p2l_span found, kept = {key, 0};
     uint64_t until_ms = 0;
-    digests_of(&mine->says, 0, NULL, key + 1);
-    memcpy(key + 17, mine->says.quantity_count > 0 ? mine->says.securities : mine->says.cash, 16);
     if (p2l_state_width(state, SHARED) != sizeof key ||
-        (!is_separate && (p2l_state_get(state, SHARED, key, &found) || has_candidates(state, mine, row->own_reference_size > 0))))
+        (!is_separate && (p2l_matching_has_affirmed(state, mine) || has_candidates(state, mine, row->own_reference_size > 0))))
         return 0;
-    memcpy(key + 1, mine->parties, 16);
+    rival_group(mine, mine->parties, key + 1);
     if (p2l_state_get(state, SHARED, key, &found)) {
         struct p2l_reader reader = p2l_reader_over(found);
         if (!p2l_read_versioned(&reader, 3) || !p2l_read_uint(&reader, &until_ms) ||

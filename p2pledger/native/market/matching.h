@@ -6,8 +6,7 @@
 
 #include "market/instructions.h"
 
-/* Instructions of more legs are left to the rules in Python. */
-enum { P2L_LEGS_MAX = 16, P2L_STATEMENT_MAX = 2 + 34 + P2L_TERMS_MAX + 2 * (34 + 3 + 9 * P2L_LEGS_MAX) };
+enum { P2L_STATEMENT_MAX = 2 + 34 + P2L_TERMS_MAX + 2 * (34 + 3 + 9 * P2L_LEGS_MAX) };
 
 /* A row of MATCHING: what one side says of a trade. */
 struct p2l_statement {
@@ -43,6 +42,8 @@ int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_sta
 /* As `record_affirmed` in near_matches.py. 0 if `find_own_side` has anything to compare. */
 int p2l_matching_affirm(struct p2l_journal *journal, const struct p2l_instruction *row,
                         const struct p2l_own_statement *mine, int is_separate);
+/* Whether the sender of a statement has affirmed instructions of its counterparty that are rivals of it. */
+int p2l_matching_has_affirmed(const struct p2l_state *state, const struct p2l_own_statement *mine);
 /* Puts an instruction where its counterpart will look, or takes it away from there. */
 int p2l_matching_wait(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine);
 int p2l_matching_strike(struct p2l_journal *journal, const uint8_t id[32], const struct p2l_own_statement *mine);

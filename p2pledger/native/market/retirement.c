@@ -198,7 +198,7 @@ static enum verdict visit_follower(struct p2l_state *state, struct p2l_sweep *sw
         return KEPT;
     if (!p2l_instruction_read(state, row->pair, &principal))
         return FOR_PYTHON;
-    if (memcmp(row->legs_digest, principal.legs_digest, 32) != 0)
+    if (memcmp(principal.pair, row->id, 32) != 0 || memcmp(row->legs_digest, principal.legs_digest, 32) != 0)
         return KEPT;
     retire_rows(state, sweep, LEGS, row->id);
     return CHANGED;
@@ -244,9 +244,14 @@ static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep 
     }
     if (p2l_packed_find(state, &IDS, id, &value) < 0 || (row.has_pair && p2l_packed_find(state, &IDS, row.pair, &value) < 0))
         return FOR_PYTHON;
+    for (size_t at = 0; at < row.links_size; at += 32)
+        if (p2l_packed_find(state, &IDS, row.links + at, &value) < 0)
+            return FOR_PYTHON;
     retire_half(state, sweep, id, row.trade_day);
     if (row.has_pair)
         retire_half(state, sweep, row.pair, row.trade_day);
+    for (size_t at = 0; at < row.links_size; at += 32)
+        retire_half(state, sweep, row.links + at, row.trade_day);
     return CHANGED;
 }
 

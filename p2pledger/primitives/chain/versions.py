@@ -162,6 +162,12 @@ class Gate(Enum):
     ORDERED_SWEEP = 7, "Retention reads instructions in the order in which they ended, as far as they are due."
     SIMPLE_ENTRIES = 7, "A channel entry, alone or with transfers, is a simple transaction, and may bear a surcharge."
 
+    FIRMS_MATCH = (
+        8,
+        "Instructions match by firm, and a common reference names one trade. A rejected side can be resent.",
+    )
+    LATE_SIDES = 8, "An unmatched instruction can still match after a reorganisation, or after the duplicate window."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

@@ -195,7 +195,7 @@ class Affirm(Operation):
 
 @dataclass(frozen=True, slots=True)
 class CorrectInstruction(Operation):
-    """Restates an unmatched instruction, and matches it again."""
+    """Restates an unmatched or rejected instruction, and matches it again."""
 
     code: ClassVar[int] = 135
     rules_version: ClassVar[int] = 7
@@ -216,6 +216,8 @@ class CorrectInstruction(Operation):
     """The market's calendar."""
     legs: Annotated[tuple[Leg, ...], within(1, MAX_CORRECTED_LEGS)]
     """All movements; the giver delivers to the taker."""
+    counterparty: Annotated[Account, OPTIONAL, since(8)] = b""
+    """Another counterparty. If omitted, it stays."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,3 +70,19 @@ class Rivals:
     """The comparisons that counterparties should make before they affirm the instructions in a query."""
 
     lines: tuple[TaskLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SideStatus:
+    """The state of an instruction: incomplete, waiting, conflicting, rejected, matched, linked or cancelled.
+
+    ``trade`` is the instruction whose legs settle, or with which the side conflicts. It is empty if there is none, as
+    after a conflict has lapsed. Matched and linked sides keep their state when their trade ends. ``stated_digest`` is
+    the digest of its terms before they took the trade's accounts, and is empty for readers other than its sender.
+    """
+
+    id: bytes
+    state: str
+    trade: bytes
+    tolerance: int
+    stated_digest: bytes

@@ -510,9 +510,10 @@ class Operations(Generic[_T]):
         settle_day: _Number | None = None,
         calendar: _Number | None = None,
         legs: str | Sequence[_Record] | None = None,
+        counterparty: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Restates an unmatched instruction, and matches it again."""
+        """Restates an unmatched or rejected instruction, and matches it again."""
     def correct_value(
         self, /, *,
         by: str | bytes,

@@ -127,6 +127,8 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
             holds=int(said.held),
             cancels=0,
             pair=b"",
+            links=b"",
+            stated_digest=b"",
             due_kind=0,
         )
         side = with_participant(books, identifier, side, central, affirmed=True)

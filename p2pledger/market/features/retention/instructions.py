@@ -1,9 +1,10 @@
 """Retires settlement instructions. It is in this feature because netting, which builds on settlement, also needs them.
 
-Both halves of a pair leave together, with their legs and affirmations, once nothing needs them:
+Both halves of a pair and its linked sides leave together, with legs and affirmations, once nothing needs them:
 
     penalties, market claims   their rows name the instruction
     a netting cycle            it lists the instruction until the cycle itself retires
+    a rejection                its sender can still send the side again
     a guarantee                the side is not yet released
     open successors            allocations, or sides with the central counterparty
     its original               a part, an allocation or a side stays as long as the instruction that it came from
@@ -37,6 +38,7 @@ from p2pledger.market.features.retention.rows import Bookmark, Remnant, Sighting
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces, link_piece
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.rejections import rejection_of
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -44,6 +46,7 @@ from p2pledger.market.features.settlement.rows import (
     leg_key,
     legs_of,
     require_instruction,
+    split_identifiers,
 )
 from p2pledger.market.reading.indexes import is_complete
 from p2pledger.primitives.chain.versions import Gate
@@ -75,7 +78,10 @@ def _finished_ms(books: Books, key: bytes, row: InstructionRow) -> int | None:
     if row.is_principal:
         return None if row.is_open else row.final.time_ms
     has_legs = row.leg_count <= _MAX_CORE_LEGS and books.read(LegRow.table, leg_key(key, 0)) is not None
-    return LONG_AGO_MS if has_legs and row.legs_digest == require_instruction(books, row.pair).legs_digest else None
+    if not has_legs:
+        return None
+    principal = require_instruction(books, row.pair)
+    return LONG_AGO_MS if principal.pair == key and row.legs_digest == principal.legs_digest else None
 
 
 def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow, cancelled_ms: int = 0) -> int:
@@ -87,6 +93,8 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow, 
         return CORE_ROW_COST * _delete_rows(books, LegRow, key, _BATCH)
     pieces, original = books.row(Pieces, Pieces.key(key)), books.row(PieceOf, PieceOf.key(key))
     if _has_claims(books, key, row) or (original is not None and _exists(books, original.original)):
+        return ROW_COST
+    if any(rejection_of(books, each, require_instruction(books, each)) for each in (key, *row.followers)):
         return ROW_COST
     is_for_core = row.final.time_ms and row.leg_count <= _MAX_CORE_LEGS and pieces is None and original is None
     unit = CORE_ROW_COST if is_for_core else ROW_COST
@@ -101,7 +109,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow, 
         settled = books.row(InstructionRow, part)
         if settled is not None and not _has_claims(books, part, settled):
             count += _delete(books, place, part, Remnant(settled.pair, settled.trade_day))
-    remnant = Remnant(row.pair, row.trade_day, pieces.parts + pieces.allocations, sides)
+    remnant = Remnant(row.pair + row.links, row.trade_day, pieces.parts + pieces.allocations, sides)
     return unit * (count + _delete(books, place, key, remnant))
 
 
@@ -153,7 +161,7 @@ def _sides_of(books: Books, key: bytes, row: InstructionRow) -> tuple[bytes, ...
 
 def _delete(books: Books, place: BlockContext, key: bytes, remnant: Remnant) -> int:
     """Delete both halves and a first batch of their dependants. Return the number of rows."""
-    halves = [key, remnant.pair] if remnant.pair else [key]
+    halves = [key, *split_identifiers(remnant.pair)]
     for half in halves:
         books.put(InstructionRow, half, None)
     books.put(Pieces, Pieces.key(key), None)
@@ -175,7 +183,7 @@ def _clear(books: Books, place: BlockContext, key: bytes, remnant: Remnant) -> i
     or successors is left.
     """
     identifier, count = key[1:33], 0
-    halves = [identifier, remnant.pair] if remnant.pair else [identifier]
+    halves = [identifier, *split_identifiers(remnant.pair)]
     for half in halves:
         count += _delete_rows(books, LegRow, half, _BATCH - count)
         count += _delete_rows(books, AffirmationRow, half, _BATCH - count)

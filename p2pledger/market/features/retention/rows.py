@@ -82,6 +82,7 @@ class Remnant(PartRow):
     """Marks a retired instruction whose legs, affirmations or successors are still in the state.
 
     The successors are its first ``pieces`` parts and allocations, and its ``sides`` with a central counterparty.
+    ``pair`` joins the identifiers of its followers.
     """
 
     table: ClassVar[Table] = Table.SHARED

@@ -1,4 +1,4 @@
-"""Completion, affirmation, matching and expiry of an instruction.
+"""Affirmation, matching and expiry of an instruction.
 
 **Affirmation.** An instruction's maker agrees by entering it. The counterparty, if named, and every deliverer affirm
 the digest of its dates and legs, each in a separate transaction. Each is a *participant* with a row in AFFIRMATIONS,
@@ -25,60 +25,52 @@ sync.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
 
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset, truncate_rule_name
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import holder_of, same_party, signer_of
-from p2pledger.market.conditions.programs import require_no_program
-from p2pledger.market.conditions.reorganisations import changes_since, converting_assets
-from p2pledger.market.conditions.restrictions import require_deliverable
+from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.conditions.retired import list_cancellation
-from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement import match_index, matching
 from p2pledger.market.features.settlement.closures import has_more_time, moved_on
-from p2pledger.market.features.settlement.credit.usage import free_credit, use_commitments, use_limits
+from p2pledger.market.features.settlement.credit.usage import free_credit, use_limits
 from p2pledger.market.features.settlement.fails.outages import extended, note_delay
-from p2pledger.market.features.settlement.fails.parts import PartialConsent, pass_consent
+from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.waiting import forget_blocked
+from p2pledger.market.features.settlement.firms import exchange_accounts, firms_of, legs_by_firm
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
-from p2pledger.market.features.settlement.match_index import Search
-from p2pledger.market.features.settlement.near_matches import differing_fields, find_own_side, record_affirmed
+from p2pledger.market.features.settlement.late_sides import may_match_late, with_missed_transformations
 from p2pledger.market.features.settlement.rows import (
-    MAX_UNMATCHED_DAYS,
-    SUPERSEDED,
+    REPLACED,
     AffirmationRow,
     InstructionRow,
     IsoReason,
     LegRow,
     Matched,
-    Moment,
     Processing,
     affirmation_key,
-    leg_key,
-    leg_rule,
     legs_of,
     participants_of,
     put_instruction,
     require_instruction,
     require_participant,
-    settlement_day,
     waiting_reason,
     with_due,
 )
+from p2pledger.market.features.settlement.trade_keys import key_of, list_trade, unlist
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
-from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
+from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = [
     "close",
@@ -86,59 +78,13 @@ __all__ = [
     "match_if_all_agree",
     "match_instruction",
     "statement_of",
-    "take_legs",
     "with_participant",
 ]
 
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
+
 IN_DEFAULT: Final = "an account has defaulted in this market"
-
-
-def take_legs(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[Leg]) -> None:
-    """Append legs to an instruction, and enter it once its last leg has arrived."""
-    if row.legs_there + len(legs) > row.leg_count:
-        raise Refused(Reason.BAD_LEGS, f"{row.leg_count} legs were announced")
-    from_venue = row.origin is Origin.VENUE
-    known: set[bytes] = set()
-    kinds: dict[bytes, AssetKind] = {}
-    for index, leg in enumerate(legs, row.legs_there):
-        try:
-            if leg.amount == 0:
-                raise Refused(Reason.ZERO_AMOUNT)
-            if leg.giver == leg.taker or (from_venue and same_party(books, leg.giver, leg.taker)):
-                raise Refused(Reason.SELF_TRADE)
-            for account in (leg.giver, leg.taker):
-                if account not in known:
-                    require_account(books, account)
-                    require_no_program(books, account)
-                    known.add(account)
-            if leg.asset not in kinds:
-                kinds[leg.asset] = require_asset(books, leg.asset).kind
-                if kinds[leg.asset] is AssetKind.SECURITY:
-                    _require_present_units(books, leg.asset, row.trade_day)
-                if from_venue and kinds[leg.asset] is AssetKind.SECURITY:
-                    require_on(books, leg.asset, holder_of(books, row.by))
-            require_deliverable(books, leg.asset, leg.giver, leg.taker)
-        except Refused as refusal:
-            raise Refused(refusal.reason, leg_rule(index, refusal)) from None
-        books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))
-    for giver in dict.fromkeys(leg.giver for leg in legs):
-        row = with_participant(
-            books, identifier, row, giver, affirmed=from_venue and has_authorised(books, row.by, giver)
-        )
-    row = replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
-    if row.legs_there == row.leg_count:
-        if from_venue and len(legs) < row.leg_count and place.has(Gate.REVOKED_AUTHORITY_ENDS):
-            row = _without_authority(books, identifier, row, only_revoked=True)
-        _enter(books, place, identifier, row)
-    else:
-        put_instruction(books, identifier, row)
-
-
-def _require_present_units(books: Books, asset: bytes, trade_day: int) -> None:
-    """Refuse a trade from before a reorganisation: nothing says whether its quantity is old or new."""
-    for change in changes_since(books, asset, min(trade_day * DAY_MS, U64_MAX)):
-        if trade_day <= change.terms.record_day:
-            raise Refused(Reason.BAD_VALUE_DATE, f"traded before the {change.title}")
 
 
 def read_converting_assets(books: Books, identifier: bytes) -> None:
@@ -167,62 +113,6 @@ def has_authorised(books: Books, venue: bytes, account: bytes) -> bool:
     return row is not None and row.affirmed
 
 
-def _enter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """Accept an instruction whose legs are complete, and match it with its counterpart or let it wait for one."""
-    calendar = require_calendar(books, row.calendar)
-    row = moved_on(books, row)
-    day = settlement_day(calendar, row.effective_day, place.time_ms, place.rules_version)
-    row = replace(
-        row,
-        processing=Processing.ACCEPTED,
-        entry=Moment(place.height, place.time_ms),
-        effective_day=day,
-        settle_from_ms=calendar.opening_ms(day),
-        calendar_version=calendar.version,
-    )
-    if names_defaulter(books, place, identifier, row):
-        # A status, not a refusal: a venue's other trades in the same transaction stand.
-        place.effort.is_unusual = True
-        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
-        return
-    if row.origin is Origin.VENUE:
-        if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
-            place.effort.is_unusual = True
-            row = _without_authority(books, identifier, row)
-        else:
-            row = use_commitments(books, place, identifier, row)
-        if row.affirmed < row.participants and row.due_kind == DueKind.UNMATCHED_TIMEOUT:
-            place.effort.is_unusual = True  # Matching replaces its task, so the timeout needs a second one.
-            schedule(books, place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS, DueKind.UNAFFIRMED_TIMEOUT, identifier)
-        match_instruction(books, place, identifier, row)
-        return
-    if not row.counterparty:
-        match_if_all_agree(books, place, identifier, row)
-        return
-    statement = statement_of(books, identifier, row)
-    is_ordered = place.has(Gate.ORDERED_MATCHING)
-    if is_ordered:
-        found = match_index.take_counterpart(books, place, identifier, statement)
-    elif (found := matching.find(books, statement)) is not None:
-        matching.strike_counterpart(books, found, statement)
-    if found is not None:
-        _join(books, place, identifier, row, found)
-        return
-    (match_index.add if is_ordered else matching.wait)(books, identifier, statement)
-    if is_ordered:
-        neighbour = match_index.nearest(books, statement, ends_at_large=place.has(Gate.SIMPLE_DEALINGS))
-    else:
-        neighbour = matching.nearest(books, statement)
-    reason = IsoReason.CMIS
-    if neighbour is not None:
-        other, text = neighbour
-        reason = IsoReason(text)
-        other_row = require_instruction(books, other)
-        place.effort.is_unusual |= bool(other_row.transformed_ms)
-        books.put(InstructionRow, other, replace(other_row, reason=reason))
-    put_instruction(books, identifier, replace(row, reason=reason))
-
-
 def names_defaulter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Return whether an account that delivers or receives in an instruction has defaulted in its market."""
     market = market_of(books, row.calendar) if place.has(Gate.NO_TRADES_AFTER_DEFAULT) else None
@@ -239,94 +129,14 @@ def stop_waiting(books: Books, identifier: bytes, row: InstructionRow) -> None:
     match_index.remove(books, identifier, statement)
 
 
-def schedule_reindexing(books: Books, place: BlockContext) -> None:
-    """Schedule ``reindex_unmatched`` ahead of other tasks while rows of an earlier rules version are in MATCHING."""
-    if place.has(Gate.ORDERED_MATCHING) and match_index.first_unindexed(books) is not None:
-        schedule(books, 0, DueKind.REINDEX_UNMATCHED, bytes(32))
-
-
-def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index.
-
-    If the reference is the digest of two parties, it continues their unfinished searches instead.
-    """
-    if any(reference):
-        return _continue_search(books, place, reference)
-    if (first := match_index.first_unindexed(books)) is None:
-        return 1
-    identifier, statement = first[0][32:], first[1]
-    row = require_instruction(books, identifier)
-    matching.strike(books, identifier, statement)
-    if not _join_waiting(
-        books, place, identifier, row, lambda: match_index.take_counterpart(books, place, identifier, statement)
-    ):
-        match_index.add(books, identifier, statement)
-    schedule_reindexing(books, place)
-    return row.leg_count
-
-
-def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
-    """Run one step of two parties' first unfinished search. The cost is the legs, plus an eighth of a page."""
-    first = next(books.rows(Search, Search.prefix(parties)), None)
-    if first is None:
-        return 1
-    key, search = first
-    identifier, row = search.instruction, books.row(InstructionRow, search.instruction)
-    rest, cost = None, 1
-    if row is not None and row.is_open and row.matched is Matched.UNMATCHED:
-        statement, cost = statement_of(books, identifier, row), row.leg_count + matching.MOST_COUNTERPARTS // 8
-        found, rest = match_index.next_page(books, statement, search)
-        if found is not None and _join_waiting(books, place, identifier, row, lambda: found[0][32:]):
-            match_index.remove(books, found[0][32:], found[1])
-            match_index.remove(books, identifier, statement)
-            rest = None
-    books.put(Search, key, rest)
-    if any(books.rows(Search, Search.prefix(parties))):
-        match_index.schedule_search(books, place, parties)
-    return cost
-
-
-def _join_waiting(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
-) -> bool:
-    """Match a waiting instruction with the counterpart that ``find`` returns, unless a rule forbids it now.
-
-    Return whether they were matched.
-    """
-    mark = books.savepoint()
-    try:
-        require_unexpelled(books, [row.by, row.counterparty])
-        if names_defaulter(books, place, identifier, row) or (found := find()) is None:
-            return False
-        _join(books, place, identifier, row, found)
-    except Refused:
-        books.roll_back_to(mark)
-        return False
-    return True
-
-
-def _without_authority(
-    books: Books, identifier: bytes, row: InstructionRow, *, only_revoked: bool = False
-) -> InstructionRow:
-    """Withdraw the automatic affirmations of a venue's instruction, and return its row.
-
-    All are withdrawn if it moves only money. Depositories enable and disable venues only for securities, so a venue
-    that was disabled for every security could otherwise still take all of an account's money.
-    """
-    for account, said in list(participants_of(books, identifier)):
-        if said.affirmed and account != row.by and not (only_revoked and has_authorised(books, row.by, account)):
-            books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=False))
-            row = replace(row, affirmed=row.affirmed - 1)
-    return row
-
-
 def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matching.Statement:
     """Return an instruction's terms in the form in which matching compares them."""
-    legs = legs_of(books, identifier)
+    legs = legs_by_firm(row, legs_of(books, identifier))
+    by, counterparty = firms_of(row)
     kinds = {asset: require_asset(books, asset).kind for asset in dict.fromkeys(leg.asset for leg in legs)}
     return matching.Statement.of(
-        by=row.by,
-        counterparty=row.counterparty,
+        by=by,
+        counterparty=counterparty,
         reference=row.reference,
         trade_day=row.trade_day,
         settle_day=row.settle_day,
@@ -346,36 +156,31 @@ def match_instruction(books: Books, place: BlockContext, identifier: bytes, row:
     due_ms = first_attempt_ms(books, calendar, row.effective_day, place.time_ms, place.rules_version, is_ready=is_ready)
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     reason = waiting_reason(calendar, row, place.time_ms)
-    put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule=""))
+    put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule="", firms=b""))
+    if place.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
+        list_trade(books, key, identifier, row)
 
 
-def match_affirmed(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
+def is_live(books: Books, identifier: bytes, trade: InstructionRow) -> bool:
+    """Return whether an instruction is matched, and some of it has settled or can still settle."""
+    if trade.matched is Matched.UNMATCHED:
+        return False
+    has_pieces = books.row(Pieces, Pieces.key(identifier)) is not None
+    return trade.processing is Processing.ACCEPTED or trade.rule in REPLACED or has_pieces
+
+
+def wait_for_counterpart(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, neighbour: tuple[bytes, str] | None
 ) -> None:
-    """Match an instruction that its counterparty has affirmed, with the counterparty's own side if that waits."""
-    stop_waiting(books, identifier, row)
-    if place.has(Gate.TRADES_SETTLE_ONCE):
-        statement = statement_of(books, identifier, row)
-        own = None if is_separate else find_own_side(books, place, identifier, row, statement)
-        if own and set(differing_fields(statement, own[1])) - {"reference"}:
-            row = _supersede(books, place, identifier, row, own[0])
-        elif own:
-            match_index.remove(books, *own)
-            _join(books, place, identifier, row, own[0])
-            return
-        record_affirmed(books, identifier, row, statement)
-    match_instruction(books, place, identifier, row)
-
-
-def _supersede(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
-    """Cancel the counterparty's own side. Return the affirmed row, which takes over its holds and choices of parts."""
-    own_row = require_instruction(books, own)
-    for account in (row.by, row.counterparty):
-        row = _carry(books, identifier, row, account, require_participant(books, own, account))
-        if books.row(PartialConsent, PartialConsent.key(account, identifier)) is None:
-            pass_consent(books, own, own_row, account, identifier, account)
-    terminate(books, place, own, own_row, Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
-    return row
+    """Write an instruction that stays unmatched. It and its nearest ``neighbour`` get the reason why they differ."""
+    reason = IsoReason.CMIS
+    if neighbour is not None:
+        other, text = neighbour
+        reason = IsoReason(text)
+        other_row = require_instruction(books, other)
+        place.effort.is_unusual |= bool(other_row.transformed_ms)
+        books.put(InstructionRow, other, replace(other_row, reason=reason))
+    put_instruction(books, identifier, replace(row, reason=reason))
 
 
 def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
@@ -386,11 +191,14 @@ def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row
         put_instruction(books, identifier, replace(row, reason=IsoReason.NMAT))
 
 
-def _join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+def join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
     """Join two matching instructions: one becomes the principal, and the other follows it."""
     other_row = require_instruction(books, other)
     legs, other_legs = legs_of(books, identifier), legs_of(books, other)
-    mine_counts = _sells(books, row.by, legs) and not _sells(books, other_row.by, other_legs)
+    mine_counts = _sells(books, row, legs) and not _sells(books, other_row, other_legs)
+    if by_firm := place.has(Gate.FIRMS_MATCH):
+        row, other_row = exchange_accounts(books, identifier, row, other, other_row)
+        require_able_to_trade(books, place, other, other_row)
     if mine_counts:
         principal, head, follower, tail = identifier, row, other, other_row
     else:
@@ -398,33 +206,48 @@ def _join(books: Books, place: BlockContext, identifier: bytes, row: Instruction
     tail = with_due(books, follower, tail, None, 0)
     same_legs = head.legs_digest == tail.legs_digest
     for account, said in list(participants_of(books, follower)):
-        # The sender accepts the counterpart within the tolerance. Others have affirmed only the legs that they saw.
-        agrees = account == tail.by or (said.affirmed and same_legs)
-        head = _carry(books, principal, head, account, AffirmationRow(agrees, said.held))
+        # The sender's firm accepts the counterpart within the tolerance. Others affirmed only the legs that they saw.
+        is_own = by_firm and holder_of(books, account) == holder_of(books, tail.by)
+        agrees = account == tail.by or (said.affirmed and (same_legs or is_own))
+        head = carry(books, principal, head, account, AffirmationRow(agrees, said.held))
     books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
     calendar = require_calendar(books, head.calendar)
     place.effort.is_unusual |= bool(other_row.transformed_ms) or calendar.closed_day(head.effective_day) is not None
     head = moved_on(books, head)
     day = max(head.effective_day, tail.effective_day)
     head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
+    if may_match_late(place, head):
+        head = with_missed_transformations(books, place, principal, head)
     match_instruction(books, place, principal, head)
 
 
-def _sells(books: Books, by: bytes, legs: Sequence[LegRow]) -> bool:
-    """Return whether this account or its party receives the first cash leg, and so is the seller.
+def require_able_to_trade(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Refuse if one of an instruction's accounts was expelled or has defaulted while it waited.
+
+    The checks of its counterpart cover only the accounts that the counterpart names.
+    """
+    accounts = [row.by, *(account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker))]
+    require_unexpelled(books, dict.fromkeys(accounts))
+    if names_defaulter(books, place, identifier, row):
+        raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
+
+
+def _sells(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+    """Return whether the sender or its party receives the first cash leg, and so is the seller.
 
     A broker also sells for its sub-account, unless it is the buyer.
     """
+    by = row.by
     for leg in legs:
         if require_asset(books, leg.asset).kind is AssetKind.MONEY:
+            if row.firms:
+                return holder_of(books, by) == holder_of(books, leg.taker)
             is_broker = same_party(books, by, signer_of(books, leg.taker)) and not same_party(books, by, leg.giver)
             return is_broker or same_party(books, by, leg.taker)
     return False
 
 
-def _carry(
-    books: Books, identifier: bytes, row: InstructionRow, account: bytes, said: AffirmationRow
-) -> InstructionRow:
+def carry(books: Books, identifier: bytes, row: InstructionRow, account: bytes, said: AffirmationRow) -> InstructionRow:
     """Copy a participant's affirmation and hold from the following instruction of a pair to the principal."""
     row = with_participant(books, identifier, row, account, affirmed=False)
     key = affirmation_key(identifier, account)
@@ -448,6 +271,8 @@ def terminate(
     rule: str = "",
 ) -> None:
     """Cancel or reject an instruction for good, and start its retention period."""
+    if place.has(Gate.FIRMS_MATCH) and books.row(Pieces, Pieces.key(identifier)) is None:
+        unlist(books, identifier, row)
     close(books, identifier, row, processing, reason, rule)
     list_cancellation(books, place, identifier, row.trade_day)
 

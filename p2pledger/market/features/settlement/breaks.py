@@ -1,4 +1,4 @@
-"""Trade breaks: pairs the unmatched instructions of two accounts that nearly match, and shows how they differ.
+"""Trade breaks: pairs the unmatched instructions of two firms that nearly match, and shows how they differ.
 
 Each instruction is in at most one break, and both parties see the same pairs. The most alike are paired first. To keep
 the work linear, an instruction is compared only with its neighbours in a few sort orders.
@@ -8,19 +8,32 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 from itertools import islice
 from operator import attrgetter
 from typing import Any, Final
 
+from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.firms import firms_of, legs_by_firm, with_firms
 from p2pledger.market.features.settlement.indexes import queued_instructions
+from p2pledger.market.features.settlement.linking import conflicting_trade, is_between_firms
 from p2pledger.market.features.settlement.match_index import waiting_counterparts
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
 from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, Side, affirmed_rivals, distance, rival_group
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Processing, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    Matched,
+    Processing,
+    legs_of,
+    require_instruction,
+)
+from p2pledger.market.features.settlement.side_views import repeated_trade
+from p2pledger.market.features.settlement.trade_keys import find_listing, key_of
 from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import page_of
@@ -28,6 +41,7 @@ from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.matching import (
     DefaultCalendar,
@@ -53,8 +67,10 @@ _ORDERS: Final[tuple[Callable[[Statement], Any], ...]] = (
 )
 
 
-def _pair(left: Sequence[Side], right: Sequence[Side], rounds: int = 6) -> dict[bytes, Side]:
-    """Return the other side of each instruction that has one."""
+def _pair(
+    left: Sequence[Side], right: Sequence[Side], strict: Set[bytes] = frozenset(), rounds: int = 6
+) -> dict[bytes, Side]:
+    """Return the other side of each instruction that has one. Those in ``strict`` take no other common reference."""
     candidates, sides = set[tuple[bytes, bytes]](), dict((*left, *right))
     for order in _ORDERS:
         ordered, seen = sorted((order(side), identifier) for identifier, side in right), Counter[Any]()
@@ -67,6 +83,7 @@ def _pair(left: Sequence[Side], right: Sequence[Side], rounds: int = 6) -> dict[
     ranked = sorted(
         (apart, abs(sum(sides[one].amounts) - sum(sides[other].amounts)), one, other)
         for one, other in candidates
+        if strict.isdisjoint((one, other)) or sides[one].agrees(sides[other], "reference")
         if (apart := distance(sides[one], sides[other])) is not None
     )
     pairs: dict[bytes, Side] = {}
@@ -75,7 +92,7 @@ def _pair(left: Sequence[Side], right: Sequence[Side], rounds: int = 6) -> dict[
             pairs[one], pairs[other] = (other, sides[other]), (one, sides[one])
     if pairs and rounds > 1:  # The others now have new neighbours.
         left, right = ([side for side in each if side[0] not in pairs] for each in (left, right))
-        pairs |= _pair(left, right, rounds - 1)
+        pairs |= _pair(left, right, strict, rounds - 1)
     _split_chance_pairs(pairs, sides, [(apart, one, other) for apart, _, one, other in ranked])
     return pairs
 
@@ -116,14 +133,16 @@ class Breaks:
         if not self._read.place.has(Gate.TRADES_SETTLE_ONCE):
             return b""
         if (line := self.line(identifier, row)) is None:
-            return self._rivals.get(identifier, b"")
+            return repeated_trade(self._read.books, identifier, row) or self._rivals.get(identifier, b"")
         return line.theirs.id if line.is_duplicate or any(x.field != "reference" for x in line.differences) else b""
 
     def line(self, identifier: bytes, row: InstructionRow) -> TradeBreak | None:
         """Return the break of an instruction that the reader may see, as its sender sees it; None if it has none."""
         if row.processing is not Processing.ACCEPTED or row.matched is Matched.MATCHED or not row.counterparty:
             return None
-        if (parties := frozenset((row.by, row.counterparty))) not in self._pairs:
+        if row.conflict:
+            return self._conflict(identifier, row)
+        if (parties := frozenset(firms_of(row))) not in self._pairs:
             self._pairs[parties] = self._pair_accounts(statement_of(self._read.books, identifier, row))
         if identifier not in (pairs := self._pairs[parties]):
             return None
@@ -140,13 +159,46 @@ class Breaks:
         )
         return TradeBreak(*sides, differences, is_duplicate)
 
+    def _conflict(self, identifier: bytes, row: InstructionRow) -> TradeBreak | None:
+        """Return a side's break against the trade that its common reference names, without that trade's fees."""
+        read, books = self._read, self._read.books
+        other, key = conflicting_trade(books, identifier, row), key_of(books, identifier, row)
+        trade = books.row(InstructionRow, other) if other else None
+        if key is None or trade is None or not concerns(read, other, trade):
+            return None
+        listing = find_listing(books, key, other)
+        agreed = (listing and listing[1].legs) or legs_of(books, other)
+        legs = _leg_lines(read, [leg for leg in agreed if is_between_firms(books, key, leg)])
+        ours = terms_of(read, identifier, row)
+        theirs = replace(terms_of(read, other, trade), reference=key.reference, legs=legs, leg_count=len(legs))
+        differences = [
+            Difference(field.name, field.iso_reason, self._text(ours, field.name), self._text(theirs, field.name))
+            for field in MATCHING_FIELDS
+            if field.name != "calendar"
+        ]
+        differences = [each for each in differences if each.ours != each.theirs]
+        if not differences:  # A sub-account goes by its broker's name.
+            accounts = (_own_accounts_text(books, row.by, terms) for terms in (ours, theirs))
+            differences = [Difference("accounts", "SAFE", *accounts)]
+        return TradeBreak(ours, theirs, tuple(differences), False)
+
+    def _statement_of_trade(self, identifier: bytes, row: InstructionRow) -> Statement:
+        books, by_firm = self._read.books, self._read.place.has(Gate.FIRMS_MATCH)
+        return statement_of(books, identifier, with_firms(books, identifier, row) if by_firm else row)
+
     def _pair_accounts(self, statement: Statement) -> dict[bytes, Side]:
         books, accounts = self._read.books, sorted((statement.by, statement.counterparty))
         left, right = (
             list(waiting_counterparts(books, replace(statement, by=by, counterparty=other)))
             for by, other in (accounts, accounts[::-1])
         )
-        pairs = _pair(left, right) if left and right else {}
+        pairs, strict = {}, set[bytes]()
+        if left and right:
+            if self._read.place.has(Gate.FIRMS_MATCH):
+                strict = {
+                    key for key, side in (*left, *right) if side.reference and require_instruction(books, key).is_side
+                }
+            pairs = _pair(left, right, strict)
         groups: dict[bytes, list[Side]] = {}
         for side in (*left, *right):
             groups.setdefault(rival_group(side[1]), []).append(side)
@@ -159,7 +211,7 @@ class Breaks:
             for day in {row.trade_day for row in affirmed.values() if row}:
                 if rest := [side for side in sides if side[0] not in pairs and side[1].trade_day == day]:
                     rows = [(key, row) for key, row in affirmed.items() if row and row.trade_day == day]
-                    pairs |= _pair(rest, [(key, statement_of(books, key, row)) for key, row in rows])
+                    pairs |= _pair(rest, [(key, self._statement_of_trade(key, row)) for key, row in rows])
         return pairs | self._pair_reversed(*([x for x in each if x[0] not in pairs] for each in (left, right)))
 
     def _pair_reversed(self, left: Sequence[Side], right: Sequence[Side]) -> dict[bytes, Side]:
@@ -171,9 +223,9 @@ class Breaks:
         shared = {_FIGURES(side) for _, side in left} & {_FIGURES(side) for _, side in right}
         for sides, ends in (left, attrgetter("giver", "taker")), (right, attrgetter("taker", "giver")):
             for key, side in sides:
-                if _FIGURES(side) not in shared or not require_instruction(books, key).own_reference:
+                if _FIGURES(side) not in shared or not (row := require_instruction(books, key)).own_reference:
                     continue
-                legs = sorted((ends(leg), leg.asset, leg.amount) for leg in legs_of(books, key))
+                legs = sorted((ends(leg), leg.asset, leg.amount) for leg in legs_by_firm(row, legs_of(books, key)))
                 others = waiting.setdefault((_FIGURES(side), *legs), [])
                 if sides is left:
                     others.append((key, side))
@@ -196,12 +248,21 @@ class Breaks:
         return "; ".join(f"{asset_text(x.asset)} from {name(x.giver)} to {name(x.taker)}" for x in legs) or "none"
 
 
+def _own_accounts_text(books: Books, sender: bytes, terms: InstructionTerms) -> str:
+    accounts = sorted({account for leg in terms.legs for account in (leg.giver, leg.taker)})
+    return ", ".join(each.hex()[:16] for each in accounts if holder_of(books, each) == holder_of(books, sender))
+
+
+def _leg_lines(read: Reading, legs: Sequence[LegRow]) -> tuple[LegLine, ...]:
+    return tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs)
+
+
 def terms_of(read: Reading, identifier: bytes, row: InstructionRow) -> InstructionTerms:
     legs = visible_legs(read.scope, read.books, identifier, row)
     return InstructionTerms(
         *(identifier, row.by, row.counterparty, row.own_reference, row.reference),
         *(row.trade_day, row.settle_day, row.calendar, row.leg_count),
-        tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs),
+        _leg_lines(read, legs),
         row.former_digests if read.scope.may_read(row.by) else b"",  # A digest would betray hidden fees.
     )
 
@@ -240,8 +301,8 @@ def rivals(read: Reading, fields: Fields) -> Rivals:
         if not row.counterparty or not read.scope.may_read(row.counterparty):
             continue
         side = statement_of(books, key, row)
-        if (own := waiting.get(row.by + row.counterparty)) is None:
-            own = waiting[row.by + row.counterparty] = {}
+        if (own := waiting.get(side.by + side.counterparty)) is None:
+            own = waiting[side.by + side.counterparty] = {}
             for at, (other, stated) in enumerate(islice(waiting_counterparts(books, side), MAX_COMPARED + 1)):
                 group, figures = rival_group(stated), _FIGURES(stated)
                 own |= dict.fromkeys((group, figures, (group, figures)) if at < MAX_COMPARED else ("more",), other)
@@ -257,11 +318,16 @@ def rivals(read: Reading, fields: Fields) -> Rivals:
     return Rivals(tuple(lines))
 
 
-def rival_warning(read: Reading, about: str, rival: bytes) -> str:
+def rival_name(read: Reading, rival: bytes) -> str:
     own = read.books.row(InstructionRow, rival) if rival else None
+    if own and (own.pair or own.origin is Origin.VENUE):
+        return f"your matched {own.reference or rival.hex()[:8]}"
     name = (own and (own.own_reference or own.reference)) or rival.hex()[:8]
-    yours = f"your {name}" if name else "one of your many unmatched ones"
-    return f"{about} may be the same trade as {yours}; if so, affirming it settles the trade twice"
+    return f"your {name}" if name else "one of your many unmatched ones"
+
+
+def rival_warning(read: Reading, about: str, rival: bytes) -> str:
+    return f"{about} may be the same trade as {rival_name(read, rival)}; if so, affirming it settles the trade twice"
 
 
 def default_calendar(read: Reading, fields: Fields) -> DefaultCalendar:

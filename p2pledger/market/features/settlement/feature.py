@@ -14,7 +14,7 @@ from p2pledger.market.feature import (
     View,
 )
 from p2pledger.market.features.settlement import breaks, indexes, instruction_rules, reports, settling, views
-from p2pledger.market.features.settlement.agreement import expire_instruction, reindex_unmatched
+from p2pledger.market.features.settlement.agreement import expire_instruction
 from p2pledger.market.features.settlement.causes import CAUSES
 from p2pledger.market.features.settlement.credit import rules as credit_rules
 from p2pledger.market.features.settlement.credit import views as credit_views
@@ -43,9 +43,14 @@ from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.matching import Statement
+from p2pledger.market.features.settlement.matching_upgrade import place_waiting
 from p2pledger.market.features.settlement.near_matches import AffirmedSides, forget_affirmed
+from p2pledger.market.features.settlement.rejections import Rejection, expire_rejection
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
+from p2pledger.market.features.settlement.searches import reindex_unmatched
+from p2pledger.market.features.settlement.side_views import side_status
+from p2pledger.market.features.settlement.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.unmatched import (
     UnmatchedReview,
     review_unmatched,
@@ -74,7 +79,7 @@ SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
-        AffirmedSides,
+        *(AffirmedSides, KeyedInstruction, MatchingUpgrade, Rejection),
         indexes.NewSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
@@ -95,12 +100,15 @@ SETTLEMENT: Final = Feature(
         DueKind.REINDEX_UNMATCHED: reindex_unmatched,
         DueKind.UNAFFIRMED_TIMEOUT: time_out_unaffirmed,
         DueKind.UNMATCHED_TIMEOUT: time_out_unmatched,
+        DueKind.PLACE_WAITING: place_waiting,
+        DueKind.REJECTION_EXPIRY: expire_rejection,
         DueKind.REVIEW_UNMATCHED: review_unmatched,
     },
     views=(
         View("instruction", views.instruction, _INSTRUCTION, Tells.OWN),
         View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Tells.OWN),
         View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Tells.OWN),
+        View("side_status", side_status, _INSTRUCTION, Tells.OWN),
         View("trade_breaks", breaks.trade_breaks, (Account("party"), Reference("after", optional=True)), Tells.OWN),
         View("rivals", breaks.rivals, (breaks.INSTRUCTIONS,), Tells.OWN),
         View("default_calendar", breaks.default_calendar, (AssetName("asset"),), Tells.PUBLIC),

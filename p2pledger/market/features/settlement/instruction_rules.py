@@ -1,12 +1,11 @@
 """The rules that enter, affirm, hold and cancel an instruction before its lock.
 
-``rows.py`` defines the instruction, and ``agreement.py`` its affirmation and matching.
+``rows.py`` defines the instruction, ``agreement.py`` its affirmation, and ``placing.py`` its matching.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from itertools import chain, islice
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -17,25 +16,27 @@ from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, holder_of, same_party
 from p2pledger.market.conditions.programs import is_program
-from p2pledger.market.conditions.retired import require_in_window, require_not_retired
+from p2pledger.market.conditions.retired import horizon_day, require_in_window, require_not_retired
 from p2pledger.market.features.settlement.agreement import (
     IN_DEFAULT,
     close,
-    match_affirmed,
     match_if_all_agree,
     names_defaulter,
     read_converting_assets,
-    take_legs,
     terminate,
     with_participant,
 )
+from p2pledger.market.features.settlement.bare_affirmation import match_affirmed
 from p2pledger.market.features.settlement.credit.usage import use_limits
-from p2pledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.market.features.settlement.entry import take_legs
 from p2pledger.market.features.settlement.fees import digest_for
-from p2pledger.market.features.settlement.indexes import REFERENCES, NewSide, side_subject, side_subjects
-from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
-from p2pledger.market.features.settlement.near_matches import has_terms
-from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_earlier_attempt, with_held_attempt
+from p2pledger.market.features.settlement.holds import holders_of_firm, set_hold
+from p2pledger.market.features.settlement.indexes import NewSide, side_subject
+from p2pledger.market.features.settlement.late_sides import first_missed, require_present_units
+from p2pledger.market.features.settlement.linking import require_no_conflict, states_all_deliveries
+from p2pledger.market.features.settlement.real_time import with_earlier_attempt
+from p2pledger.market.features.settlement.rejections import can_be_resent, end_rejection, reject
+from p2pledger.market.features.settlement.repeats import require_no_repeat
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
     SUPERSEDED,
@@ -50,6 +51,7 @@ from p2pledger.market.features.settlement.rows import (
     day_refused,
     expiry_ms,
     leg_key,
+    leg_rule,
     legs_of,
     participants_of,
     principal_of,
@@ -59,12 +61,12 @@ from p2pledger.market.features.settlement.rows import (
     require_participant,
     require_revocable,
     settlement_day,
-    waiting_reason,
 )
+from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade, unlist
 from p2pledger.market.features.settlement.unmatched import with_expiry
 from p2pledger.market.features.settlement.unusual import has_unusual_legs
-from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
     MAX_CORRECTED_LEGS,
@@ -76,12 +78,9 @@ from p2pledger.primitives.market.instructions import (
     Instruct,
     Origin,
     SetHold,
-    message_salt,
-    own_reference_salt,
     terms_digest,
 )
 from p2pledger.primitives.market.parties import Role
-from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
@@ -95,13 +94,14 @@ class InstructRule:
     signed by   by
     needs       an unused salt; a counterparty other than ``by``; a settlement date that has not passed or, from rules
                 version 5 on and between two parties, one of the last 20 business days; legs between existing accounts;
-                a trade date after the record date of each security's last reorganisation
+                a trade date after the record date of each security's last reorganisation, except for a late side
     changes     a new instruction with its legs, participants and scheduled task. Once complete, it is accepted and
                 matched with any equal waiting instruction of the counterparty. It is rejected if an account in its legs
-                has defaulted in its market
+                has defaulted in its market. From rules version 8 on, a side is linked to the trade that its common
+                reference names, or conflicts with it
     refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
                 bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
-                venue_off, over_limit
+                venue_off, over_limit; for a side: retired, bad_netting, cycle_closed
     """
 
     def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
@@ -114,41 +114,54 @@ class InstructRule:
         if books.row(InstructionRow, identifier) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, identifier)
+        if place.has(Gate.FIRMS_MATCH):
+            operation = _with_implied_counterparty(books, place, operation)
+            if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
+                books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade())
         if operation.own_reference:
-            _require_no_repeat(books, place, operation)
+            require_no_repeat(books, place, operation)
         row = _begin(books, place, identifier, operation)
         take_legs(books, place, identifier, row, operation.legs)
+        _require_timely(books, place, identifier, operation)
 
 
-def _require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -> None:
-    """Refuse a side that has entered under another salt, as when it comes through two interfaces.
-
-    The terms must be equal too, because a firm's systems may number their trades independently. Two FIX
-    sessions never repeat each other, so one of the two salts must derive from the reference alone.
-    """
-    subject, digest = side_subject(operation), operation.digest
-    new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
-    for part in islice(chain(new, key_parts(books.state, REFERENCES, subject, b"")), MAX_SIMILAR):
-        place.effort.is_unusual = True
-        for key, row in islice(books.rows(InstructionRow, part), 2):
-            is_same = subject in side_subjects(row) and row.counterparty == operation.counterparty
-            is_same &= len({row.reference, operation.reference} - {""}) < 2
-            is_same &= _is_named_by_reference(key, row) or _is_named_by_reference(operation.id, operation)
-            if is_same and (
-                digest in row.legs_digest + row.former_digests or has_terms(books, key, row, operation, operation.legs)
-            ):
-                raise Refused(Reason.IDENTIFIER_USED, f"it repeats instruction {key.hex()[:16]}")
+def _with_implied_counterparty(books: Books, place: BlockContext, operation: Instruct) -> Instruct:
+    """Give a booking without a counterparty the one other firm that delivers in it, and so must agree anyway."""
+    if operation.counterparty or not operation.own_reference or operation.origin is not Origin.PARTY:
+        return operation
+    place.effort.is_unusual = True
+    others = [leg.giver for leg in operation.legs if holder_of(books, leg.giver) != holder_of(books, operation.by)]
+    if len(operation.legs) < operation.leg_count or len({holder_of(books, account) for account in others}) != 1:
+        return operation
+    return replace(operation, counterparty=others[0])
 
 
-def _is_named_by_reference(identifier: bytes, side: Instruct | InstructionRow) -> bool:
-    text = side.own_reference  # Letter case beyond ASCII depends on the version of Python.
-    salts = [message_salt(text), *[own_reference_salt(text)] * text.isascii()]
-    return any(identifier == object_id(Instruct.code, side.by, salt) for salt in salts)
+def _may_be_late(place: BlockContext, operation: Instruct) -> bool:
+    is_bilateral = operation.origin is Origin.PARTY and bool(operation.counterparty)
+    is_small = len(operation.legs) == operation.leg_count <= LEGS_IN_BASE_COST
+    return place.has(Gate.LATE_SIDES) and is_bilateral and is_small
+
+
+def _require_timely(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> None:
+    """Refuse a late instruction, unless it has matched. Its counterpart then shows that the trade is still open."""
+    if not _may_be_late(place, operation):
+        return
+    assets, day = [leg.asset for leg in operation.legs], operation.trade_day
+    if day >= horizon_day(books) and not first_missed(books, assets, day):
+        return
+    place.effort.is_unusual = True
+    if require_instruction(books, identifier).matched is Matched.UNMATCHED:
+        require_in_window(books, day)
+        for index, asset in enumerate(() if operation.own_reference else assets):
+            try:
+                require_present_units(books, [asset], day)
+            except Refused as refusal:
+                raise Refused(refusal.reason, leg_rule(index, refusal)) from None
 
 
 def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
     """Check an instruction's parties and dates, and write its participants and task. Return its row, unwritten."""
-    require_in_window(books, operation.trade_day)
+    require_in_window(books, operation.settle_day if _may_be_late(place, operation) else operation.trade_day)
     origin = operation.origin
     if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
@@ -244,7 +257,7 @@ class AffirmRule:
                 version 7 on, it is paired with the counterparty's own unmatched instruction of equal terms, unless
                 it is declared a separate trade
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
-                bad_legs, bad_netting, expelled, over_limit, ambiguous_affirmation
+                bad_legs, bad_netting, expelled, over_limit, ambiguous_affirmation, bad_value_date
     """
 
     def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
@@ -257,10 +270,7 @@ class AffirmRule:
         require_revocable(row)
         if row.processing is not Processing.ACCEPTED:
             raise Refused(Reason.BAD_LEGS)
-        if operation.legs != row.legs_digest and not (
-            place.has(Gate.AFFIRM_WITHOUT_FEES)
-            and operation.legs == digest_for(books, identifier, row, operation.account)
-        ):
+        if not _is_right_digest(books, place, operation, identifier, row):
             raise Refused(Reason.BAD_LEGS)
         if place.effort.is_still_simple:
             is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms)
@@ -285,18 +295,38 @@ class AffirmRule:
             put_instruction(books, identifier, row)
 
 
+def _is_right_digest(
+    books: Books, place: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow
+) -> bool:
+    """Return whether a digest is that of the trade, or of the account's own firm's side as that was stated."""
+    account, digest = operation.account, operation.legs
+    if digest == row.legs_digest:
+        return True
+    if place.has(Gate.AFFIRM_WITHOUT_FEES) and digest == digest_for(books, identifier, row, account):
+        return True
+    side = require_instruction(books, operation.instruction)
+    if not place.has(Gate.FIRMS_MATCH) or holder_of(books, account) != holder_of(books, side.by):
+        return False
+    if digest not in (side.legs_digest, side.stated_digest):
+        return False
+    if operation.instruction in (identifier, row.pair) or require_participant(books, identifier, account).affirmed:
+        return True
+    return states_all_deliveries(books, identifier, account, legs_of(books, operation.instruction))
+
+
 class CorrectInstructionRule:
-    """Restates an unmatched instruction, and matches it again.
+    """Restates an unmatched or rejected instruction, and matches it again.
 
     who may     the instruction's sender, if it may instruct
     signed by   by
-    needs       an accepted, unmatched instruction of at most 16 legs that no corporate action has transformed; terms
-                that *instruct* would accept
-    changes     the common reference, dates, calendar, legs and time of entry. The identifier, the own reference and the
-                two parties' holds stay; other deliverers must affirm again
+    needs       an accepted, unmatched instruction of at most 16 legs that no corporate action has transformed, or from
+                rules version 8 on a rejected side; terms that *instruct* would accept
+    changes     the counterparty, common reference, dates, calendar, legs and time of entry. The identifier, the own
+                reference and the two parties' holds stay; other deliverers must affirm again
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, already_matched,
                 bad_legs, expelled, before_window, unknown_calendar, bad_value_date, late, for each leg: zero_amount,
-                self_trade, unknown_account, unknown_asset, over_limit
+                self_trade, unknown_account, unknown_asset, over_limit; for a side: bad_netting, cycle_closed,
+                irrevocable
     """
 
     def must_sign(self, books: Books, operation: CorrectInstruction) -> Iterator[bytes]:
@@ -309,26 +339,61 @@ class CorrectInstructionRule:
         old = require_instruction(books, identifier)
         if operation.by != old.by:
             raise Refused(Reason.NOT_A_PARTICIPANT, "only its sender corrects an instruction")
-        require_open(old)
+        if not can_be_resent(books, identifier, old):
+            require_open(old)
         if old.matched is Matched.MATCHED:
             raise Refused(Reason.ALREADY_MATCHED)
         if old.processing is Processing.PENDING or old.leg_count > MAX_CORRECTED_LEGS or old.transformed_ms:
             raise Refused(Reason.BAD_LEGS, "it is incomplete, too large or transformed: cancel it")
         require_unexpelled(books, [side for leg in legs for side in (leg.giver, leg.taker)])
+        counterparty = operation.counterparty or old.counterparty
+        holders = _holders_after_correction(books, place, old, operation)
+        keeps_place = False
+        if place.has(Gate.FIRMS_MATCH):
+            keeps_place = old.is_unmatched and not old.conflict and _keeps_trade(books, old, operation)
+            end_rejection(books, identifier, old)
+            unlist(books, identifier, old)
         close(books, identifier, old, Processing.CANCELLED, IsoReason.CANI)
-        participants = dict(participants_of(books, identifier))
-        for account in participants:
+        for account, _ in list(participants_of(books, identifier)):
             books.put(AffirmationRow, affirmation_key(identifier, account), None)
         for index in range(old.leg_count):
             books.put(LegRow, leg_key(identifier, index), None)
         terms = operation.reference, operation.trade_day, operation.settle_day, operation.calendar, old.tolerance
-        restated = Instruct(old.by, bytes(16), old.origin, old.counterparty, *terms, len(legs), legs, old.own_reference)
+        restated = Instruct(old.by, bytes(16), old.origin, counterparty, *terms, len(legs), legs, old.own_reference)
         row = _begin(books, place, identifier, restated)
-        holders = [account for account in (old.by, old.counterparty) if account and participants[account].held]
         for account in holders:
-            books.put(AffirmationRow, affirmation_key(identifier, account), participants[account])
+            row = with_participant(books, identifier, row, account, affirmed=False)
+            books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(account == old.by, True))
         row = replace(row, holds=len(holders), former_digests=old.former_digests or old.legs_digest)
         take_legs(books, place, identifier, replace(row, first_trade_day=old.first_trade_day or old.trade_day), legs)
+        if not keeps_place:
+            _require_timely(books, place, identifier, restated)
+
+
+def _keeps_trade(books: Books, old: InstructionRow, operation: CorrectInstruction) -> bool:
+    """Return whether a correction keeps the counterparty, common reference, trade date and assets."""
+    old_assets = {leg.asset for leg in legs_of(books, operation.instruction)}
+    return (
+        operation.counterparty in (b"", old.counterparty)
+        and (operation.reference, operation.trade_day) == (old.reference, old.trade_day)
+        and {leg.asset for leg in operation.legs} == old_assets
+    )
+
+
+def _holders_after_correction(
+    books: Books, place: BlockContext, old: InstructionRow, operation: CorrectInstruction
+) -> list[bytes]:
+    """Return the accounts whose holds stay. The sender takes over those of its firm's accounts that drop out."""
+    counterparty = operation.counterparty or old.counterparty
+    held = {account for account, said in participants_of(books, operation.instruction) if said.held}
+    holders = held & {old.by, counterparty}
+    if place.has(Gate.FIRMS_MATCH):
+        staying = {counterparty, *(leg.giver for leg in operation.legs)}
+        own = holders_of_firm(books, operation.instruction, old.by)
+        holders |= {account if account in staying else old.by for account in own}
+        if old.counterparty in held and holder_of(books, old.counterparty) == holder_of(books, counterparty):
+            holders.add(counterparty)
+    return sorted(holders)
 
 
 class SetHoldRule:
@@ -338,7 +403,8 @@ class SetHoldRule:
     signed by   party
     needs       an instruction that is not locked
     changes     the participant's hold flag
-    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
+                not_matched
     """
 
     def must_sign(self, books: Books, operation: SetHold) -> Iterator[bytes]:
@@ -347,19 +413,9 @@ class SetHoldRule:
     def execute(self, books: Books, operation: SetHold, place: BlockContext) -> None:
         permissions.require(books, place, operation.party, operation.code)
         identifier, row = principal_of(books, operation.instruction)
-        said = require_participant(books, identifier, operation.party)
-        require_revocable(row)
-        if said.held == operation.on:
-            return
-        key = affirmation_key(identifier, operation.party)
-        books.put(AffirmationRow, key, replace(said, held=operation.on))
-        row = replace(row, holds=row.holds + (1 if operation.on else -1))
-        if row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.PREA):
-            row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, place.time_ms))
-        put_instruction(books, identifier, with_held_attempt(books, place, identifier, row))
-        if not operation.on and row.settlement is Settlement.FAILING:
-            retry_released(books, place, identifier, row)
-        retry_in_real_time(books, place, identifier, row)
+        require_participant(books, identifier, operation.party)
+        require_no_conflict(books, identifier, row)
+        set_hold(books, place, identifier, row, operation.party, on=operation.on)
 
 
 class CancelRule:
@@ -368,11 +424,13 @@ class CancelRule:
     who may     before matching, the sender alone; afterwards both parties together, or all participants if no
                 counterparty is named or a venue sent it. From rules version 4 on, the sides of a venue's failing trade
                 do not need the venue. From version 7 on, a participant that has not affirmed rejects it alone, unless
-                its own party has sent or matched it
+                its own party has sent or matched it. From version 8 on, so does either party of a matched trade while
+                a deliverer outside its firm has not affirmed
     signed by   by
     needs       an instruction that is not locked
     changes     the participant's request is recorded; the last required one cancels the instruction
-    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
+                not_matched
     """
 
     def must_sign(self, books: Books, operation: Cancel) -> Iterator[bytes]:
@@ -382,27 +440,34 @@ class CancelRule:
         permissions.require(books, place, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         said = require_participant(books, identifier, operation.by)
+        if place.has(Gate.FIRMS_MATCH):
+            if row.rule == SUPERSEDED and row.is_side and operation.by == row.by:
+                raise Refused(Reason.INSTRUCTION_CLOSED, SUPERSEDED)
+            if (side := require_instruction(books, operation.instruction)).by == operation.by:
+                require_no_conflict(books, operation.instruction, side)
+                end_rejection(books, operation.instruction, side)
         if row.processing is Processing.CANCELLED and row.rule in (REJECTED_BY_PARTICIPANT, SUPERSEDED):
             return  # Participants that cancel together succeed in any order.
         require_revocable(row)
-        if not said.affirmed and _may_reject(books, place, row, operation.by):
+        is_unbound = not said.affirmed and _may_reject(books, place, row, operation.by)
+        if is_unbound or _may_withdraw(books, place, identifier, row, operation.by):
             books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
             row = replace(row, cancels=row.cancels + (not said.cancels))
-            terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, REJECTED_BY_PARTICIPANT)
+            reject(books, place, identifier, row, operation.by)
             return
         if row.matched is Matched.UNMATCHED:
             if operation.by != row.by:
                 raise Refused(Reason.NOT_A_PARTICIPANT, "its maker alone cancels what is not matched")
             terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI)
             return
-        is_bilateral = bool(row.counterparty) and row.origin is Origin.PARTY
-        if is_bilateral and operation.by not in (row.by, row.counterparty):
+        if row.is_bilateral and operation.by not in (row.by, row.counterparty):
             raise Refused(Reason.NOT_A_PARTICIPANT, "both parties cancel what is matched")
         if said.cancels:
             return
         books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
         row = replace(row, cancels=row.cancels + 1, reason=IsoReason.CANI)
-        if row.cancels == (2 if is_bilateral else row.participants) or _sides_cancel(books, place, identifier, row):
+        required = 2 if row.is_bilateral else row.participants
+        if row.cancels == required or _sides_cancel(books, place, identifier, row):
             terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI)
         else:
             put_instruction(books, identifier, row)
@@ -415,6 +480,14 @@ def _may_reject(books: Books, place: BlockContext, row: InstructionRow, account:
     has_matched = row.matched is Matched.MATCHED and row.origin is Origin.PARTY and row.counterparty
     bound = (row.by, row.counterparty) if has_matched else (row.by,)
     return holder_of(books, account) not in [holder_of(books, each) for each in bound]
+
+
+def _may_withdraw(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> bool:
+    """Return whether a party's matched trade does not bind the others yet, and so does not bind the party either."""
+    if not place.has(Gate.FIRMS_MATCH) or not row.is_bilateral or row.matched is Matched.UNMATCHED:
+        return False
+    undecided = {holder_of(books, each) for each, said in participants_of(books, identifier) if not said.affirmed}
+    return account in (row.by, row.counterparty) and bool(undecided - {holder_of(books, account)})
 
 
 def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:

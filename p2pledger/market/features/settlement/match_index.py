@@ -168,6 +168,14 @@ def take_counterpart(books: Books, place: BlockContext, identifier: bytes, mine:
     return None
 
 
+def find_counterpart(books: Books, mine: Statement) -> bytes | None:
+    """Return a waiting instruction that would match these terms, if a bounded search finds one. Nothing is written."""
+    for group in _groups(mine):
+        if best := _search(books, group, mine, None, _Steps(WorkMeter()))[0]:
+            return best[1]
+    return None
+
+
 def schedule_search(books: Books, place: BlockContext, parties: bytes) -> None:
     schedule(books, place.time_ms + _PAGE_INTERVAL_MS, DueKind.REINDEX_UNMATCHED, parties)
 

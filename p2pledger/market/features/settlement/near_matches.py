@@ -18,28 +18,26 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from operator import attrgetter
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement import match_index
-from p2pledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
-from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, LegRow, Processing, legs_of
+from p2pledger.market.features.settlement.repeats import has_terms, settled_in_parts
+from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, Processing, legs_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.instructions import Instruct, Leg
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_COMPARED: Final = 1_024
 """The limit on the unmatched instructions with which an affirmation is compared."""
 MAX_AFFIRMED_LISTED: Final = 16
-_OUTLINE: Final = attrgetter("trade_day", "settle_day", "calendar", "leg_count")
-_LEG: Final = attrgetter("giver", "taker", "asset", "amount")
 Side = tuple[bytes, Statement]
 
 
@@ -92,25 +90,6 @@ def _have_same_price(one: Statement, other: Statement) -> bool:
     return abs(sum(one.amounts) * other_quantity - sum(other.amounts) * quantity) < quantity + other_quantity
 
 
-def _settled_in_parts(books: Books, identifier: bytes, row: InstructionRow) -> int:
-    return (books.row(Pieces, Pieces.key(identifier if row.is_principal else row.pair)) or Pieces()).settled
-
-
-def has_terms(
-    books: Books, identifier: bytes, row: InstructionRow, side: Instruct | InstructionRow, legs: Iterable[Leg | LegRow]
-) -> bool:
-    """Return whether a small instruction has a side's dates, and its ``legs`` in any order.
-
-    After a partial settlement, the whole quantity is compared instead of the amounts.
-    """
-    if row.leg_count > LEGS_IN_BASE_COST or _OUTLINE(row) != _OUTLINE(side):
-        return False
-    ours, theirs = (sorted(map(_LEG, each)) for each in (legs_of(books, identifier), legs))
-    if (settled := _settled_in_parts(books, identifier, row)) and [x[:3] for x in ours] == [x[:3] for x in theirs]:
-        return any(one[3] + settled == other[3] for one, other in zip(ours, theirs, strict=True))
-    return ours == theirs
-
-
 def affirmed_rivals(books: Books, statement: Statement) -> dict[bytes, InstructionRow | None]:
     """Return the latest of the counterparty's instructions that the sender has affirmed, unless they are cancelled.
 
@@ -123,7 +102,7 @@ def affirmed_rivals(books: Books, statement: Statement) -> dict[bytes, Instructi
         row = books.row(InstructionRow, identifier := listed[at : at + 32])
         if row is None or row.processing is Processing.ACCEPTED or row.rule in REPLACED:
             rivals[identifier] = row
-        elif _settled_in_parts(books, identifier, row):
+        elif settled_in_parts(books, identifier, row):
             rivals[identifier] = None
     return rivals or ({listed[:32]: None} if len(listed) == 32 * MAX_AFFIRMED_LISTED else {})
 
@@ -153,9 +132,13 @@ def find_own_side(
     if len(equal) == 1:
         return equal[0]
     rivals, affirmed = [side[0] for side in near], affirmed_rivals(books, statement)
+    if row.firms:  # Before rules version 8, affirmations were recorded by account.
+        earlier = affirmed_rivals(books, statement_of(books, identifier, replace(row, firms=b"")))
+        place.effort.is_unusual |= bool(earlier)
+        affirmed |= earlier
     legs = legs_of(books, identifier) if affirmed else []
     for key, other in affirmed.items():
-        if other and (other.legs_digest == row.legs_digest or has_terms(books, key, other, row, legs)):
+        if other and (other.legs_digest == row.legs_digest or has_terms(books, place, key, other, row, legs)):
             rivals.append(key)
     if row.own_reference:
         rivals += [*(key for key, other in sides.items() if _subject(other) == _subject(statement)), *affirmed]

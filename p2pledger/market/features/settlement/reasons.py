@@ -29,6 +29,8 @@ from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
 from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.firms import legs_by_firm, sorted_numbers
+from p2pledger.market.features.settlement.linking import conflicting_trade
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, nearest
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
@@ -40,6 +42,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     legs_of,
     participants_of,
+    require_instruction,
 )
 from p2pledger.market.features.settlement.shortfalls import short_of_legs
 from p2pledger.market.reading.access import Reading
@@ -142,9 +145,10 @@ class Standing:
         if not parts:
             return ""
         count = f"{parts} part{'s' * (parts > 1)}"
-        if self._row.transformed_ms:  # It may now deliver several securities, or none.
+        principal = require_instruction(self._read.books, self._principal)
+        if principal.transformed_ms:  # It may now deliver several securities, or none.
             return f"{count} settled earlier"
-        rest = trade_of(self._read.books, self._principal, self._row).delivery
+        rest = trade_of(self._read.books, self._principal, principal).delivery
         some, whole = (amount_text(each, self._read.decimals(rest.asset)) for each in (settled, settled + rest.amount))
         return f"{some} of {whole} settled earlier in {count}"
 
@@ -161,6 +165,8 @@ class Standing:
         """The accounts that are short, have put the instruction on hold or have not affirmed it; none if no party is
         the cause.
         """
+        if self._row.conflict:
+            return (self._row.by,)
         if self._row.reason is IsoReason.NMAT:
             listed = participants_of(self._read.books, self._principal)
             return tuple(account for account, said in listed if not said.affirmed)
@@ -260,6 +266,10 @@ class Standing:
         row, books = self._row, self._read.books
         if not row.counterparty:
             return _Reason("OTHR", self._unaffirmed())
+        if trade := conflicting_trade(books, self._identifier, row):
+            return _Reason("OTHR", f"its terms differ from trade {trade.hex()[:16]}, which its common reference names")
+        if row.conflict:
+            return _Reason("OTHR", "the trade that it named is cancelled or booked; a correction sends it again")
         mine = statement_of(books, self._identifier, row)
         found = match_index.nearest(books, mine) or nearest(books, mine)
         if found is None:
@@ -300,8 +310,9 @@ class Standing:
     def _of_kind(self, identifier: bytes, kind: AssetKind) -> list[LegRow]:
         """Return the legs in securities or in money, in the order in which they are compared."""
         books = self._read.books
-        legs = [leg for leg in legs_of(books, identifier) if require_asset(books, leg.asset).kind is kind]
-        return sorted(legs, key=lambda leg: (leg.giver, leg.taker, leg.asset, leg.amount))
+        legs = legs_of(books, identifier)
+        numbers = sorted_numbers(legs_by_firm(require_instruction(books, identifier), legs))
+        return [legs[at] for at in numbers if require_asset(books, legs[at].asset).kind is kind]
 
 
 _CORRECTED: Final[Mapping[str, str]] = MappingProxyType({"NMAT": "OTHR", "NARR": "OTHR"})

@@ -2,8 +2,8 @@
 
     CANCEL    a committed position ends; the units of its open trades stay in it
     RESTATE   limits and minimum quantities are scaled
-    FOLLOW    matched instructions are transformed (``transformation.py``), and all others cancelled; a market claim
-              whose record date is still to come counts the new units
+    FOLLOW    matched instructions are transformed (``transformation.py``), and the others wait (``late_sides.py``) or
+              are cancelled; a market claim whose record date is still to come counts the new units
 
 No instruction changes before the reorganisation is certain, so an unfunded one cannot undo a trade.
 """
@@ -35,6 +35,7 @@ from p2pledger.market.features.settlement.credit.commitments import (
 )
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.market.features.settlement.late_sides import may_match_late
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -69,6 +70,9 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
         return
     change.skip(books, InstructionRow, identifier)
     legs = legs_of(books, identifier)
+    if row.is_unmatched and may_match_late(place, row) and row.trade_day <= change.terms.record_day:
+        _scale_parts(books, identifier, row, legs, change)
+        return
     outturns = {at: change.outturn(each.amount) for at, each in enumerate(legs) if each.asset == change.asset}
     if row.is_locked:
         problem = _follow_lock(books, place, change, identifier, row, legs, outturns)

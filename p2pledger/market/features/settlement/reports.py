@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionStatus
+from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.feature import (
     CashFlow,
     Receivable,
     direction,
 )
-from p2pledger.market.features.settlement.breaks import Breaks, rival_warning
+from p2pledger.market.features.settlement.breaks import Breaks, rival_name, rival_warning
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.credit.views import limit_tasks
@@ -38,6 +40,7 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
 )
 from p2pledger.market.features.settlement.shortfalls import is_funded_net, needed_free
+from p2pledger.market.features.settlement.side_views import rejection_tasks
 from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled
 from p2pledger.market.reading.access import Reading
@@ -47,6 +50,8 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
+
+_ASK_FOR_BOOKING: Final = "affirm it with the own reference of your booking, or reject it"
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -59,6 +64,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     if not read.place.has(Gate.CLAIMS_NEVER_LAPSE):  # Later an unpaid claim is an obligation.
         for item in read.scheduled(DueKind.PAY_CLAIMS):
             yield from _claim_tasks(read, item, accounts)
+    yield from rejection_tasks(read, accounts)
     yield from limit_tasks(read, accounts)
     yield from unpriced_tasks(read, accounts)
     yield from debt_tasks(read, accounts)
@@ -73,6 +79,8 @@ def _instruction_tasks(
         return
     row = foreseen(books, row)
     about = f"instruction {row.name or identifier.hex()[:8]}"
+    if row.conflict and row.by not in accounts:
+        return
     if row.by not in accounts:
         about += f" of {read.called(row.by)}"
     if row.moved and row.matched is Matched.MATCHED:
@@ -93,7 +101,7 @@ def _instruction_tasks(
     found = breaks.line(identifier, row) if is_party and read.place.has(Gate.TRADES_SETTLE_ONCE) else None
     if found and row.by in accounts:
         theirs = f"{found.theirs.own_reference or found.theirs.reference or found.theirs.id.hex()[:8]}"
-        theirs += f" of {read.called(row.counterparty)}"
+        theirs += f" of {read.called(found.theirs.by)}"
         if found.is_duplicate:
             yield TaskLine(
                 "cancel", identifier, row.by, deadline_ms, f"{about} may repeat {theirs}, which you affirmed"
@@ -105,6 +113,12 @@ def _instruction_tasks(
             yield TaskLine(
                 "correct_instruction", identifier, row.by, deadline_ms, f"{about} differs from {theirs}: {values}"
             )
+    if row.conflict:
+        if not found:
+            what = f"{about} is not matched: {Standing(read, identifier, row).sentence}"
+            yield TaskLine("correct_instruction", identifier, row.by, deadline_ms, what)
+        return
+    needs_booking = row.is_side and row.is_unmatched and read.place.has(Gate.FIRMS_MATCH)
     takes_part = False
     for account, said in participants_of(books, identifier):
         if account not in accounts:
@@ -112,7 +126,21 @@ def _instruction_tasks(
         takes_part = True
         if account == row.counterparty and (rival := breaks.rival(identifier, row)):
             if not found or found.is_duplicate:  # Otherwise its own side has the task.
-                yield TaskLine("compare", identifier, account, deadline_ms, rival_warning(read, about, rival))
+                what = rival_warning(read, about, rival)
+                if needs_booking:
+                    what = f"{about} may be the same trade as {rival_name(read, rival)}; {_ASK_FOR_BOOKING}"
+                yield TaskLine("compare", identifier, account, deadline_ms, what)
+        elif needs_booking and account == row.counterparty:
+            yield TaskLine(
+                "affirm", identifier, account, deadline_ms, f"{about} waits for your side; {_ASK_FOR_BOOKING}"
+            )
+        elif (
+            needs_booking
+            and account != row.by
+            and signer_of(books, account) == signer_of(books, row.counterparty)
+            and not said.held
+        ):
+            continue  # The counterparty's side will choose and affirm its accounts.
         elif not said.affirmed:
             what = f"{about} waits to be affirmed{_difference(read, identifier, row, account)}"
             yield TaskLine("affirm", identifier, account, deadline_ms, what)
@@ -229,7 +257,7 @@ def _own_sides(read: Reading, accounts: set[bytes]) -> Iterator[tuple[bytes, Ins
     books = read.books
     for item in queued_instructions(read, accounts):
         row = books.row(InstructionRow, item.reference)
-        if row is None or not row.is_open or not row.is_principal:
+        if row is None or not row.is_open or not row.is_principal or row.conflict:
             continue
         if not is_scheduled(books, item.time_ms, item.kind, item.reference):
             continue  # A closing cycle has taken it, and netting lists the nets.

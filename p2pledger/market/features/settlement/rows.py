@@ -88,6 +88,8 @@ MAX_UNMATCHED_DAYS: Final = 90
 """The number of days for which an instruction waits for agreement (``unmatched.py``)."""
 REJECTED_BY_PARTICIPANT: Final = "rejected by a participant"
 """The ``rule`` of an instruction that was cancelled by a participant that had not agreed to it."""
+REPEATS_TRADE: Final = "its firms have already matched a trade with this reference"
+"""The ``rule`` of a venue's instruction that arrived after the sides of its trade."""
 
 
 class Processing(IntEnum):
@@ -257,6 +259,33 @@ class InstructionRow(TableRow):
     """The ``legs_digest`` before the first correction and before the first transformation, joined."""
     first_trade_day: Annotated[int, since(7)] = 0
     """The trade date before the first correction. It and ``former_digests`` serve to recognise a repeat."""
+    firms: Annotated[bytes, since(8)] = b""
+    """While it is unmatched, the firms of its accounts (``firms.py``). Empty if each account stands for itself."""
+    stated_digest: Annotated[bytes, since(8)] = b""
+    """The ``legs_digest`` as its sender stated it, if its match or link changed the legs."""
+    links: Annotated[bytes, since(8)] = b""
+    """The identifiers of up to two sides that are linked to this trade, joined. They follow it as its pair does."""
+    conflict: Annotated[bytes, since(8)] = b""
+    """The trade that this side's common reference names, if their terms differ. The side cannot match meanwhile."""
+
+    @property
+    def is_bilateral(self) -> bool:
+        return self.origin is Origin.PARTY and bool(self.counterparty)
+
+    @property
+    def is_side(self) -> bool:
+        """Whether the instruction is one firm's booking of a trade with another."""
+        return self.is_bilateral and bool(self.own_reference)
+
+    @property
+    def is_unmatched(self) -> bool:
+        """Whether the instruction is complete and open, and not matched yet."""
+        return self.processing is Processing.ACCEPTED and self.matched is Matched.UNMATCHED
+
+    @property
+    def followers(self) -> list[bytes]:
+        """A principal's pair and its linked sides."""
+        return split_identifiers(self.pair + self.links)
 
     @property
     def name(self) -> str:
@@ -295,6 +324,10 @@ class InstructionRow(TableRow):
 # Reading and writing --------------------------------------------------------------------------------------------------
 
 
+def split_identifiers(joined: bytes) -> list[bytes]:
+    return [joined[at : at + 32] for at in range(0, len(joined), 32)]
+
+
 def require_instruction(books: Books, identifier: bytes) -> InstructionRow:
     """Return an instruction's own row, not its principal's, or refuse with ``retired`` or ``unknown_instruction``."""
     row = books.row(InstructionRow, identifier)
@@ -323,10 +356,10 @@ def reference_of_side(
 
 
 def put_instruction(books: Books, identifier: bytes, row: InstructionRow) -> None:
-    """Write a principal's row, and copy the shared fields into the row of its matched instruction."""
+    """Write a principal's row, and copy the shared fields into the rows of its followers."""
     books.put(InstructionRow, identifier, row)
-    if row.pair:
-        follower = require_instruction(books, row.pair)
+    for key in row.followers:
+        follower = require_instruction(books, key)
         shared = replace(
             follower,
             processing=row.processing,
@@ -342,7 +375,7 @@ def put_instruction(books: Books, identifier: bytes, row: InstructionRow) -> Non
             calendar_version=row.calendar_version,
             moved=row.moved,
         )
-        books.put(InstructionRow, row.pair, shared)
+        books.put(InstructionRow, key, shared)
 
 
 def with_due(

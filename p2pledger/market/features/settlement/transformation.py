@@ -26,10 +26,12 @@ from p2pledger.market.features.settlement.former_legs import FormerLeg, former_l
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
+    Matched,
     leg_key,
     legs_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.trade_keys import keep_agreed_legs
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -82,7 +84,9 @@ def transform(
     ]
     successors = [(at, group[0]) for at, group in enumerate(groups) if group]
     successors += [(at, leg) for at, group in enumerate(groups) for leg in group[1:]]
-    transform_usage(books, place, identifier, row, successors)
+    if row.matched is Matched.MATCHED:  # Otherwise it is being matched, and uses its limits afterwards.
+        transform_usage(books, place, identifier, row, successors)
+        keep_agreed_legs(books, identifier, row)
     former = [FormerLeg(leg, row.transformed_ms, record_ms, underfunded.get(leg.asset, b"")) for leg in old]
     put_former_legs(books, identifier, [*former_legs(books, identifier, row), *former])
     _drop_pending_penalties(books, place, identifier, row)
@@ -93,6 +97,8 @@ def transform(
             books.put(LegRow, leg_key(key, at), None)
         former_digests = half.former_digests + half.legs_digest * bool(half.own_reference and not half.transformed_ms)
         transformed = replace(half, transformed_ms=record_ms, rule=rule, former_digests=former_digests)
+        if row.matched is Matched.UNMATCHED:
+            transformed = replace(transformed, stated_digest=half.stated_digest or half.legs_digest)
         write_legs(books, key, transformed, [leg for _, leg in successors])
     return require_instruction(books, identifier)
 

@@ -278,7 +278,7 @@ def test_a_replaced_side_passes_on_its_hold_and_its_refusal_of_parts():
 
 
 def test_a_replaced_side_that_is_sent_again_cannot_be_affirmed():
-    world = founded()
+    world = founded(rules_version=7)
     sale, _ = enter(world, "alice", "A", reference="T"), enter(world, "bob", "B", 9, reference="T")
     world.do(affirm(sale, "bob"), "bob")
     again = enter(world, "bob", "B2", reference="T")

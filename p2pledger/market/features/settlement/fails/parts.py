@@ -31,6 +31,7 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.trade_keys import keep_agreed_legs
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
@@ -191,6 +192,7 @@ def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Tr
     legs, rest = trade.cut(quantity)
     before = books.row(Pieces, Pieces.key(identifier)) or Pieces()
     books.put(Pieces, Pieces.key(identifier), Pieces(before.parts + 1, 0, before.settled + quantity))
+    keep_agreed_legs(books, identifier, row)
     write_legs(books, identifier, row, rest.legs)
     if row.pair:
         write_legs(books, row.pair, require_instruction(books, row.pair), rest.legs)
@@ -210,6 +212,7 @@ def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int,
         whole, piece = require_instruction(books, source), part_id(source, number)
         name = (whole.name or source.hex()[:8]).encode()[: _REFERENCE_BYTES - len(suffix)].decode(errors="ignore")
         pair = whole.pair and part_id(whole.pair, number)
+        whole = replace(whole, links=b"", stated_digest=b"")
         write_legs(
             books,
             piece,

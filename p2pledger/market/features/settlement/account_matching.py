@@ -1,0 +1,35 @@
+"""Matching by account, before rules version 8. ``placing.py`` has the current rule."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.settlement import match_index, matching
+from p2pledger.market.features.settlement.agreement import (
+    join,
+    statement_of,
+    wait_for_counterpart,
+)
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+)
+from p2pledger.primitives.chain.versions import Gate
+
+
+def match_by_account(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Match a new instruction with its counterpart, or let it wait for one."""
+    statement = statement_of(books, identifier, row)
+    is_ordered = place.has(Gate.ORDERED_MATCHING)
+    if is_ordered:
+        found = match_index.take_counterpart(books, place, identifier, statement)
+    elif (found := matching.find(books, statement)) is not None:
+        matching.strike_counterpart(books, found, statement)
+    if found is not None:
+        join(books, place, identifier, row, found)
+        return
+    (match_index.add if is_ordered else matching.wait)(books, identifier, statement)
+    if is_ordered:
+        neighbour = match_index.nearest(books, statement, ends_at_large=place.has(Gate.SIMPLE_DEALINGS))
+    else:
+        neighbour = matching.nearest(books, statement)
+    wait_for_counterpart(books, place, identifier, row, neighbour)

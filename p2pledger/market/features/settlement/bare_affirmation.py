@@ -1,0 +1,118 @@
+"""A counterparty's affirmation without an own reference, as released programs send it.
+
+It names no booking, so the ledger can only guess whether it repeats one (``near_matches.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.settlement import match_index
+from p2pledger.market.features.settlement.agreement import (
+    carry,
+    is_live,
+    join,
+    match_instruction,
+    statement_of,
+    stop_waiting,
+    terminate,
+)
+from p2pledger.market.features.settlement.fails.parts import PartialConsent, pass_consent
+from p2pledger.market.features.settlement.late_sides import require_present_units
+from p2pledger.market.features.settlement.linking import sides_with
+from p2pledger.market.features.settlement.near_matches import differing_fields, find_own_side, record_affirmed
+from p2pledger.market.features.settlement.rows import (
+    SUPERSEDED,
+    InstructionRow,
+    IsoReason,
+    Processing,
+    legs_of,
+    principal_of,
+    require_instruction,
+    require_participant,
+)
+from p2pledger.market.features.settlement.trade_keys import (
+    TradeKey,
+    key_of,
+    unbooked_firms,
+)
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.instructions import (
+    Origin,
+)
+from p2pledger.primitives.reasons import Reason
+
+
+def match_affirmed(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
+) -> None:
+    """Match an instruction that its counterparty has affirmed, with the counterparty's own side if that waits."""
+    if place.has(Gate.FIRMS_MATCH):
+        _require_affirmable(books, place, identifier, row, is_separate=is_separate)
+    stop_waiting(books, identifier, row)
+    if place.has(Gate.TRADES_SETTLE_ONCE):
+        statement = statement_of(books, identifier, row)
+        own = None if is_separate else find_own_side(books, place, identifier, row, statement)
+        differing = set(differing_fields(statement, own[1])) if own else set()
+        if own and place.has(Gate.FIRMS_MATCH):
+            _require_same_trade(books, identifier, row, own[0], differing)
+        if own and differing - {"reference"}:
+            row = _supersede(books, place, identifier, row, own[0])
+        elif own:
+            match_index.remove(books, *own)
+            join(books, place, identifier, row, own[0])
+            return
+        record_affirmed(books, identifier, row, statement)
+    match_instruction(books, place, identifier, row)
+
+
+def _supersede(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
+    """Cancel the counterparty's own side. Return the affirmed row, which takes over its holds and choices of parts."""
+    own_row = require_instruction(books, own)
+    for account in (row.by, row.counterparty):
+        row = carry(books, identifier, row, account, require_participant(books, own, account))
+        if books.row(PartialConsent, PartialConsent.key(account, identifier)) is None:
+            pass_consent(books, own, own_row, account, identifier, account)
+    terminate(books, place, own, own_row, Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
+    return row
+
+
+def _require_affirmable(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
+) -> None:
+    require_present_units(books, (leg.asset for leg in legs_of(books, identifier)), row.trade_day)
+    if row.conflict:
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
+    key = key_of(books, identifier, row) if row.is_side and not is_separate else None
+    if key and (trade := booked_trade(books, key, row.counterparty, sides_with(books, place, key, identifier))):
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"its common reference names trade {trade.hex()[:16]}")
+
+
+def booked_trade(books: Books, key: TradeKey, account: bytes, sides: Iterable[bytes]) -> bytes:
+    """Return a trade of these sides that has retired, that a venue entered, or that an account's firm has booked."""
+    for side in sides:
+        if books.row(InstructionRow, side) is None:
+            return side
+        identifier, trade = principal_of(books, side)
+        is_booked = not unbooked_firms(books, key, trade) & key.bit_of(books, account)
+        if (is_booked or trade.origin is Origin.VENUE) and is_live(books, identifier, trade):
+            return identifier
+    return b""
+
+
+def _require_same_trade(books: Books, identifier: bytes, row: InstructionRow, own: bytes, differing: set[str]) -> None:
+    """Refuse to pair different common references, or to take an instruction of other accounts for the same trade."""
+    own_row = require_instruction(books, own)
+    has_other_reference = "reference" in differing and (row.is_side or own_row.is_side)
+    has_other_parties = (row.by, row.counterparty) != (own_row.counterparty, own_row.by)
+    has_other_accounts = _accounts_of_firm(books, identifier, own_row.by) != _accounts_of_firm(books, own, own_row.by)
+    if has_other_reference or has_other_parties or has_other_accounts:
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it may be your instruction {own.hex()[:16]}")
+
+
+def _accounts_of_firm(books: Books, identifier: bytes, account: bytes) -> set[bytes]:
+    accounts = {each for leg in legs_of(books, identifier) for each in (leg.giver, leg.taker)}
+    return {each for each in accounts if holder_of(books, each) == holder_of(books, account)}

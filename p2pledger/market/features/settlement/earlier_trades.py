@@ -1,0 +1,69 @@
+"""Gives trade keys to instructions from before rules version 8, when their reference is used again."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.settlement.agreement import (
+    is_live,
+)
+from p2pledger.market.features.settlement.former_legs import agreed_legs
+from p2pledger.market.features.settlement.indexes import (
+    REFERENCES,
+    reference_subject,
+)
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    legs_of,
+    principal_of,
+)
+from p2pledger.market.features.settlement.trade_keys import (
+    BOTH_FIRMS,
+    MatchingUpgrade,
+    TradeKey,
+    find_listing,
+    key_of,
+    list_side,
+    list_trade,
+    unbooked_firms,
+)
+from p2pledger.market.reading.indexes import key_parts
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
+from p2pledger.primitives.market.instructions import (
+    Origin,
+)
+
+MAX_SEARCHED: Final = 256
+
+
+def list_earlier_trades(books: Books, place: BlockContext, key: TradeKey) -> None:
+    """List the earlier sides and trades that have a trade key. They are found in the index of references."""
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
+    if upgrade is None or key.trade_day >= upgrade.day:
+        return
+    for part in islice(key_parts(books.state, REFERENCES, reference_subject(key.reference), b""), MAX_SEARCHED):
+        place.effort.is_unusual = True
+        place.effort.add(SEARCH_STEP_WORK)
+        for identifier, row in list(islice(books.rows(InstructionRow, part), 2)):
+            if row.entry.height >= upgrade.height or row.trade_day != key.trade_day:
+                continue
+            if not key.bit_of(books, row.by) and row.origin is not Origin.VENUE:
+                continue
+            principal, trade = principal_of(books, identifier)
+            if not is_live(books, principal, trade) or not _has_key(books, principal, trade, key):
+                continue
+            if find_listing(books, key, principal) is None:
+                list_trade(books, key, principal, trade)
+            if unbooked_firms(books, key, trade) != BOTH_FIRMS:
+                list_side(books, key, identifier)
+
+
+def _has_key(books: Books, identifier: bytes, trade: InstructionRow, key: TradeKey) -> bool:
+    if trade.leg_count > LEGS_IN_BASE_COST:
+        return False
+    legs = agreed_legs(books, identifier, trade) or legs_of(books, identifier)
+    # Reading another security would refuse the operation while that register is closed.
+    return any(leg.asset == key.security for leg in legs) and key_of(books, identifier, trade) == key

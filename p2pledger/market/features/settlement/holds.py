@@ -1,0 +1,59 @@
+"""Holds: one participant's hold keeps an instruction from settling."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.parties import holder_of, signer_of
+from p2pledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_held_attempt
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    Settlement,
+    affirmation_key,
+    participants_of,
+    put_instruction,
+    require_instruction,
+    require_participant,
+    require_revocable,
+    waiting_reason,
+)
+from p2pledger.primitives.frozen_records import replace
+
+
+def set_hold(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes, *, on: bool
+) -> None:
+    """Set or release a participant's hold on a principal instruction."""
+    said = require_participant(books, identifier, account)
+    require_revocable(row)
+    if said.held == on:
+        return
+    books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, held=on))
+    row = replace(row, holds=row.holds + (1 if on else -1))
+    if row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.PREA):
+        row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, place.time_ms))
+    put_instruction(books, identifier, with_held_attempt(books, place, identifier, row))
+    if not on and row.settlement is Settlement.FAILING:
+        retry_released(books, place, identifier, row)
+    retry_in_real_time(books, place, identifier, row)
+
+
+def holders_of_firm(books: Books, identifier: bytes, account: bytes) -> list[bytes]:
+    """Return the participants of an account's firm that hold an instruction."""
+    firm = holder_of(books, account)
+    return [each for each, said in participants_of(books, identifier) if said.held and holder_of(books, each) == firm]
+
+
+def pass_holds(books: Books, place: BlockContext, side: bytes, sender: bytes, trade: bytes) -> None:
+    """Put the holds of a side's firm on its trade, unless that has settled. Refuse if they cannot stop it."""
+    for holder in holders_of_firm(books, side, sender):
+        row = require_instruction(books, trade)
+        if row.settlement is Settlement.SETTLED:
+            return
+        signer = signer_of(books, holder)
+        own = [account for account, _ in participants_of(books, trade) if signer_of(books, account) == signer]
+        set_hold(books, place, trade, row, own[0] if own and holder not in own else holder, on=True)

@@ -1,0 +1,80 @@
+"""Instructions that match after a reorganisation of their security.
+
+An unmatched instruction keeps the units of its trade date, so it still equals its counterpart and its sender's booking.
+Its trade goes through the missed reorganisations when it matches, as in the T2S corporate action standards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.market.conditions.reorganisations import Change, timed_changes
+from p2pledger.market.conditions.valuation import owed_for
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    legs_of,
+)
+from p2pledger.market.features.settlement.transformation import obstacle, transform
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
+
+MAX_MISSED: Final = 4
+"""The limit on the reorganisations that a trade goes through at its match."""
+
+
+def may_match_late(place: BlockContext, row: InstructionRow) -> bool:
+    return place.has(Gate.LATE_SIDES) and row.is_bilateral and row.leg_count <= LEGS_IN_BASE_COST
+
+
+def first_missed(
+    books: Books, assets: Iterable[bytes], trade_day: int, after_ms: int = 0, done: Collection[bytes] = ()
+) -> tuple[int, Change] | None:
+    """Return the first reorganisation of these securities from a trade date on, with the end of its record date."""
+    from_ms = max(after_ms, min(trade_day * DAY_MS, U64_MAX))
+    missed = (
+        (record_ms, change)
+        for asset in dict.fromkeys(assets)
+        if require_asset(books, asset).kind is AssetKind.SECURITY
+        for record_ms, change in timed_changes(books, asset, from_ms)
+        if trade_day <= change.terms.record_day and change.id not in done
+    )
+    return min(missed, key=lambda each: each[0], default=None)
+
+
+def require_present_units(books: Books, assets: Iterable[bytes], trade_day: int) -> None:
+    """Refuse a trade from before a reorganisation, where nothing says whether its quantity is old or new."""
+    if missed := first_missed(books, assets, trade_day):
+        raise Refused(Reason.BAD_VALUE_DATE, f"traded before the {missed[1].title}")
+
+
+def with_missed_transformations(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow
+) -> InstructionRow:
+    """Transform a pair that is being matched by the reorganisations since its trade date. Return its row."""
+    legs, after_ms, done = legs_of(books, identifier), 0, set[bytes]()
+    while missed := first_missed(books, (leg.asset for leg in legs), row.trade_day, after_ms, done):
+        record_ms, change = missed
+        outturns = {at: _outturn(books, place, change, leg) for at, leg in enumerate(legs) if leg.asset == change.asset}
+        problem = obstacle(books, identifier, row, outturns, is_firm=False)
+        if problem or len(done) == MAX_MISSED:
+            raise Refused(Reason.BAD_VALUE_DATE, f"{change.title}: {problem or 'too many reorganisations'}")
+        row = transform(books, place, identifier, row, outturns, record_ms, change.title, {})
+        legs, after_ms = legs_of(books, identifier), record_ms - 1  # Another security may have the same record date.
+        done.add(change.id)
+        place.effort.add(len(legs) * LEG_WORK)
+    return row
+
+
+def _outturn(books: Books, place: BlockContext, change: Change, leg: LegRow) -> dict[bytes, int]:
+    if outturn := change.outturn(leg.amount):
+        return outturn
+    owed = owed_for(books, place, change, leg.amount, leg.taker)
+    return {} if change.asset in owed else owed

@@ -1,0 +1,196 @@
+"""A common reference names one trade: a side that repeats it is linked to that trade, or conflicts with it.
+
+A linked side follows its trade as the second half of a pair does. It has its own legs, without other parties' fees.
+The core leaves a side to Python whenever its trade key lists a trade.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.market.features.settlement.agreement import (
+    is_live,
+    require_able_to_trade,
+)
+from p2pledger.market.features.settlement.credit.usage import use_limits
+from p2pledger.market.features.settlement.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.fails.parts import pass_consent
+from p2pledger.market.features.settlement.firms import restate
+from p2pledger.market.features.settlement.holds import pass_holds
+from p2pledger.market.features.settlement.real_time import with_earlier_attempt
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    affirmation_key,
+    legs_of,
+    participants_of,
+    principal_of,
+    put_instruction,
+    require_instruction,
+    require_participant,
+    require_revocable,
+    with_due,
+)
+from p2pledger.market.features.settlement.trade_keys import (
+    BOTH_FIRMS,
+    SIDE,
+    KeyedInstruction,
+    TradeKey,
+    find_listing,
+    key_of,
+    list_trade,
+    listed,
+    unbooked_firms,
+)
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import (
+    Origin,
+)
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+
+
+def sides_with(books: Books, place: BlockContext, key: TradeKey, besides: bytes = b"") -> list[bytes]:
+    """Return the first sides with a trade key. Some may have retired."""
+    list_earlier_trades(books, place, key)
+    sides = [side for side, _ in listed(books, key, SIDE) if side != besides]
+    place.effort.is_unusual |= bool(sides)
+    place.effort.add(len(sides) * SEARCH_STEP_WORK)
+    return sides
+
+
+def is_on_party_trade(books: Books, side: bytes) -> bool:
+    """Return whether a listed side has retired, or belongs to a live trade that no venue entered."""
+    if books.row(InstructionRow, side) is None:
+        return True
+    identifier, trade = principal_of(books, side)
+    return trade.origin is Origin.PARTY and is_live(books, identifier, trade)
+
+
+def attach_to_trade(books: Books, place: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey) -> bool:
+    """Link a side to the trade that it names, or write it as conflicting. Return False if there is no such trade."""
+    list_earlier_trades(books, place, key)
+    conflict, has_retired = b"", False
+    for candidate, listing in listed(books, key, key.bit_of(books, side.by), BOTH_FIRMS):
+        place.effort.is_unusual = True
+        if (trade := books.row(InstructionRow, candidate)) is None or trade.trade_day != key.trade_day:
+            has_retired = True
+        elif is_live(books, candidate, trade):
+            agreed = listing.legs or legs_of(books, candidate)
+            place.effort.add(len(agreed) * SEARCH_STEP_WORK)
+            if side.settle_day == trade.settle_day and (legs := _stated_legs(books, key, identifier, side, agreed)):
+                _link(books, place, key, identifier, side, candidate, legs)
+                return True
+            conflict = conflict or candidate
+    if conflict:
+        pass_holds(books, place, identifier, side.by, conflict)
+        put_instruction(books, identifier, replace(side, conflict=conflict, reason=IsoReason.NMAT))
+    elif has_retired:
+        raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
+    return bool(conflict)
+
+
+def is_between_firms(books: Books, key: TradeKey, leg: LegRow) -> bool:
+    return key.bit_of(books, leg.giver) | key.bit_of(books, leg.taker) == BOTH_FIRMS
+
+
+def _stated_legs(
+    books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, agreed: Sequence[LegRow]
+) -> list[LegRow]:
+    """Return the trade's legs in the order in which a side states them; none if the side has other terms."""
+    own_bit = key.bit_of(books, side.by)
+
+    def means(stated: bytes, account: bytes) -> bool:
+        bit = key.bit_of(books, account)
+        is_of_firm = bit != 0 and key.bit_of(books, stated) == bit
+        return stated == account or (is_of_firm and (bit != own_bit or stated in key.firms))
+
+    left = [leg for leg in agreed if own_bit in (key.bit_of(books, leg.giver), key.bit_of(books, leg.taker))]
+    legs = []
+    for stated in legs_of(books, identifier):
+        tolerance = side.tolerance if require_asset(books, stated.asset).kind is AssetKind.MONEY else 0
+        for leg in left:
+            is_near = leg.asset == stated.asset and abs(leg.amount - stated.amount) <= tolerance
+            if is_near and means(stated.giver, leg.giver) and means(stated.taker, leg.taker):
+                left.remove(leg)
+                legs.append(leg)
+                break
+        else:
+            return []
+    return [] if any(is_between_firms(books, key, leg) for leg in left) else legs
+
+
+def _link(
+    books: Books,
+    place: BlockContext,
+    key: TradeKey,
+    identifier: bytes,
+    side: InstructionRow,
+    principal: bytes,
+    legs: Sequence[LegRow],
+) -> None:
+    pass_holds(books, place, identifier, side.by, principal)
+    trade = require_instruction(books, principal)
+    own_bit = key.bit_of(books, side.by)
+    names_own_accounts = all(
+        account == named or key.bit_of(books, account) != own_bit
+        for leg, stated in zip(legs, legs_of(books, identifier), strict=True)
+        for account, named in ((leg.giver, stated.giver), (leg.taker, stated.taker))
+    )
+    participants = participants_of(books, identifier)
+    accounts = [account for account, said in participants if said.affirmed and key.bit_of(books, account) == own_bit]
+    for account in accounts if trade.is_open else ():
+        pass_consent(books, identifier, side, account, principal, account)
+        if names_own_accounts and states_all_deliveries(books, principal, account, legs):
+            trade = _with_affirmation(books, place, principal, trade, account)
+    side = with_due(books, identifier, side, None, 0)
+    side = replace(side, calendar=trade.calendar, pair=principal, is_principal=False)
+    restate(books, identifier, side, side.counterparty, legs)
+    trade = replace(trade, links=trade.links + identifier)
+    put_instruction(books, principal, trade)
+    if listing := find_listing(books, key, principal):
+        books.put(KeyedInstruction, listing[0], None)
+        list_trade(books, key, principal, trade, listing[1].legs)
+
+
+def states_all_deliveries(books: Books, trade: bytes, account: bytes, legs: Sequence[LegRow]) -> bool:
+    """Return whether an account delivers in a trade, and in no legs but these."""
+    owed = Counter(leg for leg in legs_of(books, trade) if leg.giver == account)
+    return bool(owed) and owed <= Counter(legs)
+
+
+def _with_affirmation(
+    books: Books, place: BlockContext, identifier: bytes, trade: InstructionRow, account: bytes
+) -> InstructionRow:
+    said = require_participant(books, identifier, account)
+    if said.affirmed:
+        return trade
+    require_revocable(trade)
+    require_able_to_trade(books, place, identifier, trade)
+    books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=True))
+    trade = replace(trade, affirmed=trade.affirmed + 1)
+    use_limits(books, identifier, trade)
+    return with_earlier_attempt(books, place, identifier, trade)
+
+
+def conflicting_trade(books: Books, identifier: bytes, side: InstructionRow) -> bytes:
+    """Return the trade with which a side conflicts; empty if there is none, or if the conflict has lapsed."""
+    if not side.conflict or (key := key_of(books, identifier, side)) is None:
+        return b""
+    trade = books.row(InstructionRow, side.conflict)
+    if trade is None:
+        return side.conflict if find_listing(books, key, side.conflict) else b""
+    is_unbooked = unbooked_firms(books, key, trade) & key.bit_of(books, side.by)
+    return side.conflict if is_unbooked and is_live(books, side.conflict, trade) else b""
+
+
+def require_no_conflict(books: Books, identifier: bytes, side: InstructionRow) -> None:
+    """Refuse a hold or a cancellation that would leave the trade with the side's common reference untouched."""
+    if side.is_open and (trade := conflicting_trade(books, identifier, side)):
+        raise Refused(Reason.NOT_MATCHED, f"it differs from its trade {trade.hex()[:16]}")

@@ -1,0 +1,100 @@
+"""Recognises a side that comes again under another salt, with the same own reference and terms."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import chain, islice
+from operator import attrgetter
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.market.features.settlement.indexes import (
+    REFERENCES,
+    NewSide,
+    side_subject,
+    side_subjects,
+)
+from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    legs_of,
+)
+from p2pledger.market.reading.indexes import key_parts
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.market.instructions import (
+    Instruct,
+    Leg,
+    message_salt,
+    own_reference_salt,
+)
+from p2pledger.primitives.names import object_id
+from p2pledger.primitives.reasons import Reason
+
+_OUTLINE: Final = attrgetter("trade_day", "settle_day", "calendar", "leg_count")
+
+
+def require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -> None:
+    """Refuse a side that has entered under another salt, as when it comes through two interfaces.
+
+    The terms must be equal too, because a firm's systems may number their trades independently. Two FIX
+    sessions never repeat each other, so one of the two salts must derive from the reference alone.
+    """
+    subject, digest = side_subject(operation), operation.digest
+    firm = _compared_as(books, place, operation)
+    new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
+    for part in islice(chain(new, key_parts(books.state, REFERENCES, subject, b"")), MAX_SIMILAR):
+        place.effort.is_unusual = True
+        for key, row in islice(books.rows(InstructionRow, part), 2):
+            is_same = subject in side_subjects(row) and firm(row.counterparty) == firm(operation.counterparty)
+            is_same &= len({row.reference, operation.reference} - {""}) < 2
+            is_same &= _is_named_by_reference(key, row) or _is_named_by_reference(operation.id, operation)
+            digests = row.legs_digest + row.former_digests + row.stated_digest
+            if is_same and (digest in digests or has_terms(books, place, key, row, operation, operation.legs)):
+                raise Refused(Reason.IDENTIFIER_USED, f"it repeats instruction {key.hex()[:16]}")
+
+
+def _compared_as(books: Books, place: BlockContext, side: Instruct | InstructionRow) -> Callable[[bytes], bytes]:
+    """Return the function that maps an account to the firm or account that matching compares."""
+    if place.has(Gate.FIRMS_MATCH) and side.counterparty:
+        if holder_of(books, side.by) != holder_of(books, side.counterparty):
+            return lambda account: account and holder_of(books, account)
+    return bytes
+
+
+def _is_named_by_reference(identifier: bytes, side: Instruct | InstructionRow) -> bool:
+    text = side.own_reference  # Letter case beyond ASCII depends on the version of Python.
+    salts = [message_salt(text), *[own_reference_salt(text)] * text.isascii()]
+    return any(identifier == object_id(Instruct.code, side.by, salt) for salt in salts)
+
+
+def settled_in_parts(books: Books, identifier: bytes, row: InstructionRow) -> int:
+    return (books.row(Pieces, Pieces.key(identifier if row.is_principal else row.pair)) or Pieces()).settled
+
+
+def has_terms(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    side: Instruct | InstructionRow,
+    legs: Iterable[Leg | LegRow],
+) -> bool:
+    """Return whether a small instruction has a side's dates, and its ``legs`` in any order.
+
+    After a partial settlement, the whole quantity is compared instead of the amounts.
+    """
+    if row.leg_count > LEGS_IN_BASE_COST or _OUTLINE(row) != _OUTLINE(side):
+        return False
+    firm = _compared_as(books, place, side)
+    ours, theirs = (
+        sorted((firm(leg.giver), firm(leg.taker), leg.asset, leg.amount) for leg in each)
+        for each in (legs_of(books, identifier), legs)
+    )
+    if (settled := settled_in_parts(books, identifier, row)) and [x[:3] for x in ours] == [x[:3] for x in theirs]:
+        return any(one[3] + settled == other[3] for one, other in zip(ours, theirs, strict=True))
+    return ours == theirs

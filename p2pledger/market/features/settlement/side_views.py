@@ -1,0 +1,94 @@
+"""The state of a side, and the tasks that it gives its sender and its counterparty."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.settlement.bare_affirmation import booked_trade
+from p2pledger.market.features.settlement.linking import conflicting_trade
+from p2pledger.market.features.settlement.rejections import Rejection, can_be_resent
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    Matched,
+    Processing,
+    legs_of,
+    participants_of,
+    principal_of,
+    require_instruction,
+)
+from p2pledger.market.features.settlement.trade_keys import SIDE, key_of_legs, listed, unbooked_trades
+from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.responses.matching import SideStatus
+from p2pledger.primitives.responses.views import TaskLine
+
+
+def side_status(read: Reading, fields: Fields) -> SideStatus:
+    """The state of one firm's instruction, and its trade."""
+    identifier = fields.binary("instruction", 32)
+    if (row := read.books.row(InstructionRow, identifier)) is None:
+        raise NoView("unknown_instruction", f"there is no instruction {identifier.hex()}")
+    if not concerns(read, identifier, row):
+        raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
+    digest = row.stated_digest or row.legs_digest
+    digest = digest if read.scope.may_read(row.by) else b""  # It would betray hidden fees.
+    return SideStatus(identifier, *state_of(read.books, identifier, row), row.tolerance, digest)
+
+
+def state_of(books: Books, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:
+    """Return ``SideStatus.state`` and ``SideStatus.trade``."""
+    if row.matched is Matched.MATCHED:
+        principal, trade = principal_of(books, identifier)
+        return "matched" if identifier in (principal, trade.pair) else "linked", principal
+    if not row.is_open:
+        return "rejected" if can_be_resent(books, identifier, row) else "cancelled", b""
+    if row.conflict:
+        return "conflicting", conflicting_trade(books, identifier, row)
+    return "incomplete" if row.processing is Processing.PENDING else "waiting", b""
+
+
+def rejected_sides(books: Books, accounts: Iterable[bytes]) -> Iterator[tuple[bytes, InstructionRow, int]]:
+    """Yield the identifier, row and deadline of each rejected side of these senders."""
+    if not any(books.rows(Rejection)):
+        return
+    for account in sorted(accounts):
+        for key, rejection in books.rows(Rejection, Rejection.prefix(account)):
+            yield key[33:65], require_instruction(books, key[33:65]), rejection.deadline_ms
+
+
+def rejection_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    for identifier, row, deadline_ms in rejected_sides(read.books, accounts):
+        participants = participants_of(read.books, principal_of(read.books, identifier)[0])
+        names = [read.called(account) for account, said in participants if said.cancels and account != row.by]
+        what = f"instruction {row.own_reference} was rejected by {names[0] if names else 'a participant of its trade'}"
+        if row.matched is Matched.MATCHED:
+            what += " after it matched; cancel it, and give the trade a new reference if it stands"
+            yield TaskLine("cancel", identifier, row.by, deadline_ms, what)
+        else:
+            what += "; a correction sends it again, and a cancellation ends it"
+            yield TaskLine("correct_instruction", identifier, row.by, deadline_ms, what)
+
+
+def repeated_trade(books: Books, identifier: bytes, row: InstructionRow) -> bytes:
+    """Return an existing trade that a waiting side may repeat, for its counterparty to compare; empty if there is none.
+
+    That is one with the side's common reference, or a venue's trade of its quantity that its sender has not booked.
+    """
+    if not row.is_side or not row.is_unmatched or row.leg_count > LEGS_IN_BASE_COST:
+        return b""
+    legs = legs_of(books, identifier)
+    key = key_of_legs(books, legs, row.trade_day, row.reference)
+    if key is None or {key.bit_of(books, row.by), key.bit_of(books, row.counterparty)} != {1, 2}:
+        return b""
+    if trade := booked_trade(books, key, row.counterparty, (side for side, _ in listed(books, key, SIDE))):
+        return trade
+    quantities = {leg.amount for leg in legs if leg.asset == key.security}
+    for trade in unbooked_trades(books, key, key.bit_of(books, row.by)):
+        if any(leg.asset == key.security and leg.amount in quantities for leg in legs_of(books, trade)):
+            if (found := books.row(InstructionRow, trade)) and found.origin is Origin.VENUE:
+                return trade
+    return b""

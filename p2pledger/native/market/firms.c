@@ -1,0 +1,201 @@
+/* The legs of an instruction by firm, and the exchange of accounts at a match; see firms.h. */
+
+#include "market/firms.h"
+
+#include "market/conditions.h"
+
+enum { THIRD_PARTY, SENDER, COUNTERPARTY };
+enum { AT_ROLES = 64 };
+
+static int is_same(const uint8_t *one, const uint8_t *other)
+{
+    return memcmp(one, other, 32) == 0;
+}
+
+/* End 0 is the deliverer, and end 1 the receiver. */
+static const uint8_t *account_at(const struct p2l_leg *leg, int end)
+{
+    return end == 0 ? leg->giver : leg->taker;
+}
+
+static void set_account(struct p2l_leg_copies *copies, int leg, int end, const uint8_t *account)
+{
+    memcpy(copies->bytes[leg] + 2 + 34 * end, account, 32);
+}
+
+static void copy_legs(const struct p2l_leg *legs, int count, struct p2l_leg_copies *out)
+{
+    for (int i = 0; i < count; i++) {
+        const uint8_t *bytes = memcpy(out->bytes[i], legs[i].fields.data, legs[i].fields.size);
+        out->legs[i] = (struct p2l_leg){bytes + 2, bytes + 36, bytes + 70, legs[i].amount, {bytes, legs[i].fields.size}};
+    }
+}
+
+int p2l_firms_are_same(const struct p2l_state *state, const uint8_t *one, const uint8_t *other)
+{
+    if (is_same(one, other))
+        return 1;
+    return p2l_holder_of(state, one, &one) && p2l_holder_of(state, other, &other) ? is_same(one, other) : -1;
+}
+
+int p2l_firms_set(const struct p2l_state *state, struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+{
+    const uint8_t *ours, *theirs;
+    int has_other_accounts;
+    row->firms_size = 0;
+    if (!p2l_holder_of(state, row->by, &ours) || !p2l_holder_of(state, row->counterparty, &theirs))
+        return 0;
+    if (is_same(ours, theirs))
+        return 1;
+    has_other_accounts = !is_same(row->by, ours) || !is_same(row->counterparty, theirs);
+    for (int i = 0; i < 2 * count; i++) {
+        const uint8_t *account = account_at(&legs[i / 2], i % 2), *firm;
+        if (is_same(account, row->by))
+            firm = ours;
+        else if (is_same(account, row->counterparty))
+            firm = theirs;
+        else if (!p2l_holder_of(state, account, &firm))
+            return 0;
+        row->firms[AT_ROLES + i] = is_same(firm, ours) ? SENDER : is_same(firm, theirs) ? COUNTERPARTY : THIRD_PARTY;
+        has_other_accounts |= row->firms[AT_ROLES + i] != THIRD_PARTY && !is_same(account, firm);
+    }
+    memcpy(row->firms, ours, 32);
+    memcpy(row->firms + 32, theirs, 32);
+    row->firms_size = has_other_accounts ? (size_t)(AT_ROLES + 2 * count) : 0;
+    return 1;
+}
+
+void p2l_firms_legs(const struct p2l_instruction *row, const struct p2l_leg *legs, int count, struct p2l_leg_copies *out)
+{
+    copy_legs(legs, count, out);
+    for (int i = 0; row->firms_size > 0 && i < 2 * count; i++)
+        if (row->firms[AT_ROLES + i] != THIRD_PARTY)
+            set_account(out, i / 2, i % 2, row->firms[AT_ROLES + i] == SENDER ? row->firms : row->firms + 32);
+}
+
+static int read_signer(const struct p2l_state *state, const uint8_t *account, const uint8_t **signer)
+{
+    *signer = account;
+    return p2l_customer_of(state, account) == NULL || p2l_holder_of(state, account, signer);
+}
+
+int p2l_firms_affirm_own(struct p2l_journal *journal, struct p2l_instruction *row)
+{
+    struct p2l_affirmation said[P2L_PARTICIPANTS_MAX];
+    const int count = row->participants == 2 ? 0 : p2l_affirmations_of(journal->state, row->id, said, P2L_PARTICIPANTS_MAX);
+    for (int i = 0; i < count; i++) {
+        const uint8_t *signer, *sender;
+        if (said[i].affirmed || is_same(said[i].account, row->counterparty))
+            continue;
+        if (!read_signer(journal->state, said[i].account, &signer) || !read_signer(journal->state, row->by, &sender))
+            return 0;
+        if (!is_same(signer, sender))
+            continue;
+        said[i].affirmed = 1;
+        row->affirmed++;
+        if (!p2l_affirmation_write(journal, row->id, &said[i]))
+            return 0;
+    }
+    return count >= 0;
+}
+
+/* The exchange of accounts -------------------------------------------------------------------------------------- */
+
+static void sort_numbers(const struct p2l_leg *legs, int count, int *numbers)
+{
+    for (int i = 0; i < count; i++) {
+        int at = i;
+        for (; at > 0 && p2l_leg_is_before(&legs[i], &legs[numbers[at - 1]]); at--)
+            numbers[at] = numbers[at - 1];
+        numbers[at] = i;
+    }
+}
+
+static int find_participant(const struct p2l_affirmation *said, int count, const uint8_t *account)
+{
+    while (count-- > 0 && !is_same(said[count].account, account))
+        continue;
+    return count;
+}
+
+static int replace_participants(struct p2l_journal *journal, struct p2l_instruction *row, const struct p2l_leg *legs,
+                                int leg_count, int has_same_legs)
+{
+    enum { AT_COUNTERPARTY = 1 };
+    struct p2l_affirmation old[P2L_PARTICIPANTS_MAX], new[P2L_PARTICIPANTS_MAX];
+    const int old_count = p2l_affirmations_of(journal->state, row->id, old, P2L_PARTICIPANTS_MAX);
+    int count = 0;
+    memset(new, 0, sizeof new);
+    memcpy(new[count++].account, row->by, 32);
+    memcpy(new[count++].account, row->counterparty, 32);
+    for (int i = 0; i < leg_count; i++)
+        if (find_participant(new, count, legs[i].giver) < 0)
+            memcpy(new[count++].account, legs[i].giver, 32);
+    for (int i = 0; i < old_count; i++) {
+        const int at = find_participant(new, count, old[i].account);
+        new[at < 0 ? AT_COUNTERPARTY : at].held |= old[i].held;
+        if (at < 0) {
+            if (!p2l_affirmation_delete(journal, row->id, old[i].account))
+                return 0;
+        } else if (old[i].affirmed) {
+            new[at].affirmed = has_same_legs ? 1 : p2l_firms_are_same(journal->state, old[i].account, row->by);
+            if (new[at].affirmed < 0)
+                return 0;
+        }
+    }
+    row->participants = (uint64_t)count;
+    row->affirmed = row->holds = 0;
+    for (int i = 0; i < count; i++) {
+        row->affirmed += (uint64_t)new[i].affirmed;
+        row->holds += (uint64_t)new[i].held;
+        if (!p2l_affirmation_write(journal, row->id, &new[i]))
+            return 0;
+    }
+    return old_count >= 0;
+}
+
+/* restate in firms.py. */
+static int restate(struct p2l_journal *journal, struct p2l_instruction *row, const uint8_t *counterparty,
+                   const struct p2l_leg *legs, int count, int has_same_legs)
+{
+    row->firms_size = 0;
+    if (has_same_legs && is_same(row->counterparty, counterparty))
+        return 1;
+    memcpy(row->terms + (row->counterparty - row->terms), counterparty, 32);
+    if (!has_same_legs) {
+        memcpy(row->stated_digest, row->legs_digest, row->stated_digest_size = 32);
+        p2l_digest_begin(row, row->legs_digest);
+        for (int i = 0; i < count; i++) {
+            p2l_digest_add(row->legs_digest, &legs[i]);
+            if (!p2l_leg_write(journal, row->id, (uint32_t)i, &legs[i]))
+                return 0;
+        }
+    }
+    return replace_participants(journal, row, legs, count, has_same_legs);
+}
+
+int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruction *row, struct p2l_instruction *other)
+{
+    const struct p2l_instruction *const rows[2] = {row, other};
+    const uint8_t *their_firm = row->firms_size > 0 ? row->firms + 32 : row->counterparty;
+    const int count = (int)row->leg_count;
+    struct p2l_leg_copies chosen[2], by_firm[2];
+    int numbers[2][P2L_LEGS_MAX], has_same_legs[2] = {1, 1};
+    for (int side = 0; side < 2; side++) {
+        struct p2l_leg legs[P2L_LEGS_MAX];
+        if (p2l_legs_of(journal->state, rows[side]->id, legs, P2L_LEGS_MAX) != count)
+            return 0;
+        copy_legs(legs, count, &chosen[side]);
+        p2l_firms_legs(rows[side], legs, count, &by_firm[side]);
+        sort_numbers(by_firm[side].legs, count, numbers[side]);
+    }
+    for (int i = 0; i < count; i++)
+        for (int end = 0; end < 2; end++) {
+            const int from = is_same(account_at(&by_firm[0].legs[numbers[0][i]], end), their_firm), to = !from;
+            const uint8_t *account = account_at(&chosen[from].legs[numbers[from][i]], end);
+            has_same_legs[to] &= is_same(account, account_at(&chosen[to].legs[numbers[to][i]], end));
+            set_account(&chosen[to], numbers[to][i], end, account);
+        }
+    return restate(journal, row, other->by, chosen[0].legs, count, has_same_legs[0]) &&
+           restate(journal, other, row->by, chosen[1].legs, count, has_same_legs[1]);
+}

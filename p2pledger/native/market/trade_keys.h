@@ -1,0 +1,37 @@
+/* The index by which a common reference finds its trade (trade_keys.c), as in settlement/trade_keys.py. The core writes
+ * it, and leaves an instruction to Python if the index lists anything that concerns it. */
+
+#ifndef P2L_TRADE_KEYS_H
+#define P2L_TRADE_KEYS_H
+
+#include "market/instructions.h"
+
+/* Values of `unbooked`, beside the bits 1 and 2 of the two firms. */
+enum { P2L_KEYED_SIDE = 0, P2L_BOTH_FIRMS = 3 };
+
+struct p2l_trade_key {
+    uint8_t subject[32 + 32 + 16]; /* the two firms and the security */
+    uint8_t reference[32];         /* its subject in the index of references */
+    uint8_t row_key[81];
+    uint64_t trade_day;
+    int sender_bit;
+};
+
+/* key_of: 1; 0 if there is none; -1 if it is for Python. `pair` may be NULL. */
+int p2l_trade_key_make(struct p2l_trade_key *key, const struct p2l_state *state, const struct p2l_instruction *row,
+                       const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count);
+/* TradeKey.bit_of, or -1. */
+int p2l_trade_key_bit(const struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t *account);
+/* Whether any instruction is listed, apart from `besides`, which may be NULL. */
+int p2l_trade_key_lists_any(struct p2l_trade_key *key, const struct p2l_state *state, int unbooked, const uint8_t *besides);
+int p2l_trade_key_lists_side(struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t id[32]);
+int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, int unbooked, const uint8_t id[32]);
+/* Whether list_earlier_trades in earlier_trades.py has anything to read. */
+int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p2l_state *state);
+/* Writes an empty MatchingUpgrade, unless there is one. */
+int p2l_trade_keys_begin(struct p2l_journal *journal);
+
+/* Whether the index of references may list an instruction under this subject. */
+int p2l_references_may_list(const struct p2l_state *state, const uint8_t subject[32]);
+
+#endif
