@@ -347,6 +347,13 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("list", 1, 32, False, ("bytes", 1, 32768)),
             ("number", 0, 18446744073709551615),
         )),
+        (8, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("list", 1, 32, False, ("bytes", 1, 32768)),
+            ("number", 0, 18446744073709551615),
+            ("switch",),
+        )),
     ),
     46: (  # sign_draft
         (4, 0, (
@@ -1174,6 +1181,21 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
         (6, 0, (
             ("bytes", 32, 32),
             ("text", 1, 48),
+        )),
+    ),
+    143: (  # list_booked_trades
+        (8, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("bytes", 8, 8192),
+        )),
+    ),
+    144: (  # pair_booking
+        (8, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
         )),
     ),
     149: (  # open_sub_account

@@ -521,6 +521,10 @@ AFTER_REFUSAL: Final = {
     "stake_needed": (
         "First add a stake a tenth as large as this one on a running node ('p2pledger network stake add'), and wait"
     ),
+    "already_booked": (
+        "If it is in a draft, sign that: p2pledger draft sign ID WHO. If it is a side, the draft's poster imports its "
+        "file again. If it is entered, nothing is left to do. Post a further deal with --separate"
+    ),
     "ambiguous_affirmation": "If it is that trade, correct your side or reject theirs. If not, give --separate on",
     "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
     "on_hold": (

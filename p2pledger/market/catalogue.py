@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from types import MappingProxyType
 from typing import Final
 
@@ -12,6 +13,7 @@ from p2pledger.market.features.accounts.feature import ACCOUNTS
 from p2pledger.market.features.approvals.feature import APPROVALS
 from p2pledger.market.features.ballots.feature import BALLOTS
 from p2pledger.market.features.board.feature import BOARD
+from p2pledger.market.features.bookings.feature import BOOKINGS, DRAFT_BOOKINGS
 from p2pledger.market.features.calendars.feature import CALENDARS
 from p2pledger.market.features.cap_table.feature import CAP_TABLE
 from p2pledger.market.features.channels.feature import CHANNELS
@@ -55,7 +57,7 @@ CATALOGUE: Final = Catalogue(
     RECOVERY,
     INSTRUMENTS,
     CALENDARS,
-    declare_drafts,
+    partial(declare_drafts, observer=DRAFT_BOOKINGS),
     OBLIGATIONS,
     SETTLEMENT,
     OFFERS,
@@ -83,6 +85,7 @@ CATALOGUE: Final = Catalogue(
     CHANNELS,
     IDEMPOTENCY,
     APPROVALS,
+    BOOKINGS,
 )
 """All features. A feature imports only from those listed before it, so add new ones at the end."""
 

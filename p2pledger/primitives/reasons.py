@@ -320,6 +320,8 @@ class Reason(IntEnum):
     KEY_REUSED = 511, "The idempotency key was already used for a different transaction."
     AMBIGUOUS_AFFIRMATION = 570, "The account may have instructed this trade too, so it could settle twice."
     ALREADY_MATCHED = 571, "The instruction is matched, so only both sides together can cancel and replace it."
+    ALREADY_BOOKED = 580, "A deal of the two firms with the same terms is already booked."
+    UNKNOWN_BOOKING = 581, "The other firm has no such booking, or it is paired, or its draft is still open."
     UNKNOWN_APPROVAL = 585, "This account has no such approval request."
     BAD_APPROVAL = 586, "The steps do not match the approval request, one is a repeat, or the party's queue is full."
     APPROVAL_ENDED = 587, "The approval request or its step was executed or rejected, or its deadline has passed."

@@ -49,6 +49,9 @@ def post(
     sending: PlainSending,
     accept_risk: AcceptRiskOption = False,
     for_approval: ForApprovalOption = False,
+    separate: Annotated[
+        bool, typer.Option("--separate", help="Post a further deal with terms that the other firm has booked.")
+    ] = False,
 ) -> None:
     """Post a draft on the ledger for others to sign. If it needs your signature and others', this also signs it.
 
@@ -67,13 +70,15 @@ def post(
         return unsigned_operations(draft, drafts.client)
 
     if for_approval:
-        terms = {"deadline": deadline, "once": idempotency_key([draft]), "draft_ids": [draft.id]}
+        terms = {"deadline": deadline, "once": idempotency_key([draft]), "draft_ids": [draft.id], "separate": separate}
         _request(step, by, sending, sending.timeout, has_other_signers=bool(key or unsigned), **terms)
         return
 
     async def run(drafts: PostedDrafts) -> PostedDraft:
         now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
-        return await drafts.post(draft, account_named_by(drafts.names, by), deadline, now_ms, sign=not unsigned)
+        return await drafts.post(
+            draft, account_named_by(drafts.names, by), deadline, now_ms, sign=not unsigned, separate=separate
+        )
 
     _tell(_session(run, sending.directory, sending.node, by, key, sending.timeout, accept_risk), sending.as_json)
 

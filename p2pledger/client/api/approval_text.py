@@ -116,7 +116,8 @@ class StepDescriber:
     def _describe(self, operation: Operation, names: Names) -> str:
         name = operation_name(type(operation))
         if isinstance(operation, PostDraft):
-            return f"post draft {operation.id.hex()[:8]} for others to sign until {time_text(operation.expires_ms)}"
+            draft = f"draft {operation.id.hex()[:8]}" + " as a separate deal" * operation.separate
+            return f"post {draft} for others to sign until {time_text(operation.expires_ms)}"
         if isinstance(operation, SignDraft | ExecuteDraft):
             return f"sign draft {operation.draft.hex()[:8]}"
         terms = [_leg_text(leg, names) for leg in _legs_of(operation)]

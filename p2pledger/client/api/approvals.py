@@ -171,6 +171,7 @@ class ApprovalQueue:
         content: bytes = b"",
         who: str = "",
         draft_ids: Sequence[bytes] = (),
+        separate: bool = False,
     ) -> ApprovalRequest:
         """Request approval for the first signer of which a key is local. A step that needs others posts a draft.
 
@@ -196,7 +197,7 @@ class ApprovalQueue:
         expires_ms = deadline_ms(deadline, max(now_ms, (await self.for_party(by)).time_ms))
         steps = []
         for operations, accounts, draft in zip_longest(transactions, signers, draft_ids):
-            post = PostDraft(by, os.urandom(16), encode_operations(operations), expires_ms)
+            post = PostDraft(by, os.urandom(16), encode_operations(operations), expires_ms, separate)
             is_own = len(accounts) == 1 or isinstance(operations[0], DRAFT_OPERATIONS)
             steps.append((draft[:16] if draft else post.salt, operations if is_own else (post, SignDraft(post.id, by))))
         first = await self._find_first(by, salt) if once else b""

@@ -143,7 +143,9 @@ class PostedDrafts:
         drafts = [self._verify_draft(line, line.id) for line in lines if ended or line.status == "open"]
         return await self._read_with_retry(partial(self._with_names, drafts))
 
-    async def post(self, draft: Draft, by: bytes, deadline: str | timedelta, now_ms: int, *, sign: bool) -> PostedDraft:
+    async def post(
+        self, draft: Draft, by: bytes, deadline: str | timedelta, now_ms: int, *, sign: bool, separate: bool = False
+    ) -> PostedDraft:
         """Post a draft's operations, or return this account's earlier posting if it is open or executed."""
         body = draft.check(self.client.genesis.network_id).transaction
         operations = encode_operations(body.operations)
@@ -167,7 +169,7 @@ class PostedDrafts:
                 and line.id == PostDraft(by, body.salt, operations, line.expires_ms).id
             ):
                 return (await self._read_with_retry(partial(self._with_names, [self._verify_draft(line, line.id)])))[0]
-        post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)))
+        post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)
         asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
         signs = sign and by in asked and len(asked) > 1
         (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
@@ -273,7 +275,14 @@ class PostedDraftCalls(LedgerBase):
 
     @checks_arguments
     async def post(
-        self, draft: Draft, *, by: str, deadline: str | timedelta = "24h", sign: bool = True, timeout_s: float = 60.0
+        self,
+        draft: Draft,
+        *,
+        by: str,
+        deadline: str | timedelta = "24h",
+        sign: bool = True,
+        timeout_s: float = 60.0,
+        separate: bool = False,
     ) -> PostedDraft:
         """Post an unsigned draft on the ledger.
 
@@ -281,9 +290,12 @@ class PostedDraftCalls(LedgerBase):
 
         ``deadline`` is a duration (``30m``, ``8h``, ``3d``) or a time with its offset. Posting a draft again returns
         the first one while that is open or executed. Raises ``Refused``.
+
+        A trade, repo or contract whose terms the other firm has booked is refused with ``already_booked``. ``separate``
+        declares a further one, and needs rules version 8.
         """
         drafts, account = await self._drafts_and_account(by, timeout_s)
-        return await drafts.post(draft, account, deadline, self._now_ms, sign=sign)
+        return await drafts.post(draft, account, deadline, self._now_ms, sign=sign, separate=separate)
 
     @checks_arguments
     async def drafts(self, who: str, *, ended: bool = False) -> list[PostedDraft]:

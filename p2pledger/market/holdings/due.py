@@ -96,6 +96,8 @@ class DueKind(IntEnum):
     FORGET_AFFIRMED = 222
     REVIEW_FAILS = 226
     APPROVAL_EXPIRY = 230
+    FORGET_BOOKING = 233
+    FORGET_TRADE_LIST = 234
 
 
 @dataclass(frozen=True, slots=True)

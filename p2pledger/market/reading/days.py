@@ -26,7 +26,11 @@ def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None
     several, the first by name counts. A register keeps its calendar when a successor replaces its keeper. ``limit``
     bounds the number of registers and of calendars that are read.
     """
-    books = Books(state)
+    return find_calendar(Books(state), register, limit)
+
+
+def find_calendar(books: Books, register: bytes, limit: int | None) -> CalendarRow:
+    """Like ``calendar_of``, for a rule."""
     keepers = {code: row.depository for code, row in islice(books.rows(Register), limit)}
     own = keepers.get(register, b"")
     former = {key[1:33]: row for key, row in islice(books.rows(SuccessorRow), limit) if row.registers}

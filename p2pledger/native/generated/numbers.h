@@ -110,6 +110,7 @@ enum {
     GATE_ORDERED_SWEEP = 7,
     GATE_SIMPLE_ENTRIES = 7,
     GATE_FIRMS_MATCH = 8,
+    GATE_DEALS_BOOKED_ONCE = 8,
     GATE_LATE_SIDES = 8,
 };
 
@@ -359,6 +360,8 @@ enum {
     DUE_FORGET_AFFIRMED = 222,
     DUE_REVIEW_FAILS = 226,
     DUE_APPROVAL_EXPIRY = 230,
+    DUE_FORGET_BOOKING = 233,
+    DUE_FORGET_TRADE_LIST = 234,
 };
 
 /* The kind of the rows of parked tasks. */

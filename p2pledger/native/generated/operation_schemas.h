@@ -408,7 +408,15 @@ static const struct field FIELDS_45_0[] = {
         {FIELD_BYTES, 0, 1, 32768},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_45[] = {{FIELDS_45_0, 4, 4, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_45_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 1, 1, 32},
+        {FIELD_BYTES, 0, 1, 32768},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_45[] = {{FIELDS_45_0, 4, 4, 0}, {FIELDS_45_1, 8, 5, 1}, {NULL, 0, 0, 0}};
 
 /* sign_draft */
 static const struct field FIELDS_46_0[] = {
@@ -1414,6 +1422,23 @@ static const struct field FIELDS_142_0[] = {
     {FIELD_TEXT, 0, 1, 48},
 };
 static const struct schema SCHEMAS_142[] = {{FIELDS_142_0, 6, 2, 0}, {NULL, 0, 0, 0}};
+
+/* list_booked_trades */
+static const struct field FIELDS_143_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_BYTES, 0, 8, 8192},
+};
+static const struct schema SCHEMAS_143[] = {{FIELDS_143_0, 8, 5, 0}, {NULL, 0, 0, 0}};
+
+/* pair_booking */
+static const struct field FIELDS_144_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_144[] = {{FIELDS_144_0, 8, 2, 0}, {NULL, 0, 0, 0}};
 
 /* open_sub_account */
 static const struct field FIELDS_149_0[] = {
@@ -2717,6 +2742,8 @@ static const struct schema *const SCHEMAS[] = {
     [140] = SCHEMAS_140,
     [141] = SCHEMAS_141,
     [142] = SCHEMAS_142,
+    [143] = SCHEMAS_143,
+    [144] = SCHEMAS_144,
     [149] = SCHEMAS_149,
     [152] = SCHEMAS_152,
     [159] = SCHEMAS_159,

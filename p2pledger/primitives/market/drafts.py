@@ -11,9 +11,10 @@ from typing import Annotated, ClassVar, Final
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import Account, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import Blob, Operation, within
+from p2pledger.primitives.schema.forms import Blob, Operation, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 __all__ = ["DRAFT_OPERATIONS", "DeclineDraft", "ExecuteDraft", "PostDraft", "SignDraft"]
@@ -52,11 +53,13 @@ class PostDraft(Operation):
     """The draft's operations, each in its canonical encoding."""
     expires_ms: TimeMs
     """The deadline for signing and executing the draft, at most 30 days ahead."""
+    separate: Annotated[bool, since(8)] = False
+    """Declares a further trade, repo or contract, although the other firm has booked one with equal terms."""
 
     @property
     def id(self) -> bytes:
-        """The draft's identifier. It is a hash of all fields, so a signature for it fits no other content."""
-        return tagged_hash(POSTED_DRAFT_TAG, encode(self.values()))
+        """The draft's identifier. It hashes all fields but ``separate``, so a signature fits no other content."""
+        return tagged_hash(POSTED_DRAFT_TAG, encode(replace(self, separate=False).values()))
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from p2pledger.primitives.market.actions import ACTION_OPERATIONS
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
+from p2pledger.primitives.market.bookings import BOOKING_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
 from p2pledger.primitives.market.cap_table import CAP_TABLE_OPERATIONS
 from p2pledger.primitives.market.channels import CHANNEL_OPERATIONS
@@ -76,6 +77,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *OBLIGATION_OPERATIONS,
     # Channels, from 140.
     *CHANNEL_OPERATIONS,
+    # Bookings, from 143.
+    *BOOKING_OPERATIONS,
     # Face values, from 159.
     SetFaceValue,
     # Order books, from 161.

@@ -983,6 +983,16 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Ends the restrictions of a share. It needs the same signatures as an amendment."""
+    def list_booked_trades(
+        self, /, *,
+        by: str | bytes,
+        other: str | bytes,
+        first_day: _Number,
+        last_day: _Number,
+        prefixes: str | bytes,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Records whose books some trades come from, if they are entered for both sides without a posted draft."""
     def lock(
         self, /, *,
         account: str | bytes,
@@ -1202,6 +1212,13 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Replaces an account's keys after a time lock. Signed by two regulators."""
+    def pair_booking(
+        self, /, *,
+        booking: str | bytes,
+        by: str | bytes,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """States that a deal which the other firm has booked is in this firm's books too. Equal terms are then new."""
     def pair_off_repos(
         self, /, *,
         repo: str | bytes | int,
@@ -1300,6 +1317,7 @@ class Operations(Generic[_T]):
         salt: str | bytes | None = None,
         operations: str | Sequence[str | bytes],
         expires_ms: _Number,
+        separate: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Posts operations for other accounts to sign. Posting neither signs them nor reserves units."""

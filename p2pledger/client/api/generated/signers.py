@@ -78,6 +78,8 @@ SIGNER_FIELDS: dict[int, tuple[str, ...]] = {
     140: ("owner",),  # open_channel
     141: ("by",),  # append_entry
     142: ("owner",),  # close_channel
+    143: ("by",),  # list_booked_trades
+    144: ("by",),  # pair_booking
     159: ("by",),  # set_face_value
     161: ("venue",),  # set_book
     162: ("by",),  # set_book_phase

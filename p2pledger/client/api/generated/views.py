@@ -3,6 +3,7 @@
 # fmt: off
 from p2pledger.client.api.views.ballots import BallotViews
 from p2pledger.client.api.views.board import BoardViews
+from p2pledger.client.api.views.bookings import BookingViews
 from p2pledger.client.api.views.channels import ChannelViews
 from p2pledger.client.api.views.credit import CreditViews
 from p2pledger.client.api.views.face_values import FaceValueViews
@@ -22,6 +23,7 @@ from p2pledger.client.api.views.values import ValueViews
 class FeatureViews(
     BallotViews,
     BoardViews,
+    BookingViews,
     ChannelViews,
     CreditViews,
     FaceValueViews,

@@ -39,6 +39,7 @@ from p2pledger.primitives.market.approvals import (
     step_digest,
     to_bitmap,
 )
+from p2pledger.primitives.market.bookings import PairBooking
 from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.market.links import AgreeLink
@@ -314,7 +315,7 @@ def assets_of(books: Books, key: bytes, step: ApprovalStep) -> Iterator[bytes]:
     for each in with_drafts_expanded(map(decode_operation, step.operations)):
         if isinstance(each, Instruct):
             yield from (leg.asset for leg in each.legs)
-        elif not isinstance(each, PostDraft | SignDraft | Affirm):
+        elif not isinstance(each, PostDraft | SignDraft | Affirm | PairBooking):
             yield each.asset if isinstance(each, Transfer) else ANY_ASSET
 
 

@@ -24,12 +24,12 @@ from p2pledger.primitives.schema.fields import (
 _NO_UNITS: Final = NotApplicable("a draft binds nobody until it is executed")
 
 
-def declare_drafts(catalogue: Catalogue) -> Feature:
+def declare_drafts(catalogue: Catalogue, observer: rules.DraftObserver) -> Feature:
     """Declare the feature. It needs the catalogue to find the signers of any operation in a draft."""
     return Feature(
         name="drafts",
         rows=(rules.DraftRow, rules.AccountDraft, rules.OpenDrafts),
-        rules=rules.rules(catalogue.must_sign),
+        rules=rules.rules(catalogue.must_sign, observer),
         scheduled_tasks={DueKind.DRAFT_EXPIRY: rules.expire_draft},
         views=(
             View("posted_draft", views.posted_draft, (Reference("draft"),), Tells.OWN),

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Protocol
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
@@ -121,6 +121,16 @@ class OpenDrafts(PartRow):
     count: int
 
 
+class DraftObserver(Protocol):
+    """A later feature that knows what the operations of a draft mean. It may refuse a posting or an execution."""
+
+    def on_post(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow, *, is_separate: bool) -> None: ...
+
+    def on_execute(self, books: Books, place: BlockContext, row: DraftRow) -> None: ...
+
+    def on_decline(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow) -> None: ...
+
+
 def drafts_of(books: Books, account: bytes, after: bytes = b"") -> Iterator[tuple[bytes, DraftRow]]:
     """Yield the drafts that an account has posted or is asked to sign, by identifier."""
     start = AccountDraft.key(account, after) if after else None
@@ -152,14 +162,16 @@ class PostDraftRule:
     who may     a party; anybody where operations cost a fee
     signed by   by
     needs       a deadline within 30 days; well-formed operations in force, of at most 32,768 bytes together, none of
-                them about drafts; 1 to 16 accounts that must sign them; fewer than 256 open drafts of the party
+                them about drafts; 1 to 16 accounts that must sign them; fewer than 256 open drafts of the party;
+                from rules version 8 on, no deal that the other firm has booked, unless it is declared separate
     changes     a new draft without signatures; its expiry is scheduled
-    refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, register_closed, and any
-                refusal that arises in determining the operations' signers
+    refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, register_closed,
+                already_booked, and any refusal that arises in determining the operations' signers
     """
 
-    def __init__(self, must_sign: _MustSign) -> None:
+    def __init__(self, must_sign: _MustSign, observer: DraftObserver) -> None:
         self._must_sign = must_sign
+        self._observer = observer
 
     def must_sign(self, books: Books, operation: PostDraft) -> Iterator[bytes]:
         yield operation.by
@@ -183,6 +195,7 @@ class PostDraftRule:
         for converting in converting_assets(books):
             if names_asset(row, converting):
                 raise register_closed(books, place, converting)
+        self._observer.on_post(books, place, identifier, row, is_separate=operation.separate)
         _count(books, party, 1)
         for account in row.concerned:
             require_account(books, account)
@@ -252,14 +265,18 @@ class ExecuteDraftRule:
     signed by   by; and, for the following operations, every account that has not signed the draft
     needs       a draft that was open before the transaction and still is; its operations as the rest of the transaction
     changes     the draft ends
-    refuses     (unknown_draft), (draft_ended), (bad_draft)
+    refuses     (unknown_draft), (draft_ended), (bad_draft), already_booked
     """
+
+    def __init__(self, observer: DraftObserver) -> None:
+        self._observer = observer
 
     def must_sign(self, books: Books, operation: ExecuteDraft) -> Iterator[bytes]:
         yield operation.by
 
     def execute(self, books: Books, operation: ExecuteDraft, place: BlockContext) -> None:
         row = _require_part(books, place, operation.draft, operation.by)
+        self._observer.on_execute(books, place, row)
         _end(books, place, operation.draft, replace(row, status=DraftStatus.EXECUTED, ended_by=operation.by))
 
 
@@ -273,11 +290,15 @@ class DeclineDraftRule:
     refuses     unknown_draft, draft_ended
     """
 
+    def __init__(self, observer: DraftObserver) -> None:
+        self._observer = observer
+
     def must_sign(self, books: Books, operation: DeclineDraft) -> Iterator[bytes]:
         yield operation.by
 
     def execute(self, books: Books, operation: DeclineDraft, place: BlockContext) -> None:
         row = _require_part(books, place, operation.draft, operation.by)
+        self._observer.on_decline(books, place, operation.draft, row)
         row = replace(row, status=DraftStatus.DECLINED, ended_by=operation.by, reason=operation.reason)
         _end(books, place, operation.draft, row)
 
@@ -347,11 +368,11 @@ def _count(books: Books, party: bytes, change: int) -> None:
     books.put(OpenDrafts, OpenDrafts.key(party), OpenDrafts(count) if count else None)
 
 
-def rules(must_sign: _MustSign) -> Mapping[type[Operation], Rule[Any]]:
+def rules(must_sign: _MustSign, observer: DraftObserver) -> Mapping[type[Operation], Rule[Any]]:
     """Return the rules of drafts. ``must_sign`` yields the required signers of any operation."""
     return {
-        PostDraft: PostDraftRule(must_sign),
+        PostDraft: PostDraftRule(must_sign, observer),
         SignDraft: SignDraftRule(),
-        ExecuteDraft: ExecuteDraftRule(),
-        DeclineDraft: DeclineDraftRule(),
+        ExecuteDraft: ExecuteDraftRule(observer),
+        DeclineDraft: DeclineDraftRule(observer),
     }

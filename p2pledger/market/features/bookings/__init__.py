@@ -1,0 +1,1 @@
+"""Bookings: a deal that both of its firms book for both sides is entered once."""

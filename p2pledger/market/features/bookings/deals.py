@@ -1,0 +1,92 @@
+"""The deals in a draft, with their terms in a form that is the same whichever firm wrote them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.bookings import booking_digest, trade_terms
+from p2pledger.primitives.market.contracts import AgreeContract
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Affirm, Instruct, Leg, Origin, Settle
+from p2pledger.primitives.market.repos import OpenRepo
+from p2pledger.primitives.schema.forms import Operation
+
+_SECOND_ROLES: Final = ("RPL", "PFL", "PF", "SEL")
+_OWN_TERMS: Final = ("contractRole", "contractID", "creatorID", "counterpartyID", "contractDealDate", "statusDate")
+"""The terms of a contract that depend on who books it, and when."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deal:
+    """A trade, repo or contract of two firms.
+
+    A repo's ``start_day`` is no part of the digest ``terms``, because 0 stands for the day of its execution.
+    ``trade`` has only the legs between the firms, and names these instead of their accounts.
+    """
+
+    id: bytes
+    firms: tuple[bytes, bytes]
+    terms: bytes
+    start_day: int = 0
+    trade: Instruct | None = None
+
+    def other_firm(self, firm: bytes) -> bytes | None:
+        """Return a firm's counterparty; None unless the firm is exactly one of the two."""
+        others = [each for each in self.firms if each != firm]
+        return others[0] if len(others) == 1 else None
+
+
+def deals_in(books: Books, operations: Sequence[Operation], rules_version: int) -> Iterator[Deal]:
+    """Yield the deals of a draft. A trade that the draft itself settles, such as a reversal, is none."""
+    agreed = {each.instruction for each in operations if isinstance(each, Affirm)}
+    agreed -= {each.instruction for each in operations if isinstance(each, Settle)}
+    for each in operations:
+        if isinstance(each, OpenRepo):
+            yield _repo_deal(books, each)
+        elif isinstance(each, AgreeContract):
+            if deal := _contract_deal(books, each, rules_version):
+                yield deal
+        elif isinstance(each, Instruct) and each.id in agreed and _is_for_both_sides(each):
+            yield _trade_deal(books, each)
+
+
+def _is_for_both_sides(trade: Instruct) -> bool:
+    is_bilateral = trade.origin is Origin.PARTY and bool(trade.counterparty)
+    return is_bilateral and not trade.own_reference and len(trade.legs) == trade.leg_count <= MAX_CORRECTED_LEGS
+
+
+def _trade_deal(books: Books, trade: Instruct) -> Deal:
+    firms = holder_of(books, trade.by), holder_of(books, trade.counterparty)
+    by_firm = (Leg(holder_of(books, x.giver), holder_of(books, x.taker), x.asset, x.amount) for x in trade.legs)
+    legs = tuple(leg for leg in by_firm if {leg.giver, leg.taker} == set(firms))
+    return Deal(trade.id, firms, trade_terms(trade.trade_day, trade.settle_day, legs), trade=replace(trade, legs=legs))
+
+
+def _repo_deal(books: Books, repo: OpenRepo) -> Deal:
+    seller, buyer = holder_of(books, repo.seller), holder_of(books, repo.buyer)
+    common = replace(repo, seller=seller, buyer=buyer, salt=bytes(16), start_day=0, largest_piece=0)
+    return Deal(repo.id, (seller, buyer), booking_digest(*common.values()), repo.start_day)
+
+
+def _contract_deal(books: Books, contract: AgreeContract, rules_version: int) -> Deal | None:
+    try:
+        terms = Terms.decode(contract.terms, rules_version)
+    except PeerFault:  # The draft can never be executed.
+        return None
+    first, second = holder_of(books, contract.by), holder_of(books, contract.other)
+    if terms.contractRole in _SECOND_ROLES:
+        first, second = second, first
+    return Deal(contract.id, (first, second), booking_digest(contract.code, first, second, _common_terms(terms)))
+
+
+def _common_terms(terms: Terms) -> Value:
+    common = tuple(each for each in terms.written if each[0] not in (*_OWN_TERMS, "contractStructure"))
+    parts = sorted(terms.contractStructure, key=lambda part: part.role)
+    return common, tuple((part.role, _common_terms(part.terms) if part.terms else part.code) for part in parts)

@@ -1,0 +1,42 @@
+"""The declaration of the feature bookings."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.market.feature import Feature, NotApplicable, View
+from p2pledger.market.features.bookings import rules, trade_lists, views
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
+from p2pledger.primitives.schema.fields import Account, Day, Reference
+
+_NO_UNITS: Final = NotApplicable("a booking moves nothing; its draft or deal is reported")
+_PARTY: Final = Account("party")
+_AFTER: Final = Reference("after", optional=True)
+_BY_DATES: Final = (_PARTY, Day("first_day"), Day("last_day"), _AFTER)
+
+DRAFT_BOOKINGS: Final = rules.DraftBookings()
+BOOKINGS: Final = Feature(
+    name="bookings",
+    rows=(rules.UnpairedBooking, trade_lists.TradeList),
+    rules={ListBookedTrades: trade_lists.ListBookedTradesRule(), PairBooking: rules.PairBookingRule()},
+    scheduled_tasks={
+        DueKind.FORGET_BOOKING: rules.forget_booking,
+        DueKind.FORGET_TRADE_LIST: trade_lists.forget_trade_list,
+    },
+    views=(
+        View("unpaired_bookings", views.unpaired_bookings, (_PARTY, _AFTER), Tells.OWN),
+        View("firm_trades", views.firm_trades, _BY_DATES, Tells.OWN),
+        View("booked_trade_lists", views.booked_trade_lists, _BY_DATES, Tells.OWN),
+    ),
+    indexes=(views.BOOKINGS_BY_FIRM, views.LISTS_BY_FIRM),
+    invariants=(),
+    encumbrancers=_NO_UNITS,
+    tasks=_NO_UNITS,
+    statement=_NO_UNITS,
+    exposure=_NO_UNITS,
+    cash_ladder=_NO_UNITS,
+    retention=NotApplicable("a scheduled task deletes each booking"),
+    reorganisation=NotApplicable("both firms book the units of the trade date"),
+)

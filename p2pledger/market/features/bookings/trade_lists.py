@@ -1,0 +1,71 @@
+"""Records whose books the trades come from that an operator enters with both firms' keys.
+
+Such a trade has no draft, and looks the same from either firm's file. One operation lists many of them, and reads none,
+so that the trades stay on the core's bulk path. No rule depends on the lists: the other firm's import reads them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.bookings.rules import KEPT_MS
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.bookings import PREFIX_BYTES, ListBookedTrades, booking_digest
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
+
+_MAX_AHEAD_MS: Final = 366 * DAY_MS
+
+
+@dataclass(frozen=True, slots=True)
+class TradeList(PartRow):
+    """A list of booked trades with firms in place of accounts, keyed by its digest."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 10
+
+    terms: ListBookedTrades
+
+
+class ListBookedTradesRule:
+    """Lists trades of both sides as a firm's bookings. It is idempotent.
+
+    who may     any account owner
+    signed by   by
+    needs       accounts of two firms; whole prefixes; dates in order
+    changes     the list is kept for 45 days after its entry or its last date, which counts for at most a year ahead
+    refuses     not_permitted, unknown_account, self_trade, bad_legs, bad_value_date
+    """
+
+    def must_sign(self, books: Books, operation: ListBookedTrades) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: ListBookedTrades, place: BlockContext) -> None:
+        permissions.require(books, place, operation.by, operation.code)
+        require_account(books, operation.other)
+        terms = replace(operation, by=holder_of(books, operation.by), other=holder_of(books, operation.other))
+        if terms.by == terms.other:
+            raise Refused(Reason.SELF_TRADE)
+        if len(terms.prefixes) % PREFIX_BYTES:
+            raise Refused(Reason.BAD_LEGS, f"a prefix has {PREFIX_BYTES} bytes")
+        if terms.last_day < terms.first_day:
+            raise Refused(Reason.BAD_VALUE_DATE, "the last date is before the first")
+        identifier = booking_digest(*terms.values())
+        if books.row(TradeList, TradeList.key(identifier)) is None:
+            books.put(TradeList, TradeList.key(identifier), TradeList(terms))
+            last_ms = min(terms.last_day * DAY_MS, place.time_ms + _MAX_AHEAD_MS)
+            schedule(books, max(last_ms, place.time_ms) + KEPT_MS, DueKind.FORGET_TRADE_LIST, identifier)
+
+
+def forget_trade_list(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: deletes a list of booked trades."""
+    books.put(TradeList, TradeList.key(reference), None)
+    return 1

@@ -1,0 +1,114 @@
+"""The views with which a firm compares its books with the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.bookings.rules import UnpairedBooking, is_in_force
+from p2pledger.market.features.bookings.trade_lists import TradeList
+from p2pledger.market.features.settlement.agreement import is_live
+from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
+from p2pledger.market.features.settlement.former_legs import agreed_legs
+from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
+from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of, principal_of
+from p2pledger.market.reading.access import Reading, optional
+from p2pledger.market.reading.budget import Pager, page_of
+from p2pledger.market.reading.indexes import Index
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
+from p2pledger.primitives.responses.bookings import (
+    BookedTradeList,
+    BookedTradeLists,
+    FirmTrade,
+    FirmTrades,
+    UnpairedBookingLine,
+    UnpairedBookings,
+)
+from p2pledger.primitives.responses.views import LegLine
+
+BOOKINGS_BY_FIRM: Final = Index(
+    143, UnpairedBooking, lambda books, key, row: (row.other, row.firm) if row.is_separate else (row.other,), 32
+)
+LISTS_BY_FIRM: Final = Index(144, TradeList, lambda books, key, row: (row.terms.by, row.terms.other))
+
+
+def unpaired_bookings(read: Reading, fields: Fields) -> UnpairedBookings:
+    """The deals that only a firm's counterparties have booked, and those that it has declared separate."""
+    firm, after = fields.binary("party", 32), optional(fields, "after")
+    read.accounts_for("the bookings of", firm)
+    pager = Pager(read, depth=32)
+    rows = read.indexed(BOOKINGS_BY_FIRM, {firm}, after and UnpairedBooking.key(after))
+    lines = (
+        UnpairedBookingLine(identifier, row.firm, row.deal, row.reference, row.terms, row.draft)
+        for identifier, row in pager.rows((key[1:33], row) for key, row in rows)
+        if is_in_force(read.books, row)
+    )
+    page, cursor = page_of(lines, lambda line: line.id, after)
+    return UnpairedBookings(page, cursor or pager.next)
+
+
+def booked_trade_lists(read: Reading, fields: Fields) -> BookedTradeLists:
+    """The lists of booked trades of a firm and its counterparties that overlap a range of dates."""
+    firm, first_day, last_day = fields.binary("party", 32), fields.integer("first_day"), fields.integer("last_day")
+    after, pager = optional(fields, "after"), Pager(read, depth=32)
+    read.accounts_for("the bookings of", firm)
+    rows = read.indexed(LISTS_BY_FIRM, {firm}, after and TradeList.key(after))
+    lines = (
+        BookedTradeList(identifier, terms.by, terms.prefixes)
+        for identifier, terms in pager.rows((key[1:33], row.terms) for key, row in rows)
+        if terms.first_day <= last_day and first_day <= terms.last_day
+    )
+    page, cursor = page_of(lines, lambda line: line.id, after)
+    return BookedTradeLists(page, cursor or pager.next)
+
+
+def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
+    """A firm's trades and unmatched instructions of up to 16 legs, within a range of trade dates."""
+    firm, first_day, last_day = fields.binary("party", 32), fields.integer("first_day"), fields.integer("last_day")
+    after, pager = optional(fields, "after"), Pager(read)
+    accounts = read.with_managed(read.accounts_for("the trades of", firm))
+    if read.has_indexes:
+        rows = read.candidates(PARTICIPATIONS, InstructionRow, accounts, after)
+    else:
+        rows = read.books.rows(InstructionRow, after=after or None)
+
+    def lines() -> Iterator[FirmTrade]:
+        for key, row in pager.rows(rows):
+            if first_day <= row.trade_day <= last_day and (line := _trade_line(read, accounts, key, row)):
+                yield line
+
+    page, cursor = page_of(lines(), lambda line: line.id, after)
+    return FirmTrades(page, cursor or pager.next)
+
+
+def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: InstructionRow) -> FirmTrade | None:
+    """Return the line of an instruction, unless it has ended without effect or another one stands for it."""
+    books = read.books
+    if row.leg_count > MAX_CORRECTED_LEGS or not (row.is_principal or row.by in accounts):
+        return None
+    followers = (books.row(InstructionRow, each) for each in row.followers)
+    if row.is_principal and any(each and each.by in accounts for each in followers):
+        return None
+    principal, trade = principal_of(books, key)
+    if not (row.is_unmatched or is_live(books, principal, trade)) or books.row(PieceOf, PieceOf.key(key)):
+        return None
+
+    def firm_of(account: bytes) -> bytes:
+        """Return an account's firm. A closed network hides it, unless the instruction names that firm itself."""
+        firm = holder_of(books, account)
+        return firm if account in accounts or firm in (row.by, row.counterparty) else holder_of(read.known, account)
+
+    legs = tuple(
+        LegLine(firm_of(x.giver), firm_of(x.taker), x.asset, read.decimals(x.asset), x.amount)
+        for x in agreed_legs(books, key, row) or legs_of(books, key)
+        if x.giver in accounts or x.taker in accounts
+    )
+    if not legs:
+        return None
+    source = "own" if row.by in accounts else "venue" if row.origin is Origin.VENUE else "counterparty"
+    status = "unmatched" if row.is_unmatched else "settled" if row.settlement is Settlement.SETTLED else "matched"
+    pieces = books.row(Pieces, Pieces.key(principal)) or Pieces()
+    terms = row.own_reference, row.reference, row.trade_day, row.settle_day, row.calendar
+    return FirmTrade(key, row.by, source, status, *terms, legs, principal, pieces.parts + pieces.allocations)

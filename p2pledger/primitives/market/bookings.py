@@ -1,0 +1,68 @@
+"""A firm's booking of a deal for both sides. The rules are in ``bookings/rules.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, ClassVar, Final
+
+from p2pledger.primitives.codec import Value, encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
+from p2pledger.primitives.market.instructions import Instruct, Leg
+from p2pledger.primitives.schema.field_types import Account, Day, Digest
+from p2pledger.primitives.schema.forms import Operation, within
+from p2pledger.primitives.schema.properties import Command
+
+__all__ = ["BOOKING_OPERATIONS", "ListBookedTrades", "PairBooking"]
+
+PREFIX_BYTES: Final = 8
+MAX_LIST_BYTES: Final = 1_024 * PREFIX_BYTES
+
+
+def booking_digest(*values: Value) -> bytes:
+    return tagged_hash(MATCHING_TAG, encode(("booking", *values)))
+
+
+def trade_terms(trade_day: int, settle_day: int, legs: Iterable[Leg]) -> bytes:
+    """Return the digest by which two bookings of a trade are compared. The legs name firms, in any order."""
+    movements = sorted((leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs)
+    return booking_digest(Instruct.code, trade_day, settle_day, tuple(movements))
+
+
+@dataclass(frozen=True, slots=True)
+class ListBookedTrades(Operation):
+    """Records whose books some trades come from, if they are entered for both sides without a posted draft."""
+
+    code: ClassVar[int] = 143
+    rules_version: ClassVar[int] = 8
+    article = Instruct.article
+    command = Command("tx raw list-booked-trades", "See 'import'.", after="decline-draft")
+
+    by: Account
+    """An account of the firm that books the trades."""
+    other: Account
+    """An account of its counterparty."""
+    first_day: Day
+    """The earliest trade date."""
+    last_day: Day
+    """The latest settlement date."""
+    prefixes: Annotated[bytes, within(PREFIX_BYTES, MAX_LIST_BYTES)]
+    """The first 8 bytes of each instruction's identifier, joined."""
+
+
+@dataclass(frozen=True, slots=True)
+class PairBooking(Operation):
+    """States that a deal which the other firm has booked is in this firm's books too. Equal terms are then new."""
+
+    code: ClassVar[int] = 144
+    rules_version: ClassVar[int] = 8
+    article = Instruct.article
+    command = Command("tx raw pair-booking", "See 'import'.")
+
+    booking: Digest
+    """The other firm's booking, from the view ``unpaired_bookings``."""
+    by: Account
+    """An account of the firm that has not booked the deal yet."""
+
+
+BOOKING_OPERATIONS: Final = (ListBookedTrades, PairBooking)

@@ -1,0 +1,73 @@
+"""The responses with which a firm compares its books with the ledger."""
+
+from __future__ import annotations
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.responses.views import LegLine
+
+
+@dataclass(frozen=True, slots=True)
+class UnpairedBookingLine:
+    """A deal that only ``firm`` has booked. ``terms`` is their digest, and ``draft`` is empty once it is executed."""
+
+    id: bytes
+    firm: bytes
+    deal: bytes
+    reference: str
+    terms: bytes
+    draft: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class UnpairedBookings:
+    """A page of the deals that other firms have booked with a firm."""
+
+    lines: tuple[UnpairedBookingLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class BookedTradeList:
+    """Some trades that ``firm`` has booked without a draft, by the first 8 bytes of their identifiers."""
+
+    id: bytes
+    firm: bytes
+    prefixes: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class BookedTradeLists:
+    """A page of lists of booked trades."""
+
+    lines: tuple[BookedTradeList, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class FirmTrade:
+    """A firm's own instruction, or another's on which it has no booking. Its legs name firms instead of accounts.
+
+    ``source`` is ``own``, ``counterparty`` or ``venue``. ``status`` is ``unmatched``, ``matched`` or ``settled``.
+    ``trade`` is the instruction whose legs settle. Its ``piece_count`` parts and allocations may have lines too.
+    """
+
+    id: bytes
+    by: bytes
+    source: str
+    status: str
+    own_reference: str
+    reference: str
+    trade_day: int
+    settle_day: int
+    calendar: str
+    legs: tuple[LegLine, ...]
+    trade: bytes
+    piece_count: int
+
+
+@dataclass(frozen=True, slots=True)
+class FirmTrades:
+    """A page of a firm's trades, by identifier."""
+
+    lines: tuple[FirmTrade, ...]
+    next: bytes
