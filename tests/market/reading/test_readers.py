@@ -234,6 +234,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "instructions": (b"", b"", 100),
         "forecast": (trade.id,),
         "instruction_terms": (trade.id,),
+        "side_status": (trade.id,),
         "open_trades": (ALICE, "", b"", 100),
         "rivals": ((trade.id,),),
         "own_references": ((trade.id,),),

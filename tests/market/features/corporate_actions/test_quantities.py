@@ -26,7 +26,7 @@ REASONS = {
         "cross_ledger": "Usage",
     },
     "it counts the units of a past time, and its readers convert them": {
-        "settlement": "FormerLeg LateLeg",
+        "settlement": "FormerLeg LateLeg KeyedInstruction",
         "orders": "DeferredOrder",
         "offerings": "OfferingRow CampaignRow Subscription",
         "corporate actions": "Reorganised",

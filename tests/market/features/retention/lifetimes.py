@@ -18,7 +18,8 @@ STANDING = {
     "instruments": "InstrumentRow FaceValueRow Accreditation Venue HolderRules HolderSum",
     "restrictions": "RestrictionRow RestrictedShare",
     "calendars": "CalendarRow FormerCalendar",
-    "settlement": "LimitRow CommitmentRow Position FailRulesRow CategoryRow Mandate Outages UnmatchedReview",
+    "settlement": "LimitRow CommitmentRow Position FailRulesRow CategoryRow Mandate Outages UnmatchedReview"
+    " MatchingUpgrade",
     "payments": "Money Attestation",
     "exchange": "BookRow Ticker Trader BookOfSecurity BookOfSymbol BookOfVenue",
     "links": "Link Flow RetiredCrossings",
@@ -48,7 +49,7 @@ DELETED_WHEN_FINISHED = {
     "drafts": "DraftRow AccountDraft OpenDrafts",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
-    " Blocked Review NewSide",
+    " Blocked Review NewSide Rejection KeyedInstruction",
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate",
     "board": "PostingRow Listed PostingOf Negotiation",
