@@ -90,6 +90,8 @@ class Side(NamedTuple):
     is_held: bool = False
     trade: int | None = None
     """The number of the trade that it is booked on or conflicts with."""
+    was_rejected: bool = False
+    was_paired: bool = False
 
 
 class Trade(NamedTuple):
@@ -145,6 +147,8 @@ def enter(state, side_id, terms, tolerance=0):
 
 def correct(state, side_id, terms):
     side = _require_side(state, side_id, UNMATCHED)
+    if side.was_paired:
+        raise RefusedError("the side is a half of a rejected pair")
     return _place(state, side._replace(terms=terms))
 
 
@@ -154,7 +158,6 @@ def affirm(state, side_id, other_id, account=None, tolerance=0):
     firm = side_id.firm
     if firm == other_id.firm or firm not in terms.firms:
         raise RefusedError("not the counterparty")
-    # Assumption: the side is placed like any other, so it need not pair with the affirmed one.
     own = state.side(side_id)
     if own is None:
         return enter(state, side_id, _with_account(terms, account or terms.account_of(firm)), tolerance)
@@ -165,12 +168,11 @@ def affirm(state, side_id, other_id, account=None, tolerance=0):
 
 
 def hold(state, side_id, is_held=True):
-    allowed = Status.WAITING, Status.CONFLICTING, Status.LAPSED, Status.MATCHED, Status.LINKED
+    allowed = Status.WAITING, Status.LAPSED, Status.MATCHED, Status.LINKED
     side = _require_side(state, side_id, allowed)
     state = state.with_side(side, is_held=is_held)
     if side.trade is None:
         return {state}
-    # Assumption: a conflict with a settled trade refuses the hold, since it cannot reach the trade.
     return hold_trade(state, side.trade, side_id.firm, is_held)
 
 
@@ -184,11 +186,13 @@ def cancel(state, side_id, by):
     if by not in side.terms.firms:
         raise RefusedError("not a participant")
     if side.status is Status.CANCELLED:
+        if not side.was_rejected:
+            raise RefusedError("the side is cancelled")
         return {state}
     if side.status in BOOKED:
         return cancel_trade(state, side.trade, by)
     if by != side_id.firm:
-        return {state.with_side(side, status=Status.REJECTED, trade=None)}
+        return {state.with_side(side, status=Status.REJECTED, trade=None, was_rejected=True)}
     if side.status is Status.CONFLICTING:
         raise RefusedError("the side is conflicting")
     return {state.with_side(side, status=Status.CANCELLED)}
@@ -209,12 +213,13 @@ def pass_deadline(state, side_id):
 def enter_from_venue(state, terms, unauthorised=()):
     """Enter a venue's trade. The accounts in ``unauthorised`` gave it no standing authority."""
     key = terms.trade_key
-    # Assumption: a retired pair counts too, but an earlier trade of a venue does not.
-    if any(not state.trades[number].is_from_venue for number in state.live_trades(key)):
-        return {state}  # The instruction is rejected, which is a status and not a refusal.
+    for number in state.live_trades(key):
+        trade = state.trades[number]
+        if not trade.is_from_venue or (trade.is_retired and state.booked_firms(number)):
+            return {state}  # The instruction is rejected, which is a status and not a refusal.
     state = State(state.sides, (*state.trades, Trade(terms, True, frozenset(unauthorised))))
-    placeable = Status.WAITING, Status.CONFLICTING
-    affected = [side for side in state.sides if key and side.terms.trade_key == key and side.status in placeable]
+    unmatched = [side for side in state.sides if side.status in UNMATCHED and not side.was_paired]
+    affected = [side for side in unmatched if key and side.terms.trade_key == key]
     outcomes = set()
     for order in permutations(affected):  # Assumption: the order is arbitrary.
         states = {state}
@@ -244,7 +249,7 @@ def cancel_trade(state, number, by):
     trade = _require_open(state, number)
     required = set(trade.terms.firms)
     if trade.is_from_venue:
-        required.add(VENUE)  # Assumption: two firms do not undo a venue's trade without it.
+        required.add(VENUE)
     if by not in required:
         raise RefusedError("not a participant")
     if by != VENUE and _may_reject(state, number, by):
@@ -286,14 +291,14 @@ def retire(state):
 def _place(state, side):
     side = side._replace(status=Status.WAITING, trade=None)
     state = state.with_side(side)
-    unbooked = [at for at in state.live_trades(side.terms.trade_key) if side.id.firm not in state.booked_firms(at)]
+    unbooked = _unbooked_trades(state, side)
     present = [at for at in unbooked if not state.trades[at].is_retired]
     # Assumption: the choice among several trades with one trade key is arbitrary.
     if equal := [at for at in present if _has_terms(side, state.trades[at].terms)]:
         return {_book(state, side, at, Status.LINKED) for at in equal}
     if present:
         return {_attach(state, side, at, Status.CONFLICTING) for at in present}
-    if unbooked:  # Assumption: the booking that the retired trade lacked is this firm's.
+    if unbooked:
         raise RefusedError("retired")
     if candidates := [other for other in state.sides if other.status is Status.WAITING and _agree(side, other)]:
         best = min(_rank(side, other) for other in candidates)
@@ -303,12 +308,16 @@ def _place(state, side):
 
 def _place_again(state, side_id):
     side = state.side(side_id)
-    if side.status not in (Status.WAITING, Status.CONFLICTING):
+    if side.status not in UNMATCHED or not _unbooked_trades(state, side):
         return {state}
     try:
         return _place(state, side)
     except RefusedError:  # Assumption: a side that cannot be placed does not stop the venue.
         return {state}
+
+
+def _unbooked_trades(state, side):
+    return [at for at in state.live_trades(side.terms.trade_key) if side.id.firm not in state.booked_firms(at)]
 
 
 def _agree(side, other):
@@ -317,22 +326,16 @@ def _agree(side, other):
         and side.terms.mandatory_fields == other.terms.mandatory_fields
         and abs(side.terms.cash - other.terms.cash) <= min(side.tolerance, other.tolerance)
         and not _references_differ(side.terms, other.terms)
-        and _accepts_account(side, other.terms.account_of(other.id.firm))
-        and _accepts_account(other, side.terms.account_of(side.id.firm))
     )
 
 
 def _has_terms(side, terms):
+    firm = side.id.firm
     return (
         side.terms.mandatory_fields == terms.mandatory_fields
         and abs(side.terms.cash - terms.cash) <= side.tolerance
-        and all(_accepts_account(side, account) for account in terms.accounts)
+        and side.terms.account_of(firm) in (terms.account_of(firm), firm)
     )
-
-
-def _accepts_account(side, account):
-    firm = firm_of(account)
-    return side.terms.account_of(firm) in (account, firm)
 
 
 def _references_differ(terms, other):
@@ -354,13 +357,12 @@ def _with_account(terms, account):
 
 def _pair(state, side, other):
     sale, purchase = (side, other) if side.id.firm == firm_of(side.terms.seller) else (other, side)
-    # Assumption: the common reference of either half gives the pair its trade key.
     reference = sale.terms.common_reference or purchase.terms.common_reference
     terms = sale.terms._replace(buyer=purchase.terms.buyer, common_reference=reference)
     number = len(state.trades)
     state = State(state.sides, (*state.trades, Trade(terms, False, frozenset(terms.accounts))))
     for half in (sale, purchase):
-        state = _book(state, half, number, Status.MATCHED)
+        state = _book(state, half._replace(was_paired=True), number, Status.MATCHED)
     return state
 
 
@@ -369,14 +371,17 @@ def _book(state, side, number, status):
     for other in state.sides_of(number):
         if other.id.firm == side.id.firm:
             state = state.with_side(other, status=Status.LAPSED, trade=None)
-    unaffirmed = frozenset(account for account in trade.unaffirmed if signer_of(account) != side.id.firm)
-    state = state.with_trade(number, unaffirmed=unaffirmed)
+    account = side.terms.account_of(side.id.firm)
+    if signer_of(account) == side.id.firm:
+        state = state.with_trade(number, unaffirmed=trade.unaffirmed - {account})
     return _attach(state, side, number, Status.SETTLED if trade.status is Status.SETTLED else status)
 
 
 def _attach(state, side, number, status):
     trade = state.trades[number]
-    if side.is_held and trade.status is Status.MATCHED:
+    if side.is_held:
+        if trade.status is Status.SETTLED:
+            raise RefusedError("the hold cannot stop the trade")
         state = state.with_trade(number, holds=trade.holds | {side.id.firm})
     return state.with_side(side, status=status, trade=number)
 
@@ -386,19 +391,20 @@ def _attach(state, side, number, status):
 
 def _may_reject(state, number, firm):
     awaited = {firm_of(account) for account in state.trades[number].unaffirmed}
-    # Assumption: a firm can also reject a venue's trade that it has neither authorised, affirmed nor booked.
-    is_unbound = firm in awaited and firm not in state.booked_firms(number)
-    return is_unbound or bool(awaited - {firm})
+    if state.trades[number].is_from_venue:
+        return firm in awaited
+    return bool(awaited - {firm})
 
 
 def _end_trade(state, number, rejected_by=None):
     for side in state.sides_of(number):
         if side.status is Status.CONFLICTING:
-            status = Status.LAPSED  # Assumption: also if the trade is rejected.
+            status = Status.LAPSED
         elif rejected_by in (None, side.id.firm):
             status = Status.CANCELLED
         else:
             status = Status.REJECTED
+            side = side._replace(was_rejected=True)
         state = state.with_side(side, status=status, trade=None)
     return state.with_trade(number, status=Status.CANCELLED)
 
