@@ -379,9 +379,7 @@ def _book(state, side, number, status):
 
 def _attach(state, side, number, status):
     trade = state.trades[number]
-    if side.is_held:
-        if trade.status is Status.SETTLED:
-            raise RefusedError("the hold cannot stop the trade")
+    if side.is_held and trade.status is Status.MATCHED:
         state = state.with_trade(number, holds=trade.holds | {side.id.firm})
     return state.with_side(side, status=status, trade=number)
 

@@ -132,6 +132,7 @@ def count_settlements(state, bookings):
 def agreed_bookings(state, bookings):
     """Return the bookings without a cancelled side. Sides with equal terms can take each other's counterparts."""
     cancelled = {side.id for side in state.sides if side.status is Status.CANCELLED}
+    cancelled |= {side.id for side in state.sides if side.status is Status.REJECTED and side.was_paired}
     abandoned = {each.terms.mandatory_fields for each in bookings if cancelled.intersection(each.side_ids)}
     return [each for each in bookings if each.terms.mandatory_fields not in abandoned]
 
@@ -204,4 +205,4 @@ def test_each_firm_chooses_its_account_and_the_cash_of_the_seller_settles():
 def test_a_hold_passes_to_the_trade(steps):
     held = (model.enter, A1, FIRST), (model.hold, A1), *steps
     assert delivered(play(*held)) == 0
-    assert delivered(play(*held, (model.release, A1))) == 7
+    assert delivered(play(*held, (model.hold_trade, 0, "a", False))) == 7
