@@ -536,6 +536,22 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("list", 0, 256, True, ("record", ("number", 0, 18446744073709551615), ("number", 0, 2880))),
             ("switch",),
         )),
+        (8, 1, (
+            ("bytes", 32, 32),
+            ("text", 1, 16),
+            ("number", 0, 2880),
+            ("list", 0, 6, True, ("number", 0, 6)),
+            ("list", 0, 4096, True, ("number", 0, 4294967295)),
+            ("number", 0, 1439),
+            ("number", 0, 1440),
+            ("number", 0, 1439),
+            ("number", 0, 1),
+            ("list", 0, 1024, True, ("number", 0, 4294967295)),
+            ("list", 0, 1024, True, ("record", ("number", 0, 4294967295), ("number", 0, 1439), ("number", 0, 1440))),
+            ("list", 0, 256, True, ("record", ("number", 0, 18446744073709551615), ("number", 0, 2880))),
+            ("switch",),
+            ("list", 0, 64, True, ("record", ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+        )),
     ),
     61: (  # authorise_venue
         (1, 0, (

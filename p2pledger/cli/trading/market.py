@@ -68,7 +68,11 @@ _FORMATS: Final = {
 }
 """The explanation of each placeholder. A command's help lists those that it uses, below its options."""
 
-_PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "the number of legs given"}
+_PLAIN_TRADE: Final = {
+    "origin": "party",
+    "tolerance": "the market's with an own reference, otherwise 0",
+    "leg_count": "the number of legs given",
+}
 """The defaults of ``instruct`` as its help states them. Its schema has none for these fields."""
 
 ZoneOption: Final = typer.Option(
@@ -262,12 +266,7 @@ def send_operation(
     from p2pledger.client.api.expiry import with_expiry
     from p2pledger.client.api.idempotency import content_digest, request_digest
     from p2pledger.client.api.outcomes import created_record_id
-    from p2pledger.client.api.own_sides import (
-        lacks_calendar,
-        parse_with_defaults,
-        warn_of_rivals,
-        with_default_calendar,
-    )
+    from p2pledger.client.api.own_sides import SideDefaults, parse_with_defaults, warn_of_rivals
     from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.client.api.zones import with_offsets
     from p2pledger.primitives.notation.operations import parse_operation
@@ -285,8 +284,7 @@ def send_operation(
         given, names = await expand_references(client, await known_names(client, remote, name, texts), name, texts)
         units, salt = replace(names, whole_units=whole_units), os.urandom(16)
         operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
-        if lacks_calendar(texts):
-            operation = await with_default_calendar(client, operation, {})
+        operation = await SideDefaults().apply(client, operation, texts)
         await warn_of_rivals(client, [operation], warn)
         return await with_current_terms(client, operation, given), names
 

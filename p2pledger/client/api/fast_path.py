@@ -22,9 +22,8 @@ from p2pledger.client.api.deliveries import FEE_QUERY
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
 from p2pledger.client.api.own_sides import (
     PLAIN_TRADE,
-    lacks_calendar,
+    SideDefaults,
     warn_of_rivals,
-    with_default_calendar,
     with_leg_count,
 )
 from p2pledger.client.api.prefixes import is_full_id
@@ -47,7 +46,6 @@ from p2pledger.primitives.schema.forms import Account, Operation
 from p2pledger.primitives.text.amounts import parse_amount
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.responses.matching import DefaultCalendar
     from p2pledger.primitives.responses.trading import BookLine
 
 PlainCall: TypeAlias = Sequence[tuple[str, Mapping[str, Any]]]
@@ -76,7 +74,7 @@ class Lookups:
     def __init__(self) -> None:
         self.accounts: dict[str, bytes | None] = {}
         self.books: dict[str, BookLine | None] = {}
-        self.calendars: dict[bytes, DefaultCalendar] = {}
+        self.sides = SideDefaults()
         self.keys: dict[bytes, list[Keypair] | None] = {}
 
 
@@ -142,7 +140,7 @@ class FastPath:
             pass
         finally:
             if not is_sound:
-                lookups.accounts, lookups.books, lookups.keys, lookups.calendars = {}, {}, {}, {}
+                lookups.accounts, lookups.books, lookups.keys, lookups.sides = {}, {}, {}, SideDefaults()
         return [each if each and each.keypairs else None for each in prepared] if is_sound else [None] * len(calls)
 
     async def _build_all(
@@ -171,9 +169,8 @@ class FastPath:
             prepared[at] = None if names.missed else built
         for call, built in zip(calls, prepared, strict=True):
             for at, (name, fields) in enumerate(call):
-                if name == "instruct" and built and lacks_calendar(fields):
-                    operation = built.operations[at]
-                    built.operations[at] = await with_default_calendar(self._client, operation, lookups.calendars)
+                if name == "instruct" and built:
+                    built.operations[at] = await lookups.sides.apply(self._client, built.operations[at], fields)
         return prepared
 
     async def _read_books(self, books: set[str], lookups: Lookups) -> dict[str, BookLine | None]:

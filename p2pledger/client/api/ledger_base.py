@@ -22,7 +22,7 @@ from p2pledger.client.api.idempotency import content_digest, find_first_of_call,
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
-from p2pledger.client.api.own_sides import lacks_calendar, parse_with_defaults, warn_of_rivals, with_default_calendar
+from p2pledger.client.api.own_sides import SideDefaults, parse_with_defaults, warn_of_rivals
 from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
 from p2pledger.client.api.references import (
     TYPED_ARGUMENTS,
@@ -417,8 +417,8 @@ class LedgerBase:
             operation = try_parse_operation(name, plain, names, say, salt) or parse_with_defaults(
                 name, plain, lambda fields: parse_operation(name, fields, replace(names, say=say), salt)
             )
-        if lacks_calendar(plain):
-            return await with_default_calendar(self.client, operation, {})
+        if plan.name == "instruct":
+            return await SideDefaults().apply(self.client, operation, plain)
         if plan.name in AMENDING_OPERATIONS:
             return await with_current_terms(self.client, operation, plain)
         return operation

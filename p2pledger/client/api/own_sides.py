@@ -14,6 +14,7 @@ from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries
+    from p2pledger.primitives.market.calendars import CashTolerance
     from p2pledger.primitives.market.instructions import Instruct
     from p2pledger.primitives.responses.matching import DefaultCalendar
     from p2pledger.primitives.schema.forms import Operation
@@ -38,26 +39,64 @@ def with_leg_count(operation: Operation, fields: Mapping[str, Any]) -> Operation
     return replace(side, leg_count=len(side.legs))
 
 
-def lacks_calendar(fields: Mapping[str, Any]) -> bool:
-    """Return whether an operation gets the default calendar. Released calls have no own reference, and get none."""
-    return bool(fields.get("own_reference")) and fields.get("calendar") is None
+class SideDefaults:
+    """Completes sides with their markets' settings, and reads each setting once."""
 
+    def __init__(self) -> None:
+        self._assets: dict[bytes, DefaultCalendar] = {}
+        self._tolerances: dict[str, list[CashTolerance]] = {"": []}
 
-async def with_default_calendar(
-    client: Queries, operation: Operation, cache: dict[bytes, DefaultCalendar]
-) -> Operation:
-    """Return an instruction with the calendar of its first security's register."""
-    from p2pledger.primitives.market.instructions import Instruct
-    from p2pledger.primitives.responses.matching import DefaultCalendar
+    async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
+        """Return an operation with the calendar and tolerance that its fields omit, if it has an own reference."""
+        if not fields.get("own_reference") or None not in (fields.get("calendar"), fields.get("tolerance")):
+            return operation
+        from p2pledger.primitives.market.instructions import Instruct, Origin
+        from p2pledger.primitives.market.sides import build_side
 
-    if not isinstance(operation, Instruct):
-        return operation
-    for leg in operation.legs:
-        if leg.asset not in cache:
-            cache[leg.asset] = (await client.view(DefaultCalendar, "default_calendar", leg.asset)).statement
-        if cache[leg.asset].is_security:
-            return replace(operation, calendar=cache[leg.asset].name)
-    return operation
+        if not isinstance(operation, Instruct):
+            return operation
+        assets = {leg.asset: await self._read_asset(client, leg.asset) for leg in operation.legs}
+        calendar = operation.calendar
+        if fields.get("calendar") is None:
+            calendar = next((each.name for each in assets.values() if each.is_security), "")
+        if operation.origin is Origin.VENUE or operation.leg_count != len(operation.legs):
+            return replace(operation, calendar=calendar)
+        monies = [asset for asset, found in assets.items() if not found.is_security]
+        return build_side(
+            operation.by,
+            operation.counterparty,
+            operation.legs,
+            own_reference=operation.own_reference,
+            common_reference=operation.reference,
+            trade_day=operation.trade_day,
+            settle_day=operation.settle_day,
+            calendar=calendar,
+            money=monies[0] if len(monies) == 1 else b"",
+            market_tolerances=await self._read_tolerances(client, calendar),
+            tolerance=None if fields.get("tolerance") is None else operation.tolerance,
+            salt=operation.salt,
+        )
+
+    async def _read_asset(self, client: Queries, asset: bytes) -> DefaultCalendar:
+        if asset not in self._assets:
+            from p2pledger.primitives.responses.matching import DefaultCalendar
+
+            self._assets[asset] = (await client.view(DefaultCalendar, "default_calendar", asset)).statement
+        return self._assets[asset]
+
+    async def _read_tolerances(self, client: Queries, calendar: str) -> list[CashTolerance]:
+        if calendar not in self._tolerances:
+            from p2pledger.primitives.market.calendars import CashTolerance
+            from p2pledger.primitives.responses.matching import CashTolerances
+
+            try:
+                lines = (await client.view(CashTolerances, "cash_tolerances", calendar)).statement.lines
+            except RequestFailed as error:
+                if error.code not in ("unknown_view", "unknown_calendar"):  # The ledger refuses the second.
+                    raise
+                lines = ()
+            self._tolerances[calendar] = [CashTolerance(line.asset, line.amount) for line in lines]
+        return self._tolerances[calendar]
 
 
 async def warn_of_rivals(

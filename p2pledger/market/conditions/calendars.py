@@ -31,7 +31,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, NO_OFFSET, HalfDay, Lateness, OffsetChange
+from p2pledger.primitives.market.calendars import (
+    AS_ON_OTHER_DAYS,
+    NO_OFFSET,
+    CashTolerance,
+    HalfDay,
+    Lateness,
+    OffsetChange,
+)
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS, day_text
@@ -102,6 +109,7 @@ class CalendarRow(TableRow):
     offset_changes: Annotated[tuple[OffsetChange, ...], since(4)] = ()
     closed_days: Annotated[tuple[ClosedDay, ...], since(4)] = ()
     real_time: Annotated[bool, since(7)] = False
+    cash_tolerances: Annotated[tuple[CashTolerance, ...], since(8)] = ()
 
     @property
     def title(self) -> str:

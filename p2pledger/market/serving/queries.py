@@ -190,6 +190,8 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
 
 
 def _as_in_version_7(table: int, data: bytes) -> bytes:
+    if table == Table.CALENDARS:
+        return replace(CalendarRow.decode(data), cash_tolerances=()).encode()
     if table == Table.INSTRUCTIONS and data[3] > 4:
         return replace(InstructionRow.decode(data), firms=b"", stated_digest=b"", links=b"", conflict=b"").encode()
     return data

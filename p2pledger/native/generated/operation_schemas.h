@@ -651,7 +651,36 @@ static const struct field FIELDS_60_3[] = {
             {FIELD_NUMBER, 0, 0, 2880},
     {FIELD_SWITCH, 0, 0, 0},
 };
-static const struct schema SCHEMAS_60[] = {{FIELDS_60_0, 1, 9, 0}, {FIELDS_60_1, 4, 9, 0}, {FIELDS_60_2, 4, 12, 3}, {FIELDS_60_3, 7, 13, 1}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_60_4[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 16},
+    {FIELD_NUMBER, 0, 0, 2880},
+    {FIELD_ASCENDING_LIST, 1, 0, 6},
+        {FIELD_NUMBER, 0, 0, 6},
+    {FIELD_ASCENDING_LIST, 1, 0, 4096},
+        {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 1439},
+    {FIELD_NUMBER, 0, 0, 1440},
+    {FIELD_NUMBER, 0, 0, 1439},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_ASCENDING_LIST, 1, 0, 1024},
+        {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_ASCENDING_LIST, 4, 0, 1024},
+        {FIELD_RECORD, 0, 0, 3},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_NUMBER, 0, 0, 1439},
+            {FIELD_NUMBER, 0, 0, 1440},
+    {FIELD_ASCENDING_LIST, 3, 0, 256},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 0, 2880},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_ASCENDING_LIST, 3, 0, 64},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+};
+static const struct schema SCHEMAS_60[] = {{FIELDS_60_0, 1, 9, 0}, {FIELDS_60_1, 4, 9, 0}, {FIELDS_60_2, 4, 12, 3}, {FIELDS_60_3, 7, 13, 1}, {FIELDS_60_4, 8, 14, 1}, {NULL, 0, 0, 0}};
 
 /* authorise_venue */
 static const struct field FIELDS_61_0[] = {

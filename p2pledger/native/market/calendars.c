@@ -54,7 +54,8 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
     const uint8_t *ignored;
 
     if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
-        !((version == 1 && count == 11) || (version == 2 && count == 15) || (version == 3 && count == 16)) ||
+        !((version == 1 && count == 11) || (version == 2 && count == 15) || (version == 3 && count == 16) ||
+          (version == 4 && count == 17)) ||
         !p2l_read_bytes(&reader, 32, &ignored) || !p2l_read_text(&reader, 0, 16, &ignored) ||
         !p2l_read_uint(&reader, &calendar->version) || !p2l_read_uint(&reader, &calendar->utc_offset) ||
         !read_days(&reader, 1, &numbers, &weekend) || !read_days(&reader, 1, &numbers, &calendar->holidays) ||
@@ -68,9 +69,10 @@ static int read_calendar(struct p2l_span row, struct p2l_calendar *calendar)
                           read_days(&reader, 2, &numbers, &calendar->offset_changes) &&
                           read_closed_days(&reader, numbers, &calendar->closed_days)))
         return 0;
-    if (version == 3 && reader.position != reader.end)
+    if (version >= 3 && reader.position != reader.end)
         calendar->real_time = row.data[reader.position++] == 0xc3;
-    return reader.position == reader.end;
+    /* Row version 4 appends the cash tolerances, which only clients need. */
+    return version == 4 || reader.position == reader.end;
 }
 
 /* The newest cycle, the mode and the times of its market's netting, which are the first fields of that row. */

@@ -14,7 +14,16 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
-from p2pledger.primitives.schema.field_types import Account, Day, TimeMs, TimeOfDay, UtcOffset, Weekday
+from p2pledger.primitives.schema.field_types import (
+    Account,
+    Amount,
+    AssetName,
+    Day,
+    TimeMs,
+    TimeOfDay,
+    UtcOffset,
+    Weekday,
+)
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, SchemaRecord, limit_raised, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role
 from p2pledger.primitives.text.dates import NO_OFFSET
@@ -23,6 +32,7 @@ __all__ = [
     "AS_ON_OTHER_DAYS",
     "CALENDAR_OPERATIONS",
     "NO_OFFSET",
+    "CashTolerance",
     "CloseDay",
     "HalfDay",
     "Lateness",
@@ -75,6 +85,15 @@ class OffsetChange(SchemaRecord):
     """The new offset from UTC."""
 
 
+@dataclass(frozen=True, slots=True)
+class CashTolerance(SchemaRecord):
+    """The amount by which the payments of two sides may differ in one money, and still match."""
+
+    asset: AssetName
+    """The money."""
+    amount: Amount
+
+
 _CALENDARS_ARTICLE: Final = ArticleTerms(
     23, "operators, depositories and venues keep calendars", roles=(Role.OPERATOR, Role.DEPOSITORY, Role.VENUE)
 )
@@ -115,6 +134,8 @@ class SetCalendar(Operation):
     """Changes of the offset from UTC, such as for daylight saving time."""
     real_time: Annotated[bool, since(7)] = False
     """Whether a due trade settles as soon as it is matched and covered, from the opening to the cut-off."""
+    cash_tolerances: Annotated[tuple[CashTolerance, ...], within(0, 64), ASCENDING, since(8)] = ()
+    """The cash tolerance for each money, which clients give to new sides that state none."""
 
 
 @dataclass(frozen=True, slots=True)

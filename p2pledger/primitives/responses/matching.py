@@ -66,6 +66,22 @@ class DefaultCalendar:
 
 
 @dataclass(frozen=True, slots=True)
+class ToleranceLine:
+    """A market's cash tolerance in one money."""
+
+    asset: bytes
+    decimals: int
+    amount: int
+
+
+@dataclass(frozen=True, slots=True)
+class CashTolerances:
+    """A market's cash tolerances. That of any other money is zero."""
+
+    lines: tuple[ToleranceLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Rivals:
     """The comparisons that counterparties should make before they affirm the instructions in a query."""
 

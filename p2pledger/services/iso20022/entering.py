@@ -41,11 +41,11 @@ from p2pledger.primitives.market.instructions import (
     Affirm,
     Cancel,
     Instruct,
-    Origin,
     SetHold,
     fit_own_reference,
     message_salt,
 )
+from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
@@ -324,15 +324,23 @@ class Gateway:
         calendar = self.settings.calendar
         if calendar is None:
             calendar = calendar_of(self.calendars, legs[0].asset[12:]).name
-        if request.times:
-            _require_local_dates(request, Books(self.calendars).row(CalendarRow, calendar_key(calendar)))
+        market = Books(self.calendars).row(CalendarRow, calendar_key(calendar))
+        _require_local_dates(request, market)
         if request.gross_only and await self._is_netted(calendar):
             what = f"the ledger cannot honour SttlmParams/{request.gross_only}"
             raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
-        terms = request.common_id, request.trade_day, request.settle_day, calendar
-        own_reference = fit_own_reference(request.tx_id) * Gate.TRADES_SETTLE_ONCE.applies(self.rules_version)
-        return Instruct(
-            own, message_salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs, own_reference
+        return build_side(
+            own,
+            other,
+            legs,
+            own_reference=fit_own_reference(request.tx_id) * Gate.TRADES_SETTLE_ONCE.applies(self.rules_version),
+            common_reference=request.common_id,
+            trade_day=request.trade_day,
+            settle_day=request.settle_day,
+            calendar=calendar,
+            money=legs[-1].asset if request.amount else b"",
+            market_tolerances=market.cash_tolerances if market else (),
+            salt=message_salt(request.tx_id),
         )
 
     async def _is_netted(self, calendar: str) -> bool:

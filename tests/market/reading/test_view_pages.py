@@ -53,8 +53,8 @@ SINGLE = {
     "one answer about one account": "rscoin_redemption",
     "one grant, certificate or sale, or the terms of one share": "grant_vesting share_certificate sale restrictions",
     "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
-    "the network's or a market's settings": "capacity default_calendar fail_rules money_supply netting readers "
-    "retirement rulebook",
+    "the network's or a market's settings": "capacity cash_tolerances default_calendar fail_rules money_supply "
+    "netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers sub_accounts",
     "the operations in the question": "explain present_terms shortages signers",
     "the accounts or instructions in the question": "own_references rivals venue_standing",

@@ -1796,6 +1796,7 @@ class Operations(Generic[_T]):
         half_days: str | Sequence[_Record] | None = None,
         offset_changes: str | Sequence[_Record] | None = None,
         real_time: bool | str | None = None,
+        cash_tolerances: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Creates or replaces a calendar. Locked instructions keep their dates and times."""
@@ -1815,6 +1816,7 @@ class Operations(Generic[_T]):
         half_days: str | Sequence[_Record] | None = None,
         offset_changes: str | Sequence[_Record] | None = None,
         real_time: bool | str | None = None,
+        cash_tolerances: str | Sequence[_Record] | None = None,
         zone: str,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:

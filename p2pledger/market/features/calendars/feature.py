@@ -8,9 +8,13 @@ from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.feature import (
     Feature,
     NotApplicable,
+    View,
 )
 from p2pledger.market.features.calendars.rows import FormerCalendar
 from p2pledger.market.features.calendars.rules import RULES
+from p2pledger.market.features.calendars.views import cash_tolerances
+from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.schema.fields import Text
 
 _NO_UNITS: Final = NotApplicable("a calendar moves dates, not units")
 
@@ -19,7 +23,7 @@ CALENDARS: Final = Feature(
     rows=(CalendarRow, FormerCalendar),
     rules=RULES,
     scheduled_tasks={},
-    views=(),
+    views=(View("cash_tolerances", cash_tolerances, (Text("calendar", 1, 16),), Tells.PUBLIC),),
     indexes=(),
     invariants=(),
     encumbrancers=_NO_UNITS,
@@ -28,5 +32,5 @@ CALENDARS: Final = Feature(
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
     retention=NotApplicable("a calendar has two rows at most, and a bounded list of closed days"),
-    reorganisation=NotApplicable("a calendar names no asset"),
+    reorganisation=NotApplicable("a calendar names no security"),
 )

@@ -7,7 +7,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import (
     CalendarRow,
@@ -21,6 +21,7 @@ from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.features.calendars.rows import put_calendar
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CloseDay, ReopenDay, SetCalendar
+from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
@@ -39,10 +40,11 @@ class SetCalendarRule:
     signed by   by
     needs       at least one business weekday; opening before cut-off, with settlement between them; a plain name; extra
                 working days that fall on a weekend and are not holidays; half-days with an earlier cut-off than usual,
-                and settlement between opening and cut-off; for real time, a market that does not net
+                and settlement between opening and cut-off; for real time, a market that does not net; cash tolerances
+                in money
     changes     the calendar and its version; scheduled attempts and locked instructions keep their times, and closed
                 days stay closed
-    refuses     not_permitted, bad_calendar
+    refuses     not_permitted, bad_calendar, unknown_asset
     """
 
     def must_sign(self, books: Books, operation: SetCalendar) -> Iterator[bytes]:
@@ -57,6 +59,9 @@ class SetCalendarRule:
         require_sound(operation)
         if operation.real_time and is_netted(books, operation.name):
             raise Refused(Reason.BAD_CALENDAR, "a market that nets cannot settle in real time")
+        for tolerance in operation.cash_tolerances:
+            if require_asset(books, tolerance.asset).kind is not AssetKind.MONEY:
+                raise Refused(Reason.BAD_CALENDAR, f"{asset_text(tolerance.asset)} is not money")
         row = CalendarRow(
             operation.by if present is None else present.owner,
             operation.name,
@@ -73,6 +78,7 @@ class SetCalendarRule:
             operation.offset_changes,
             () if present is None else present.closed_days,
             operation.real_time,
+            operation.cash_tolerances,
         )
         put_calendar(books, place, row)
 

@@ -17,6 +17,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, fit_own_reference
+from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.responses.views import InstructionStatement
@@ -282,13 +283,23 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     reference = report.get(Tag.TrdMatchID)
     if market.is_venue and not reference and len(report[Tag.TradeReportID]) <= _MAX_REFERENCE_BYTES:
         reference = report[Tag.TradeReportID]
-    origin, counterparty = (Origin.VENUE, b"") if market.is_venue else (Origin.PARTY, seller if by == buyer else buyer)
     legs = Leg(seller, buyer, security, quantity), Leg(buyer, seller, money, cash)
-    own_reference = ""
-    if not market.is_venue and await market.has_rule(Gate.TRADES_SETTLE_ONCE):
-        own_reference = fit_own_reference(report[Tag.TradeReportID])
-    terms = reference, trade_day, settle_day, calendar.name
-    return Instruct(by, salt, origin, counterparty, *terms, 0, len(legs), legs, own_reference)
+    if market.is_venue:
+        return Instruct(by, salt, Origin.VENUE, b"", reference, trade_day, settle_day, calendar.name, 0, 2, legs)
+    has_own_references = await market.has_rule(Gate.TRADES_SETTLE_ONCE)
+    return build_side(
+        by,
+        seller if by == buyer else buyer,
+        legs,
+        own_reference=fit_own_reference(report[Tag.TradeReportID]) if has_own_references else "",
+        common_reference=reference,
+        trade_day=trade_day,
+        settle_day=settle_day,
+        calendar=calendar.name,
+        money=money,
+        market_tolerances=calendar.cash_tolerances,
+        salt=salt,
+    )
 
 
 def check_allocation(message: Message) -> str:

@@ -1,0 +1,37 @@
+"""Builds a firm's side of a trade. Imports, FIX, ISO 20022, commands, the library and the desk all use it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from p2pledger.primitives.market.calendars import CashTolerance
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, own_reference_salt
+
+
+def build_side(
+    by: bytes,
+    counterparty: bytes,
+    legs: Sequence[Leg],
+    *,
+    own_reference: str,
+    common_reference: str,
+    trade_day: int,
+    settle_day: int,
+    calendar: str,
+    money: bytes,
+    market_tolerances: Iterable[CashTolerance],
+    tolerance: int | None = None,
+    salt: bytes = b"",
+) -> Instruct:
+    """Return the instruction of one booking.
+
+    Its cash tolerance is ``tolerance``, or else the market's for ``money``, or else zero. ``money`` is empty if the
+    legs have none or several, since one tolerance cannot serve two currencies.
+
+    ``salt`` gives the own reference a narrower scope than its account, such as a FIX session or a day.
+    """
+    if tolerance is None:
+        tolerance = next((each.amount for each in market_tolerances if each.asset == money), 0)
+    salt = salt or own_reference_salt(own_reference)
+    terms = common_reference, trade_day, settle_day, calendar
+    return Instruct(by, salt, Origin.PARTY, counterparty, *terms, tolerance, len(legs), tuple(legs), own_reference)
