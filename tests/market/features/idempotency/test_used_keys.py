@@ -18,6 +18,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.codec import decode_trusted, encode
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.market.instructions import CorrectInstruction
 from p2pledger.primitives.responses.idempotency import KeyUses
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.text.dates import DAY_MS
@@ -25,6 +26,7 @@ from tests.market.closing import close
 from tests.market.features.parties.customers import BROKER, open_sub, with_customer
 from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.small_market import LIMITS, copy_into, key
+from tests.market.trading import dvp
 
 ALICE, BOB = account("alice"), account("bob")
 PAY = Transfer(BOB, ALICE, CASH, 5)
@@ -174,3 +176,11 @@ def test_the_scanners_agree_on_the_form_the_version_and_the_work(implementation)
         assert implementation.scan_transactions([bad], network, LIMITS)[0].count == 0
         with pytest.raises(PeerFault):
             SignedTransaction.decode(bad)
+
+
+@pytest.mark.parametrize("implementation", [core, _reference])
+def test_a_key_does_not_lower_the_version_that_an_operation_needs(implementation):
+    world = founded()
+    correction = CorrectInstruction(bytes(32), account("alice"), "", 1, 1, "", tuple(dvp()), account("bob"))
+    columns, _ = implementation.scan_transactions([keyed(world, correction)], world.spec.network_id, LIMITS)
+    assert columns.rules_version == 8
