@@ -26,7 +26,7 @@ from p2pledger.engine.server.checkpoints import load_checkpoint
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.safety_stop import mark_chain_ended, require_no_stop
 from p2pledger.engine.server.snapshots import load_newest_snapshot
-from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
+from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore, replay_cache_bytes
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -79,7 +79,7 @@ def _hinting() -> Iterator[None]:
 def _final_entry(genesis: Genesis, store: Store) -> Entry:
     snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
     with suppress(core.StateUnreadable, P2PLedgerError):
-        states = StateStore(store.directory / STATE_FOLDER, genesis.network_id)
+        states = StateStore(store.directory / STATE_FOLDER, genesis.network_id, replay_cache_bytes(store.directory))
         if recovery := load_checkpoint(store, snapshots, load_recovery(store), states, is_read_only=True):
             states.scrub()  # Damage must show while the snapshot can still take its place.
             return replay(genesis, StoreArchive(store), recovery)[0].root

@@ -41,7 +41,7 @@ def verify(
 ) -> None:
     """Verify stored data offline: checksums, linkage, certificates and signatures. All blocks are re-executed.
 
-    Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied to TMPDIR first.
+    Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied first.
     With --certificate a file is checked instead, which needs only the genesis hash.
     """
     from p2pledger.oversight.verification.stores import DAMAGE_HINT, Audit, audit_directory

@@ -134,7 +134,7 @@ def load_verified_state(
     ``validators`` is None for engines without certificates.
     """
     snapshot = _check_snapshot_header(store, snapshots, height, validators, lambda: None)
-    return StateStore().rebuild(snapshot.rows(), root=snapshot.state_root)
+    return StateStore.temporary(store.directory).load_snapshot(snapshot)
 
 
 def verify_snapshot(

@@ -56,6 +56,18 @@ def open_state_store(config: ServerConfig, network_id: bytes) -> Iterator[StateS
             ) from None
 
 
+@contextmanager
+def undoing_failed_rebuild(states: StateStore) -> Iterator[None]:
+    """Delete a newly rebuilt state if the disk fails a step of the start. An earlier release may need the space."""
+    try:
+        yield
+    except (StorageFailed, SnapshotFailed, OSError):
+        if states.is_rebuilt:
+            with suppress(OSError):
+                states.remove_pages()
+        raise
+
+
 def load_checkpoint(
     store: Store, snapshots: Snapshots, recovery: Recovery, states: StateStore, *, is_read_only: bool = False
 ) -> Recovery | None:

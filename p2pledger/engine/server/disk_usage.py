@@ -8,6 +8,7 @@ from pathlib import Path
 
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
+from p2pledger.engine.storage.scratch import SCRATCH_PREFIX
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.deferred import dataclass
@@ -46,7 +47,9 @@ def usage_of(directory: Path) -> DiskUsage:
 def bytes_on_disk(directory: Path) -> dict[str, int]:
     """Return the allocated bytes of each file or folder. A database's figure includes its logs."""
     sizes: Counter[str] = Counter()
-    for path in sorted(directory.rglob("*")):
+    entries = [entry for entry in directory.glob("*") if not entry.name.startswith(SCRATCH_PREFIX)]
+    nested = [path for entry in entries if not entry.is_symlink() for path in entry.rglob("*")]
+    for path in sorted(entries + nested):
         name = path.relative_to(directory).parts[0].removesuffix("-wal").removesuffix("-shm").removesuffix("-records")
         with suppress(FileNotFoundError):  # A running node replaces files.
             sizes[name] += path.stat().st_blocks * 512 if path.is_file() else 0

@@ -31,7 +31,7 @@ from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server.addresses import AddressBookFile
 from p2pledger.engine.server.archive import StoreArchive
-from p2pledger.engine.server.checkpoints import CheckpointWriter, open_state_store
+from p2pledger.engine.server.checkpoints import CheckpointWriter, open_state_store, undoing_failed_rebuild
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.latencies import Latencies, TimedKeypair
@@ -54,6 +54,9 @@ from p2pledger.engine.storage.damaged_rows import is_structural, rebuild_reason,
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import VOTES_FILE, remove_durably
 from p2pledger.engine.storage.salvage import is_vote_log_damage, open_salvaging, set_aside_vote_log
+from p2pledger.engine.storage.scratch import (
+    remove_abandoned_scratch,
+)
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
@@ -103,6 +106,7 @@ async def _open_once(
     on_repair_port: Callable[[int], None] | None,
 ) -> AsyncIterator[OpenNode]:
     require_no_stop(config.directory)
+    remove_abandoned_scratch(config.directory)
     genesis = load_genesis(config.directory)
     keypair = _load_node_key(config, genesis)
     if genesis.engine == "simplex":
@@ -165,7 +169,8 @@ async def _open_once(
         restore = partial(checkpoints.restore, genesis, application, archive, snapshots, restore_peer)
         while True:
             try:
-                peer = await trio.to_thread.run_sync(restore)
+                with undoing_failed_rebuild(states):
+                    peer = await trio.to_thread.run_sync(restore)
                 break
             except NodeStopped as error:
                 if error.code not in _REPAIRABLE_CODES or is_structural(error) or is_vote_log_damage(error):
@@ -180,7 +185,8 @@ async def _open_once(
                 "chain.db is older than the pruned vote log: this node observes. Restart it once it has caught up"
             )
             journal.write("warning", "store_note", (("sentence", sentence),))
-        await trio.to_thread.run_sync(store.start_log)
+        with undoing_failed_rebuild(states):
+            await trio.to_thread.run_sync(store.start_log)
         _advance_clock_to_ledger(clock, archive, peer.final_height, journal)
         writer = SnapshotWriter.resume_from_newest(snapshots, config.snapshot_every, peer.final_height, journal)
         writer.states = states

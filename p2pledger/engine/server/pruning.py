@@ -189,7 +189,8 @@ class Pruner:
         if store.proved_epoch() >= epoch:
             return
         self._has_rebuilt = True
-        state, spec = StateStore().adopt(self._application.genesis_state(genesis)), Chainspec.of(genesis)
+        state = StateStore.temporary(store.directory).adopt(self._application.genesis_state(genesis))
+        spec = Chainspec.of(genesis)
         for stored in store.blocks(1, store.final_height):
             block = Block.decode(stored.data)
             header = block.header

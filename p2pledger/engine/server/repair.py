@@ -13,7 +13,6 @@ The functions here are synchronous, and read no clock. They use only queries tha
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -29,6 +28,9 @@ from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.engine.server.anchor import check_receipts, max_start_height, scan_stored_batch
 from p2pledger.engine.storage.damaged_rows import is_structural
 from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed
+from p2pledger.engine.storage.scratch import (
+    missing_mib,
+)
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
@@ -371,7 +373,7 @@ class Repairer:
         height, size_bytes = min((offer for offer in offers if min_height <= offer[0] < 2**62), default=(0, 0))
         if not height:
             raise P2PLedgerError("the peer offers no suitable snapshot")
-        if 2 * size_bytes > shutil.disk_usage(self._store.directory).free:
+        if missing_mib(self._store.directory, 2 * size_bytes):
             raise P2PLedgerError(
                 f"the peer's snapshot of {size_bytes:,} bytes needs more than half of this node's free disk space"
             )

@@ -178,7 +178,7 @@ def load_newest_snapshot(
             break
         if store.final_id(snapshot.height) == snapshot.block_id:
             try:
-                state = (states or StateStore()).rebuild(snapshot.rows(), root=snapshot.state_root)
+                state = (states or StateStore.temporary(store.directory)).load_snapshot(snapshot)
                 return replace(recovery, state=state, state_height=snapshot.height)
             except PeerFault as fault:
                 journal.write("warning", "snapshot_damaged", (("height", snapshot.height), ("sentence", str(fault))))

@@ -26,10 +26,20 @@ from typing import Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.engine import system
+from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config
 from p2pledger.engine.ledger.snapshot import CHUNK_BYTES, Importer, export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.server.resources import state_cache_bytes
 from p2pledger.engine.storage.errors import SnapshotFailed, StorageFailed
 from p2pledger.engine.storage.files import read_bounded, remove_durably, sync_directory, write_durably
+from p2pledger.engine.storage.scratch import (
+    SCRATCH_HINT,
+    choose_scratch_parent,
+    require_space,
+    total_bytes,
+)
+from p2pledger.engine.storage.snapshots import Snapshot
+from p2pledger.primitives.errors import BadConfiguration
 
 STATE_FOLDER: Final = "state"
 CHECKPOINT_FILE: Final = "checkpoint"
@@ -39,6 +49,10 @@ _SYNC_BYTES: Final = 2 * 2**20
 """Pages are synced in pieces of this size: a vote's sync would wait behind one large write-back."""
 _IMPORT_BYTES: Final = 16 * 2**20
 _TEMPORARY_CACHE_BYTES: Final = 256 * 2**20
+_PAGE_BYTES_PER_SNAPSHOT_BYTE: Final = 1.25
+"""Pages add references to a snapshot's rows."""
+_SPARE_BYTES: Final = 8 * 2**20
+"""The space that a rebuild leaves for the node's record log and first blocks."""
 _MAX_WORK_S: Final = 30.0
 _WORK_PER_COST: Final = 20
 
@@ -75,6 +89,19 @@ class StateStore:
         self._sync_failure = ""
         self._first_unsynced = self._attempted_height = 0
         self._attempted_s = self._cost_s = 0.0
+        self._node_directory: Path | None = None
+        self._expected_bytes = 0
+        """The size of a snapshot of the state that a replay will reach."""
+        self.is_rebuilt = False
+
+    @classmethod
+    def temporary(cls, node_directory: Path) -> StateStore:
+        """Return a store for a replay of a node's blocks, with the node's cache setting and if possible on its disk."""
+        states = cls(cache_bytes=replay_cache_bytes(node_directory))
+        states._node_directory = node_directory
+        snapshots = sorted((node_directory / SNAPSHOTS_FOLDER).glob("*.snapshot"))
+        states._expected_bytes = total_bytes(snapshots[-1:])
+        return states
 
     @property
     def height(self) -> int:
@@ -135,25 +162,61 @@ class StateStore:
         self._attempted_height = checkpoint.height
         return cache.open_state(checkpoint.roots, spills=not is_read_only)
 
-    def rebuild(self, chunks: Iterable[bytes], *, root: bytes) -> core.Version:
-        """Replace all pages by a snapshot's state, in little memory. Raises PeerFault like ``import_chunks``."""
+    def rebuild(self, chunks: Iterable[bytes], *, root: bytes, size_bytes: int = 0) -> core.Version:
+        """Replace all pages by a snapshot's state, in little memory. Raises PeerFault like ``import_chunks``.
+
+        It first checks the free space for a snapshot of ``size_bytes``. A failure leaves no pages.
+        """
         if not core.compiled:
             return import_chunks(chunks, root=root)
+        with self._writing():
+            self.remove_pages()
+            self._prepare_directory(max(size_bytes, self._expected_bytes))
+            self.is_rebuilt = True
+            try:
+                return self._import_chunks(chunks, root)
+            except BaseException:
+                with suppress(OSError):
+                    self.remove_pages()
+                raise
+
+    def load_snapshot(self, snapshot: Snapshot) -> core.Version:
+        """Like ``rebuild``, from a snapshot file."""
+        return self.rebuild(snapshot.rows(), root=snapshot.state_root, size_bytes=total_bytes([snapshot.path]))
+
+    def remove_pages(self) -> None:
+        """Close the state, and give its disk space back. Raises OSError."""
         self.close()
         self._attempted_height = 0
-        with self._writing():
-            if not self._is_temporary:
-                self.directory.mkdir(mode=0o700, exist_ok=True)
-                remove_durably(self.directory / CHECKPOINT_FILE)
-                self._remove_files_except(range(0))
-            cache = self._open_cache(range(0))
-            importer, held_bytes = Importer(cache.open_state()), 0
-            for chunk in chunks:
-                importer.add(chunk)
-                if (held_bytes := held_bytes + len(chunk)) > min(_IMPORT_BYTES, self.cache_bytes // 8):
-                    _, _, roots, _pin = cache.write(importer.imported(), 2**60)
-                    importer, held_bytes = Importer(cache.open_state(roots)), 0
-            return importer.finish(root)
+        if not self._is_temporary and self.directory.is_dir():
+            remove_durably(self.directory / CHECKPOINT_FILE)
+            self._remove_files_except(range(0))
+
+    @property
+    def _import_bytes(self) -> int:
+        return min(_IMPORT_BYTES, self.cache_bytes // 8)
+
+    def _prepare_directory(self, snapshot_bytes: int) -> None:
+        needed_bytes = int(snapshot_bytes * _PAGE_BYTES_PER_SNAPSHOT_BYTE)
+        if not self._is_temporary:
+            self.directory.mkdir(mode=0o700, exist_ok=True)
+            require_space(self.directory, needed_bytes + _SPARE_BYTES)
+            return
+        try:
+            self.directory = choose_scratch_parent(self._node_directory, needed_bytes)
+        except OSError:
+            if snapshot_bytes > self._import_bytes:  # A smaller state stays in memory.
+                raise
+
+    def _import_chunks(self, chunks: Iterable[bytes], root: bytes) -> core.Version:
+        cache = self._open_cache(range(0))
+        importer, held_bytes = Importer(cache.open_state()), 0
+        for chunk in chunks:
+            importer.add(chunk)
+            if (held_bytes := held_bytes + len(chunk)) > self._import_bytes:
+                _, _, roots, _pin = cache.write(importer.imported(), 2**60)
+                importer, held_bytes = Importer(cache.open_state(roots)), 0
+        return importer.finish(root)
 
     def adopt(self, version: core.Version) -> core.Version:
         """Like ``rebuild``, with a copy of a state in memory."""
@@ -247,7 +310,7 @@ class StateStore:
                 "the pages of the state cannot be written",
                 where=str(self.directory),
                 why=error.strerror or str(error),
-                hint="Set TMPDIR to a disk with room for the state" if self._is_temporary else hint,
+                hint=SCRATCH_HINT if self._is_temporary else hint,
             ) from error
 
     def scrub(self, pause: Callable[[], None] = lambda: None) -> None:
@@ -262,6 +325,14 @@ class StateStore:
             return None
         found = self._cache.open_state(saved[0].roots, spills=False).export_chunk(table, after, CHUNK_BYTES)
         return None if found is None else found[1]
+
+
+def replay_cache_bytes(node_directory: Path) -> int:
+    """Return the cache size for a second state of a node: its ``state_cache_mib`` if that is set, else a small one."""
+    with suppress(BadConfiguration):  # The blocks of an export have no configuration.
+        if mib := load_config(node_directory).state_cache_mib:
+            return state_cache_bytes(mib)
+    return min(_TEMPORARY_CACHE_BYTES, state_cache_bytes(0))
 
 
 @contextmanager

@@ -12,7 +12,6 @@ not asked again. If no snapshot can be had, the log says why for each peer, and 
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from statistics import median_low
@@ -33,6 +32,9 @@ from p2pledger.engine.server.anchor import check_receipts, scan_stored_batch
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.storage.errors import SnapshotFailed
+from p2pledger.engine.storage.scratch import (
+    missing_mib,
+)
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -219,7 +221,7 @@ class StateSync:
             raise P2PLedgerError(f"{what}, and max_snapshot_mib is {self._config.max_snapshot_mib}", code="too_large")
         if not core.compiled and size_bytes > read_memory().limit_bytes:
             raise P2PLedgerError(f"{what}, which is more than this machine's memory", code="too_large")
-        if 2 * size_bytes > shutil.disk_usage(self._config.directory).free:  # The state's pages need as much.
+        if missing_mib(self._config.directory, 2 * size_bytes):  # The state's pages need as much.
             raise P2PLedgerError(f"{what}, which is more than half of this node's free disk space", code="too_large")
 
     async def _install_snapshot(self, client: NodeQueries, chain: ValidatorChain, height: int, size_bytes: int) -> None:

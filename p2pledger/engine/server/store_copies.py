@@ -5,20 +5,25 @@ A long read in place would keep SQLite from emptying its log, and the node from 
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import IO
 
 from p2pledger.engine import system
-from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.directory.config import CONFIG_FILE, SNAPSHOTS_FOLDER
 from p2pledger.engine.storage.copies import copy_database
 from p2pledger.engine.storage.database import VOTES_LOG, Connection, translate_errors
 from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import apply_log_entries, logged_entries
 from p2pledger.engine.storage.pruning import clear_logging_format
+from p2pledger.engine.storage.scratch import (
+    SCRATCH_HINT,
+    scratch_directory,
+    total_bytes,
+)
 from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 
 
@@ -62,13 +67,15 @@ def readable_store_directory(folder: Path, name: str) -> Iterator[Path]:
 def _temporary_copy(folder: Path, stack: ExitStack) -> Path:
     try:
         with translate_errors(str(folder)):
-            copy = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-store-")))
+            copy = stack.enter_context(scratch_directory(folder, total_bytes(folder.glob("*.db*"))))
+            with suppress(FileNotFoundError, PermissionError):  # A replay reads the cache setting from it.
+                shutil.copyfile(folder / CONFIG_FILE, copy / CONFIG_FILE)
             # Votes first: a vote is never newer than its block.
             copy_database(folder / VOTES_FILE, copy / VOTES_FILE)
             with closing(Connection(copy, VOTES_LOG)) as votes, votes.transaction():
                 clear_logging_format(votes)
             copy_chain(folder, copy, stack)
     except StorageFailed as error:
-        error.hint = f"The store of a running node is read from a copy: set TMPDIR to a disk with room for {CHAIN_FILE}"
+        error.hint = f"The store of a running node is read from a copy. {SCRATCH_HINT}"
         raise
     return copy

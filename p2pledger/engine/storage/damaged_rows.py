@@ -6,7 +6,6 @@ replaced: ``request_rebuild`` then leaves a mark, and the next start copies the 
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -15,6 +14,9 @@ from typing import Final
 from p2pledger.engine.storage.database import Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
+from p2pledger.engine.storage.scratch import (
+    missing_mib,
+)
 from p2pledger.engine.storage.tables import (
     BATCHES,
     BLOCKS,
@@ -76,11 +78,10 @@ def rebuild_reason(directory: Path) -> str:
 def check_rebuild_space(directory: Path) -> str:
     """Return an error message if the disk lacks room to rebuild ``chain.db`` with an eighth to spare, else ""."""
     with translate_errors(CHAIN_FILE):
-        missing_bytes = (directory / CHAIN_FILE).stat().st_size * 9 // 8 - shutil.disk_usage(directory).free
-    if missing_bytes <= 0:
+        missing = missing_mib(directory, (directory / CHAIN_FILE).stat().st_size * 9 // 8)
+    if not missing:
         return ""
-    missing_mib = missing_bytes // 2**20 + 1
-    return f"{CHAIN_FILE} is damaged, and the disk has no room to rebuild it: free {missing_mib:,} MiB more and restart"
+    return f"{CHAIN_FILE} is damaged, and the disk has no room to rebuild it: free {missing:,} MiB more and restart"
 
 
 def replace_row(chain: Connection, record: Record) -> None:

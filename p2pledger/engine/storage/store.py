@@ -33,7 +33,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from copy import copy as shallow_copy
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from types import TracebackType
 from typing import Final
 
@@ -55,6 +54,11 @@ from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import inspect_log, recover_log
 from p2pledger.engine.storage.lost_files import restore_rescued_chain
 from p2pledger.engine.storage.record_log import untransferred_entries
+from p2pledger.engine.storage.scratch import (
+    SCRATCH_HINT,
+    scratch_directory,
+    total_bytes,
+)
 from p2pledger.engine.storage.tables import (
     BATCHES,
     BLOCKS,
@@ -289,7 +293,7 @@ class Store:
 
         Nothing in it changes, so ``commit`` fails. Raises DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or
         StorageFailed, also for a missing file. A ``node_key`` of None accepts any node's store. After a crash the
-        record log is replayed into a copy of both files, in the system's temporary directory.
+        record log is replayed into a temporary copy of both files.
         """
         lock = DirectoryLock(directory, name, reading=True)
         connections: list[Connection] = []
@@ -797,7 +801,7 @@ def _replayed_copy(directory: Path) -> Iterator[Path]:
     """Yield a temporary copy of a crashed node's databases, into which its record log has been replayed."""
     with ExitStack() as stack:
         try:
-            copy = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-store-")))
+            copy = stack.enter_context(scratch_directory(directory, total_bytes(directory.glob("*.db*"))))
             for name in (VOTES_FILE, f"{VOTES_FILE}-wal", CHAIN_FILE, f"{CHAIN_FILE}-wal", LOG_FILE):
                 if (directory / name).exists():
                     shutil.copyfile(directory / name, copy / name)
@@ -806,7 +810,7 @@ def _replayed_copy(directory: Path) -> Iterator[Path]:
                 "the store of a crashed node cannot be copied to replay its record log",
                 where=str(directory),
                 why=error.strerror or str(error),
-                hint="Set TMPDIR to a directory with room for chain.db, or start and stop the node once",
+                hint=f"{SCRATCH_HINT}. Or start and stop the node once",
             ) from error
         with closing(Connection(copy, CHAIN)) as chain, closing(Connection(copy, VOTES_LOG)) as votes:
             recover_log(copy, chain, votes)

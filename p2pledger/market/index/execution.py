@@ -41,7 +41,7 @@ class Execution:
         self._directory, self._genesis, self._finals = directory, genesis, finals
         self._spec, self._limits = Chainspec.of(genesis), limits_of(genesis.parameters)
         self.of_node = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
-        height, version = self._load(states or StateStore(), last)
+        height, version = self._load(states or StateStore.temporary(directory), last)
         self._stand(Block.decode(finals.block(height)) if height else genesis.block, version)
 
     def _load(self, states: StateStore, last: int) -> tuple[int, core.Version]:
@@ -56,11 +56,11 @@ class Execution:
             with suppress(NodeStopped, InvalidInput, PeerFault):  # The node replaces old ones meanwhile.
                 snapshot = offers[height].check(offers[height].path_of(height))
                 if finals.block_id(height) == snapshot.block_id:
-                    return height, states.rebuild(snapshot.rows(), root=snapshot.state_root)
+                    return height, states.load_snapshot(snapshot)
         if not anchor:
             return 0, states.adopt(genesis_state(self._genesis))
         snapshot = self.of_node.check(self.of_node.path_of(anchor))
-        return anchor, states.rebuild(snapshot.rows(), root=snapshot.state_root)
+        return anchor, states.load_snapshot(snapshot)
 
     def _stand(self, block: Block, version: core.Version) -> None:
         self.block = block

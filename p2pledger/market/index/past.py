@@ -126,6 +126,11 @@ class Past:
         self.finals.close()
 
     @property
+    def directory(self) -> Path:
+        """The node's directory."""
+        return self.index.path.parent.parent
+
+    @property
     def first_height(self) -> int:
         """The height of the oldest block whose transactions can be read. The state before it is available too."""
         return max(self.finals.first_height(), self.index.base + 1)
@@ -150,12 +155,12 @@ class Past:
         """
         anchor = self.finals.anchor_height()
         if not anchor:
-            return 0, self.genesis.block.id, StateStore().adopt(genesis_state(self.genesis))
+            return 0, self.genesis.block.id, StateStore.temporary(self.directory).adopt(genesis_state(self.genesis))
         if height < anchor:
             raise Pruned("the state needed to replay these blocks", anchor + 1)
-        snapshots = Snapshots(self.index.path.parent.parent / SNAPSHOTS_FOLDER, network_id=self.genesis.network_id)
+        snapshots = Snapshots(self.directory / SNAPSHOTS_FOLDER, network_id=self.genesis.network_id)
         snapshot = snapshots.check(snapshots.path_of(anchor))
-        return anchor, snapshot.block_id, StateStore().rebuild(snapshot.rows(), root=snapshot.state_root)
+        return anchor, snapshot.block_id, StateStore.temporary(self.directory).load_snapshot(snapshot)
 
     def turns(self) -> list[ValidatorSetProof]:
         """Return the validator-set proofs that the node has recorded, from epoch 2 on."""

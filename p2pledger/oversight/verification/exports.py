@@ -5,10 +5,15 @@ from __future__ import annotations
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 from p2pledger.engine.ledger.finality import TrustedGenesis, trusted_hash
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.scratch import (
+    SCRATCH_HINT,
+    scratch_directory,
+    total_bytes,
+)
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data.checking import check_part, indexed, ledger_parts, stored
 from p2pledger.oversight.data.export import Part, parts_in
@@ -45,7 +50,7 @@ def audit_export(out: Path, known: TrustedGenesis) -> ExportAudit:
     genesis_hash = trusted_hash(known)
     with ExitStack() as stack:
         if ledger := ledger_parts(out):
-            past, height = _replay(stack, ledger, known)
+            past, height = _replay(stack, out, ledger, known)
             genesis_hash, block = past.genesis.hash, past.index.block_at(height) or b""
             is_signed = past.genesis.engine == "simplex"
         reached: dict[tuple[str, str], int] = {}
@@ -76,9 +81,14 @@ def audit_export(out: Path, known: TrustedGenesis) -> ExportAudit:
     return ExportAudit(verdicts, genesis_hash, block, height, is_signed)
 
 
-def _replay(stack: ExitStack, ledger: list[Part], known: TrustedGenesis) -> tuple[Past, int]:
+def _replay(stack: ExitStack, out: Path, ledger: list[Part], known: TrustedGenesis) -> tuple[Past, int]:
     """Validate and index the exported blocks. Return the index, and the height up to which the blocks are proved."""
-    scratch = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-verify-")))
+    needed_bytes = 2 * total_bytes(part.path for part in ledger)  # At least the blocks and their index.
+    try:
+        scratch = stack.enter_context(scratch_directory(out, needed_bytes))
+    except OSError as error:
+        what = "the exported blocks cannot be replayed"
+        raise StorageFailed(what, where=str(out), why=error.strerror or str(error), hint=SCRATCH_HINT) from None
     with stored(ledger, scratch, known) as (genesis, store):
         proved = (step.block.height for step in walk(genesis, store) if step.certificate or genesis.engine != "simplex")
         height = max(proved, default=0)

@@ -16,7 +16,7 @@ from p2pledger import core
 from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
-from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
+from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore, replay_cache_bytes
 from p2pledger.engine.server.store_copies import readable_store_directory
 from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.lock import DirectoryLock
@@ -113,7 +113,7 @@ def _damaged_pages(genesis: Genesis, directory: Path) -> Iterator[str]:
         lock = DirectoryLock(directory, _HOLDER, reading=True)
     except DirectoryInUse:
         return
-    states = StateStore(directory / STATE_FOLDER, genesis.network_id)
+    states = StateStore(directory / STATE_FOLDER, genesis.network_id, replay_cache_bytes(directory))
     try:
         if (checkpoint := states.read_checkpoint()) is not None:
             states.resume(checkpoint, is_read_only=True)

@@ -76,7 +76,10 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
 
     Raises PeerFault for an invalid one.
     """
-    step = _anchor_step(genesis, store) if store.anchor_height else genesis_step(genesis, StateStore())
+    if store.anchor_height:
+        step = _anchor_step(genesis, store)
+    else:
+        step = genesis_step(genesis, StateStore.temporary(store.directory))
     makers, spec = BatchMakers(genesis, Epochs(genesis)), Chainspec.of(genesis)
     for stored in store.blocks(step.block.height + 1, store.load().height):
         where = f"block {stored.id.hex()} at height {stored.height}"

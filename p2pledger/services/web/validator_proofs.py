@@ -47,7 +47,8 @@ class Turns:
     def _execute(self, look: ReadContext, count: int) -> None:
         past = look.past
         if self._state is None or past.finals.block_id(self._height) != self._block:
-            self._state, self._height, self._turns = StateStore().adopt(genesis_state(past.genesis)), 0, []
+            self._state = StateStore.temporary(past.directory).adopt(genesis_state(past.genesis))
+            self._height, self._turns = 0, []
         while len(self._turns) < count:
             if look.is_late or self._height >= past.finals.newest_height():
                 raise self._busy()

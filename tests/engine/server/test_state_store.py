@@ -77,6 +77,7 @@ def test_an_incomplete_import_leaves_no_checkpoint_and_can_be_repeated(tmp_path)
     with pytest.raises(PeerFault, match="state root"):
         states.rebuild(chunks[:-1], root=plain.root())
     assert states.read_checkpoint() is None
+    assert not any(tmp_path.iterdir())
     assert list(export_chunks(states.rebuild(chunks, root=plain.root()), chunk_bytes=9_000)) == chunks
 
 

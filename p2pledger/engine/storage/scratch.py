@@ -1,0 +1,79 @@
+"""Disk space for rebuilds and temporary copies.
+
+Temporary files go beside the data that they come from, because the system's temporary directory is often small, or in
+memory. They take at most half of the free space there, so that a running node keeps room to write.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import shutil
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+SCRATCH_PREFIX: Final = ".p2pledger-scratch-"
+SCRATCH_HINT: Final = "Make room on the disk, or set TMPDIR to a disk with room"
+
+
+def total_bytes(paths: Iterable[Path]) -> int:
+    """Return the size of these files. A running node may delete one meanwhile."""
+    total = 0
+    for path in paths:
+        with suppress(FileNotFoundError):
+            total += path.stat().st_size
+    return total
+
+
+def missing_mib(directory: Path, needed_bytes: int) -> int:
+    """Return how much more free space a directory's disk needs, rounded up; 0 if it has enough."""
+    missing_bytes = needed_bytes - shutil.disk_usage(directory).free
+    return max(0, (missing_bytes + 2**20 - 1) // 2**20)
+
+
+def require_space(directory: Path, needed_bytes: int) -> None:
+    """Raise OSError ``ENOSPC`` unless a directory's disk has this much free space."""
+    if missing := missing_mib(directory, needed_bytes):
+        raise OSError(errno.ENOSPC, f"{directory} needs {missing:,} MiB more free space")
+
+
+def choose_scratch_parent(data: Path | None, needed_bytes: int) -> Path:
+    """Return the directory ``data`` if it is writable and has room, or else the temporary one. Raises OSError."""
+    if data is not None and os.access(data, os.W_OK) and not missing_mib(data, 2 * needed_bytes):
+        return data.absolute()
+    fallback = Path(tempfile.gettempdir())
+    shares_disk = data is not None and data.stat().st_dev == fallback.stat().st_dev
+    require_space(fallback, 2 * needed_bytes if shares_disk else needed_bytes)
+    return fallback
+
+
+@contextmanager
+def scratch_directory(data: Path, needed_bytes: int) -> Iterator[Path]:
+    """Yield a private directory with room for this many bytes, and delete it afterwards. Raises OSError."""
+    remove_abandoned_scratch(data)
+    parent = choose_scratch_parent(data, needed_bytes)
+    with tempfile.TemporaryDirectory(prefix=SCRATCH_PREFIX, dir=parent) as name, _locked(Path(name)):
+        yield Path(name)
+
+
+def remove_abandoned_scratch(data: Path) -> None:
+    """Delete the scratch directories of killed processes."""
+    for path in data.glob(f"{SCRATCH_PREFIX}*"):
+        with suppress(OSError):
+            if any(path.iterdir()):  # The owner of an empty one may be about to lock it.
+                with _locked(path):
+                    shutil.rmtree(path)
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield
+    finally:
+        os.close(descriptor)
