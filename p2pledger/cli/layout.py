@@ -525,8 +525,8 @@ AFTER_REFUSAL: Final = {
         "If it is in a draft, sign that: p2pledger draft sign ID WHO. If it is a side, the draft's poster imports its "
         "file again. If it is entered, nothing is left to do. Post a further deal with --separate"
     ),
-    "ambiguous_affirmation": "If it is that trade, correct your side or reject theirs. If not, give --separate on",
-    "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
+    "ambiguous_affirmation": "Name your booking with --own-reference. If you have none, reject their instruction",
+    "not_matched": "'p2pledger instruction show' shows why. For a side that differs from its trade, name the trade",
     "on_hold": (
         "'p2pledger instruction show' shows who put it on hold; 'p2pledger instruction hold --on off' releases it"
     ),
@@ -591,8 +591,8 @@ ABOUT_TASKS: Final = {
         "'p2pledger party parked WHO' lists the parked tasks, and 'p2pledger party retry-task' runs one again"
     ),
     "correct_instruction": "'p2pledger instruction breaks WHO' shows both sides; 'instruction correct' changes yours",
-    "compare": "For the same trade, use 'instruction correct' or 'cancel'; for another, 'affirm --separate on'",
-    "affirm": "'p2pledger instruction show ID' shows the legs, and their digest for 'instruction affirm --legs'",
+    "compare": "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects",
+    "affirm": "'p2pledger instruction show ID' has the digest for 'instruction affirm --own-reference R --legs'",
 }
 """The hint that is printed below a list of tasks, by the kind of task that it explains."""
 

@@ -10,7 +10,7 @@ The result is no ``.pyi`` file, because pyright overlooks those in a package tha
 from inspect import getdoc
 from textwrap import wrap
 
-from p2pledger.client.api.market import IMPLIED_FIELDS
+from p2pledger.client.api.market import EXTRA_FIELDS, IMPLIED_FIELDS
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field
 from p2pledger.primitives.schema import forms as f
 
@@ -67,6 +67,8 @@ def operations_stub() -> str:
     for name, kind in sorted(OPERATIONS_BY_NAME.items()):
         types = {field.name: type_of(field) for field in kind.form}
         optional = {field.name for field in kind.form if is_optional_field(kind, field)}
+        types |= dict.fromkeys(EXTRA_FIELDS.get(name, ()), "_Number")
+        optional.update(EXTRA_FIELDS.get(name, ()))
         given, implied = IMPLIED_FIELDS.get(name, ("", ""))
         assert {*implied.split()} <= types.keys() - optional, f"{name} has no such required field"
         if given:

@@ -77,6 +77,11 @@ async def _instruction(client: Client, operation: Any) -> str:
         return f"{others} to cancel too: {about} is not cancelled yet, and {may}"
     if len(found.legs) < found.legs_wanted and line.processing != "accepted":
         return f"the remaining legs of {about}"
+    if line.matching == "unmatched" and line.code != "CMIS":
+        from p2pledger.client.api.own_sides import fetch_side_status
+
+        if (side := await fetch_side_status(client, line.id)) and side.state == "conflicting":
+            return f"a correction of {about}: it differs from the trade with its common reference"
     if others := " and ".join(name for each, name in named.items() if not each.affirmed):
         return f"{others} to affirm {about}"
     own = operation.party if getattr(operation, "on", False) else b""

@@ -39,6 +39,7 @@ from p2pledger.cli.shared.views import (
     time_text,
     who_text,
 )
+from p2pledger.client.api.own_sides import fetch_side_status
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.references import resolve_instruction
 from p2pledger.primitives.text.display import escape_invisible
@@ -46,7 +47,7 @@ from p2pledger.primitives.text.display import escape_invisible
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
-    from p2pledger.primitives.responses.matching import InstructionTerms, TradeBreaks
+    from p2pledger.primitives.responses.matching import InstructionTerms, SideStatus, TradeBreaks
     from p2pledger.primitives.responses.views import (
         Forecast,
         InstructionLine,
@@ -156,12 +157,14 @@ def instruction_show(
     from p2pledger.primitives.text.amounts import amount_text
 
     own = ""
+    status: SideStatus | None = None
 
     async def ask(client: Queries, names: Names) -> Viewed[InstructionReasons]:
-        nonlocal own
+        nonlocal own, status
         maker = account_named_by(names, by) if by else b""
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
         answer, own = await client.instruction_reasons(wanted), (await _own_references(client, [wanted]))[wanted]
+        status = await fetch_side_status(client, wanted)
         return answer
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at)
@@ -169,7 +172,9 @@ def instruction_show(
     found, line = reasons.told, reasons.told.line
     if common.as_json:
         more = {"why": reasons.why, "sides": plain_of(reasons.sides), "short": plain_of(reasons.short)}
-        emit_statement("instruction.show", answer, found, **more, own_reference=own)
+        emit_statement(
+            "instruction.show", answer, found, **more, own_reference=own, side=plain_of(status) if status else None
+        )
         return
     print(f"instruction  {line.id.hex()}")
     if line.reference:
@@ -180,6 +185,10 @@ def instruction_show(
     print(f"by           {who_text(names, line.by)} ({found.origin}), with {with_whom}")
     print(f"processing   {line.processing}")
     print(f"matching     {line.matching}{f' with {found.pair.hex()[:16]}' if found.pair else ''}")
+    if status and status.state in ("linked", "conflicting", "rejected"):
+        print(f"side         {status.state}{f', trade {status.trade.hex()[:16]}' if status.trade else ''}")
+    elif status and status.links:
+        print(f"linked sides {', '.join(each.hex()[:16] for each in status.links)}")
     print(f"settlement   {line.settlement}")
     if why := reason_text(line.code, reasons.why):
         print(f"why          {why}")

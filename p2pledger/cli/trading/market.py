@@ -132,6 +132,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     A calendar may name its time zone, whose offsets from UTC are then looked up here. ``whole_units`` is passed to
     ``Names``; it is off for the former spellings of commands.
     """
+    from p2pledger.client.api.market import EXTRA_FIELDS
     from p2pledger.client.api.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import placeholder
     from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field, merge_lists
@@ -165,6 +166,11 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         extra, asked = "zone" if has_zone else "text", Annotated[str | None, ZoneOption if has_zone else TextOption]
         named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
         parameters.append(named)
+    for extra, explained in EXTRA_FIELDS.get(operation, {}).items():
+        text: Any = Annotated[str | None, typer.Option(_flag(extra), metavar="TEXT", help=explained)]
+        parameters.append(
+            inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=text)
+        )
     for item in kind.form:
         may_lack = is_optional_field(kind, item) or (has_zone and item.name == "utc_offset")
         may_lack |= operation == "correct_instruction" and item.name not in ("instruction", "by")
@@ -266,7 +272,7 @@ def send_operation(
     from p2pledger.client.api.expiry import with_expiry
     from p2pledger.client.api.idempotency import content_digest, request_digest
     from p2pledger.client.api.outcomes import created_record_id
-    from p2pledger.client.api.own_sides import SideDefaults, parse_with_defaults, warn_of_rivals
+    from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
     from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.client.api.zones import with_offsets
     from p2pledger.primitives.notation.operations import parse_operation
@@ -281,7 +287,12 @@ def send_operation(
     asker = remote.member_if_local(sign[0]) if sign else ""
 
     async def asked_for(client: Client) -> tuple[Operation, Names]:
-        given, names = await expand_references(client, await known_names(client, remote, name, texts), name, texts)
+        names = await known_names(client, remote, name, texts)
+        if names_booking(name, texts):
+            from p2pledger.client.api.affirming import build_affirmation
+
+            return await build_affirmation(client, names, texts), names
+        given, names = await expand_references(client, names, name, texts)
         units, salt = replace(names, whole_units=whole_units), os.urandom(16)
         operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
         operation = await SideDefaults().apply(client, operation, texts)

@@ -22,7 +22,7 @@ from p2pledger.client.api.idempotency import content_digest, find_first_of_call,
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
-from p2pledger.client.api.own_sides import SideDefaults, parse_with_defaults, warn_of_rivals
+from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
 from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
 from p2pledger.client.api.references import (
     TYPED_ARGUMENTS,
@@ -410,6 +410,10 @@ class LedgerBase:
         return {account: name for account in accounts if (name := cache.first_name_of(account))}
 
     async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
+        if names_booking(name, plain):
+            from p2pledger.client.api.affirming import build_affirmation
+
+            return await build_affirmation(self.client, names, plain)
         plan, say, salt = lookup_plan(name), self._log_units_warning, os.urandom(16)
         operation = try_parse_operation(name, plain, names, say, salt) if plan.is_self_contained else None
         if operation is None:

@@ -36,6 +36,14 @@ IMPLIED_FIELDS: Final = {
 
 Each value is a pair: the field that the caller must give for this (or ""), and the names of the filled fields.
 """
+EXTRA_FIELDS: Final = {
+    "affirm": {
+        "own_reference": "The reference of your booking. This enters your own side for the account, with the "
+        "instruction's terms, or corrects that side if it is unmatched.",
+        "common_reference": "The common reference of that booking. The instruction must have the same one, or none.",
+    }
+}
+"""The optional texts that a ``Ledger`` and the commands take besides an operation's fields, with their help."""
 
 
 class Market(Operations[_T]):
@@ -64,10 +72,12 @@ class Market(Operations[_T]):
         told = [f"{field.name}: {describe_expected(field)}" for field in kind.form]
         if name == OPERATION_WITH_ZONE:
             told.append("zone: a place such as Europe/Berlin, in place of utc_offset and offset_changes")
+        told += [f"{field}: {text}" for field, text in EXTRA_FIELDS.get(name, {}).items()]
         operation.__name__ = operation.__qualname__ = name
         operation.__doc__ = "\n\n".join(filter(None, [getdoc(kind), note_on_omitted_terms(name), "\n".join(told)]))
         implied = IMPLIED_FIELDS.get(name, ("", ""))[1].split()
         is_optional = {field.name: is_optional_field(kind, field) or field.name in implied for field in kind.form}
+        is_optional |= dict.fromkeys(EXTRA_FIELDS.get(name, ()), True)
         fields = [
             Parameter(field, Parameter.KEYWORD_ONLY, default=None if optional else Parameter.empty)
             for field, optional in (is_optional | ({"zone": True} if name == OPERATION_WITH_ZONE else {})).items()

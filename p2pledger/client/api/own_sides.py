@@ -1,4 +1,4 @@
-"""Gives a side that is entered by command or call the other interfaces' defaults, and warns of doubled trades."""
+"""A firm's own sides on the client: their defaults, their state, and warnings of doubled trades."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from p2pledger.primitives.text.display import escape_invisible
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries
     from p2pledger.primitives.market.calendars import CashTolerance
-    from p2pledger.primitives.market.instructions import Instruct
-    from p2pledger.primitives.responses.matching import DefaultCalendar
+    from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
+    from p2pledger.primitives.responses.matching import DefaultCalendar, OwnSides, SideStatus
     from p2pledger.primitives.schema.forms import Operation
 
 PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
@@ -97,6 +97,50 @@ class SideDefaults:
                 lines = ()
             self._tolerances[calendar] = [CashTolerance(line.asset, line.amount) for line in lines]
         return self._tolerances[calendar]
+
+
+def names_booking(operation: str, fields: Mapping[str, Any]) -> bool:
+    """Return whether a call affirms by entering the firm's own side (``affirming.py``)."""
+    return operation == "affirm" and ("own_reference" in fields or "common_reference" in fields)
+
+
+async def fetch_own_sides(client: Queries, account: bytes, own_reference: str) -> OwnSides:
+    """Return the sides with an own reference for which an account signs; none if the node cannot tell this reader."""
+    from p2pledger.primitives.market.instructions import fit_own_reference
+    from p2pledger.primitives.responses.matching import OwnSides
+
+    try:
+        return (await client.view(OwnSides, "own_sides", account, fit_own_reference(own_reference))).statement
+    except RequestFailed as error:
+        if error.code not in ("unknown_view", "not_entitled", "too_many_rows"):
+            raise
+        return OwnSides(account, ())
+
+
+async def fetch_side_status(client: Queries, identifier: bytes) -> SideStatus | None:
+    """Return a side's state; None if the node lacks the side or the view, or hides the side."""
+    from p2pledger.primitives.responses.matching import SideStatus
+
+    try:
+        return (await client.view(SideStatus, "side_status", identifier)).statement
+    except RequestFailed as error:
+        if error.code not in ("unknown_view", "unknown_instruction", "retired", "not_entitled"):
+            raise
+        return None
+
+
+async def correction_if_rejected(client: Queries, side: Instruct) -> CorrectInstruction | None:
+    """Return the correction that resends a rejected side with new terms; None for any other side, or a duplicate."""
+    from p2pledger.primitives.market.instructions import CorrectInstruction
+
+    status = await fetch_side_status(client, side.id)
+    if status is None or status.state != "rejected":
+        return None
+    old = (await client.instruction_terms(side.id)).statement
+    if (status.stated_digest, old.reference, old.counterparty) == (side.digest, side.reference, side.counterparty):
+        return None
+    dates = side.trade_day, side.settle_day, side.calendar
+    return CorrectInstruction(side.id, side.by, side.reference, *dates, side.legs, side.counterparty)
 
 
 async def warn_of_rivals(

@@ -52,6 +52,9 @@ _FILLED_FROM_RECORDS: Final = frozenset(
     ]
 )
 """The operations that ``_fill_from_records`` is applied to."""
+_MAX_SIDES: Final = 4
+"""The most instructions of one trade: a pair, and two linked sides."""
+_ACTING_FIELDS: Final = {"set_hold": "party", "cancel": "by", "correct_instruction": "by"}
 _RETIRED_HINT: Final = ". It may have retired: ask a node with an index that reaches back to that day"
 
 
@@ -257,7 +260,8 @@ async def expand_references(
         if not isinstance(text, str) or not text or is_full_id(text):
             continue
         if kind == INSTRUCTION_KIND:
-            given[field] = (await resolve_instruction_field(client, names, operation, given)).hex()
+            own = await _own_side_fields(client, names, plan.name, given)
+            given |= own or {field: (await resolve_instruction_field(client, names, operation, given)).hex()}
         elif _needs_lookup(kind, text):
             given[field] = (await find_unique_match(client, kind, text)).id.hex()
         if given[field] != text and (is_prefix(text) or kind == "contract"):
@@ -284,7 +288,10 @@ async def _fill_from_records(client: Queries, names: Names, operation: str, fiel
         return await _add_policy_version(client, names, fields)
     if operation == "correct_instruction":
         identifier = await resolve_identifier(client, INSTRUCTION_KIND, fields.get(INSTRUCTION_KIND, ""))
-        return correction_fields((await client.instruction_terms(identifier)).statement) | fields
+        terms = (await client.instruction_terms(identifier)).statement
+        if fields.get("counterparty") and "legs" not in fields:
+            terms = _with_counterparty(terms, names, fields["counterparty"])
+        return correction_fields(terms) | fields
     fields = await _add_sale_asset(client, operation, fields)
     if operation == "reveal_secret":
         await require_reveal_due(client, names, fields)
@@ -302,6 +309,18 @@ async def _add_policy_version(client: Queries, names: Names, fields: dict[str, A
     if not isinstance(text, str) or re.search(r" version \d+$", text.strip(), re.IGNORECASE):
         return fields
     return {**fields, "policy": f"{text.strip()} version {(await client.party(operation.account)).policy[2] + 1}"}
+
+
+def _with_counterparty(terms: InstructionTerms, names: Names, who: str) -> InstructionTerms:
+    """Return terms whose legs have another counterparty."""
+    from p2pledger.primitives.notation.values import parse_scalar
+    from p2pledger.primitives.schema.fields import Account
+
+    if any(terms.counterparty not in (leg.giver, leg.taker) for leg in terms.legs):
+        raise InvalidInput("not all legs name the present counterparty", hint="Give the legs too", code="missing_field")
+    new = {terms.counterparty: parse_scalar(Account("counterparty"), who, names)}
+    legs = (replace(x, giver=new.get(x.giver, x.giver), taker=new.get(x.taker, x.taker)) for x in terms.legs)
+    return replace(terms, legs=tuple(legs))
 
 
 def correction_fields(terms: InstructionTerms) -> dict[str, Any]:
@@ -388,7 +407,7 @@ async def resolve_instruction(
 
     ``by`` and ``party`` restrict a reference to one sender and one participant. Among instructions that share a
     reference, those that satisfy ``rather`` are preferred, and then the open ones; ``names.say`` reports that choice.
-    With ``either_side``, a matched pair counts as one trade. Raises InvalidInput unless exactly one remains.
+    With ``either_side``, a trade and its sides count as one. Raises InvalidInput unless exactly one remains.
     """
     from p2pledger.client.api.retired import retired_instructions
 
@@ -405,8 +424,8 @@ async def resolve_instruction(
     count = len(lines)
     if any(line.reference == text for line in lines):
         lines = await _narrow_matches(client, text, lines, party, by, rather)
-        if either_side and len(lines) == 2 and (await client.instruction(lines[0].id)).statement.pair == lines[1].id:
-            lines = lines[:1]
+        if either_side:
+            lines = await _as_one_trade(client, lines)
     senders = [(line.id, f"by {names.name_of(line.by) or line.by.hex()[:16]}") for line in lines]
     if len(lines) == 1:
         if count > 1:
@@ -427,6 +446,15 @@ async def resolve_instruction(
         hint="Give the first digits of one identifier. 'instruction show' and 'simulate' also take the sender, as --by",
         code="unknown_instruction",
     )
+
+
+async def _as_one_trade(client: Queries, lines: list[InstructionLine]) -> list[InstructionLine]:
+    """Return one of these instructions if they are all a trade and its sides, and otherwise all of them."""
+    if not 1 < len(lines) <= _MAX_SIDES:
+        return lines
+    related = [{line.id, (await client.instruction(line.id)).statement.pair} - {b""} for line in lines]
+    shared = set.intersection(*related)
+    return [next((line for line in lines if line.id in shared), lines[0])] if shared else lines
 
 
 async def _instructions_by_reference(client: Queries, text: str, party: bytes, by: bytes) -> list[InstructionLine]:
@@ -527,6 +555,36 @@ def _is_open(line: InstructionLine) -> bool:
     return line.processing in ("pending", "accepted") and line.settlement != "settled"
 
 
+async def _own_side_fields(client: Queries, names: Names, operation: str, fields: Mapping[str, Any]) -> dict[str, str]:
+    """Return the instruction and acting account of a hold, correction or cancellation by own reference; else nothing.
+
+    A firm acts through the sub-account that sent the side, or that takes part in its trade.
+    """
+    from p2pledger.client.api.own_sides import fetch_own_sides
+    from p2pledger.primitives.notation.values import parse_scalar
+    from p2pledger.primitives.schema.fields import Account
+
+    if not fields.get(field := _ACTING_FIELDS.get(operation, "")):
+        return {}
+    acting, text = parse_scalar(Account(field), fields[field], names), fields[INSTRUCTION_KIND]
+    if not (sides := list((await fetch_own_sides(client, acting, text)).lines)):
+        return {}
+    found = {side.id: (await client.instruction(side.id)).statement for side in sides}
+    sides = [side for side in sides if side.sender == acting and side.state != "cancelled"] or sides
+    sides = [side for side in sides if side.state == "rejected" or _is_open(found[side.id].line)] or sides
+    if len(sides) > 1:
+        why, hint = ", ".join(side.id.hex()[:16] for side in sides[:10]), "Give the first digits of one identifier"
+        raise InvalidInput(f"{text} matches {len(sides)} instructions", why=why, hint=hint, code="unknown_instruction")
+    [side] = sides
+    if len(found) > 1:
+        names.say(f"{text} matches {len(found)} instructions; this is {side.id.hex()[:16]}")
+    account = side.sender if operation == "correct_instruction" else side.participant
+    holds = {each.account: each.holds for each in found[side.id].participants}
+    if operation == "set_hold" and acting in holds and (holds[acting] or not holds.get(account)):
+        account = acting
+    return {INSTRUCTION_KIND: side.id.hex(), field: account.hex()}
+
+
 async def resolve_instruction_field(client: Queries, names: Names, operation: str, fields: Mapping[str, Any]) -> bytes:
     """Return the id of the instruction that an operation names, among the instructions of the acting account.
 
@@ -540,7 +598,12 @@ async def resolve_instruction_field(client: Queries, names: Names, operation: st
     acting = parse_scalar(Account("account"), who, names) if who else b""
     affirms = operation.replace("-", "_") == "affirm"
     return await resolve_instruction(
-        client, names, fields[INSTRUCTION_KIND], party=acting, rather=lambda line: (line.by == acting) != affirms
+        client,
+        names,
+        fields[INSTRUCTION_KIND],
+        party=acting,
+        rather=lambda line: (line.by == acting) != affirms,
+        either_side=True,
     )
 
 
@@ -557,8 +620,7 @@ async def resolve_retired_record(client: Queries, names: Names, name: str | byte
     if re.fullmatch(r"([0-9a-fA-F]{2}){32,80}", name):
         return bytes.fromhex(name)
     lines = (await retired_instructions(client, name, b"", by) if len(name.encode()) <= 63 else None) or []
-    if len(lines) == 2 and lines[1].id in (lines[0].id, (await client.instruction(lines[0].id)).statement.pair):
-        lines = lines[:1]
+    lines = await _as_one_trade(client, lines)
     kinds = sorted({kind.retires_as for kind in all_operations().values()} - {""}) if is_prefix(name) and not by else ()
     others = [line for kind in kinds for line in await past_identifiers(client, kind, name) or ()]
     if others and len(others) + len(lines) > 1:

@@ -24,8 +24,22 @@ class TradeBreakCalls(LedgerBase):
 
     @checks_arguments
     async def accept_break(self, line: TradeBreak, *, timeout_s: float = 60.0) -> Outcome:
-        """Correct our side of a break to the counterparty's values, as the line shows them."""
+        """Correct our side of a break to the counterparty's values, as the line shows them.
+
+        It keeps its own accounts, unless it conflicts with an existing trade. Raises InvalidInput if the line is stale.
+        """
+        from p2pledger.client.api.affirming import fetch_affirmation
+
         if line.is_duplicate:
             raise InvalidInput("the trade is already affirmed", hint="Cancel your instruction", code="bad_field")
         fields = {"instruction": line.ours.id.hex(), "by": line.ours.by.hex(), **correction_fields(line.theirs)}
+        fetch = partial(fetch_affirmation, self.client, line.theirs, line.ours.by, side=line.ours.id)
+        try:
+            correction = await self._read_with_retry(fetch, timeout_s)
+        except InvalidInput as error:
+            # An older node matches by account, and the ledger itself refuses a side that has matched or ended.
+            if error.code not in ("unknown_view", "already_matched", "identifier_used"):
+                raise
+        else:
+            return await self.client.transact([correction], *await self.signing([correction]), timeout_s=timeout_s)
         return await self._execute([("correct_instruction", fields)], "", timeout_s)

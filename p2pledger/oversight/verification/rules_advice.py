@@ -46,6 +46,7 @@ RISKS: Final = {
     Gate.INSTRUCTIONS_CAN_BE_REJECTED: "A stranger can fill a member's tasks with instructions that it cannot reject.",
     Gate.TRADES_SETTLE_ONCE: "A trade settles twice if both sides instruct it and affirm each other.",
     Gate.UNMATCHED_WAIT_IS_LIMITED: "Unmatched instructions with distant dates stay in the state for years.",
+    Gate.FIRMS_MATCH: "A trade can settle twice if a side names another account, or repeats a venue's trade.",
 }
 """For each version gate, the risk to a network whose rules version lacks it: by version, the gravest first."""
 

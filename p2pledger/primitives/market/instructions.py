@@ -88,8 +88,12 @@ def own_reference_salt(reference: str) -> bytes:
     It ignores letter case and a number's leading zeros, which spreadsheets change. An ISO 20022 message whose TxId is
     that normal form has the same salt.
     """
+    return message_salt(normalise_reference(reference))
+
+
+def normalise_reference(reference: str) -> str:
     key = reference.strip().upper()
-    return message_salt((key.lstrip("0") or "0") if key.isdecimal() else key)
+    return (key.lstrip("0") or "0") if key.isdecimal() else key
 
 
 def message_salt(tx_id: str) -> bytes:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from hashlib import sha256
 
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.calendars import CashTolerance
-from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, own_reference_salt
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, normalise_reference, own_reference_salt
 
 
 def build_side(
@@ -35,3 +37,9 @@ def build_side(
     salt = salt or own_reference_salt(own_reference)
     terms = common_reference, trade_day, settle_day, calendar
     return Instruct(by, salt, Origin.PARTY, counterparty, *terms, tolerance, len(legs), tuple(legs), own_reference)
+
+
+def daily_salt(own_reference: str, trade_day: int) -> bytes:
+    """Return the salt that an import gives an own reference which restarts each day."""
+    key = "trade", normalise_reference(own_reference).casefold(), trade_day
+    return sha256(b"p2pledger import\0" + encode(key)).digest()[:16]

@@ -95,6 +95,8 @@ class SideStatus:
     ``trade`` is the instruction whose legs settle, or with which the side conflicts. It is empty if there is none, as
     after a conflict has lapsed. Matched and linked sides keep their state when their trade ends. ``stated_digest`` is
     the digest of its terms before they took the trade's accounts, and is empty for readers other than its sender.
+
+    ``participant`` is the account by which ``sender`` holds or cancels the trade. ``links`` are its linked sides.
     """
 
     id: bytes
@@ -102,3 +104,26 @@ class SideStatus:
     trade: bytes
     tolerance: int
     stated_digest: bytes
+    sender: bytes
+    participant: bytes
+    links: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class OwnSides:
+    """An account's firm, and the sides with one own reference for which the account signs."""
+
+    firm: bytes
+    lines: tuple[SideStatus, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Affirmation:
+    """The encoded operation that enters or corrects a firm's side, and the account whose keys sign it.
+
+    With ``is_link``, the side is linked to an existing trade, and may omit its fees.
+    """
+
+    operation: bytes
+    signer: bytes
+    is_link: bool

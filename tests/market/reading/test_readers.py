@@ -234,6 +234,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "instructions": (b"", b"", 100),
         "forecast": (trade.id,),
         "instruction_terms": (trade.id,),
+        "own_sides": (ALICE, "A-1"),
+        "affirmation": (trade.id, BOB, "B-1", "", b""),
         "side_status": (trade.id,),
         "open_trades": (ALICE, "", b"", 100),
         "rivals": ((trade.id,),),

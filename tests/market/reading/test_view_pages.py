@@ -41,6 +41,7 @@ TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_
 SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "recovery reorganisation repo book book_status book_terms trading_order hash_lock instruction_terms side_status",
+    "one own reference": "affirmation own_sides",
     "one offering or campaign": "campaign offering",
     "one program, file or run; a trace has pages of its own (programs/test_views.py)": "program program_file "
     "program_read program_receipt program_simulation program_trace",

@@ -14,6 +14,7 @@ from p2pledger.market.feature import (
     View,
 )
 from p2pledger.market.features.settlement import breaks, indexes, instruction_rules, reports, settling, views
+from p2pledger.market.features.settlement.affirming import affirmation
 from p2pledger.market.features.settlement.agreement import expire_instruction
 from p2pledger.market.features.settlement.causes import CAUSES
 from p2pledger.market.features.settlement.credit import rules as credit_rules
@@ -45,6 +46,7 @@ from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.matching_upgrade import place_waiting
 from p2pledger.market.features.settlement.near_matches import AffirmedSides, forget_affirmed
+from p2pledger.market.features.settlement.own_references import own_sides
 from p2pledger.market.features.settlement.rejections import Rejection, expire_rejection
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
@@ -73,6 +75,7 @@ from p2pledger.primitives.schema.fields import (
 _INSTRUCTION: Final = (Reference("instruction"),)
 _PARTY: Final = Account("party", optional=True)
 _PAGE: Final = (Reference("after", optional=True), Number("limit", 0, PAGE))
+_BOOKING: Final = (Account("account"), Text("own_reference", 0, 35))
 _AFTER_KEY: Final = Blob("after", 0, PART_KEY_WIDTH)
 
 SETTLEMENT: Final = Feature(
@@ -109,6 +112,13 @@ SETTLEMENT: Final = Feature(
         View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Tells.OWN),
         View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Tells.OWN),
         View("side_status", side_status, _INSTRUCTION, Tells.OWN),
+        View("own_sides", own_sides, _BOOKING, Tells.OWN),
+        View(
+            "affirmation",
+            affirmation,
+            (*_INSTRUCTION, *_BOOKING, Text("common_reference", 0, 35), Reference("side", optional=True)),
+            Tells.OWN,
+        ),
         View("trade_breaks", breaks.trade_breaks, (Account("party"), Reference("after", optional=True)), Tells.OWN),
         View("rivals", breaks.rivals, (breaks.INSTRUCTIONS,), Tells.OWN),
         View("default_calendar", breaks.default_calendar, (AssetName("asset"),), Tells.PUBLIC),

@@ -29,9 +29,12 @@ from p2pledger.primitives.schema.forms import Operation
 
 def hidden_legs(scope: Reader, books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[int]:
     """Return the numbers of the legs that a reader who may see this instruction may not see."""
-    if scope.may_read(row.by) or (row.pair and scope.may_read(row.counterparty)):
+    if scope.may_read(row.by):
         return set()
-    venue = row.by if row.origin is Origin.VENUE else b""
+    trade = row if row.is_principal else books.row(InstructionRow, row.pair) or row
+    if trade.pair and scope.may_read(row.counterparty):  # Both halves of a pair have stated all legs.
+        return set()
+    venue = trade.by if trade.origin is Origin.VENUE else b""
     return _hidden(scope, books, venue, legs, is_complete=len(legs) == row.leg_count)
 
 

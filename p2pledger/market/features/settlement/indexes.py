@@ -68,8 +68,11 @@ class NewSide(PartRow):
 
 
 def side_subject(side: Instruct | InstructionRow, trade_day: int = 0) -> bytes:
-    day = (trade_day or side.trade_day).to_bytes(8)
-    return tagged_hash(MATCHING_TAG, side.by + day + side.own_reference.encode().upper())
+    return own_reference_subject(side.by, trade_day or side.trade_day, side.own_reference)
+
+
+def own_reference_subject(sender: bytes, trade_day: int, own_reference: str) -> bytes:
+    return tagged_hash(MATCHING_TAG, sender + trade_day.to_bytes(8) + own_reference.encode().upper())
 
 
 def side_subjects(row: InstructionRow) -> list[bytes]:

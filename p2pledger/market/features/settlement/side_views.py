@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.bare_affirmation import booked_trade
 from p2pledger.market.features.settlement.linking import conflicting_trade
 from p2pledger.market.features.settlement.rejections import Rejection, can_be_resent
@@ -16,6 +17,7 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     principal_of,
     require_instruction,
+    split_identifiers,
 )
 from p2pledger.market.features.settlement.trade_keys import SIDE, key_of_legs, listed, unbooked_trades
 from p2pledger.market.features.settlement.views import concerns
@@ -34,9 +36,23 @@ def side_status(read: Reading, fields: Fields) -> SideStatus:
         raise NoView("unknown_instruction", f"there is no instruction {identifier.hex()}")
     if not concerns(read, identifier, row):
         raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
+    return status_of(read, identifier, row)
+
+
+def status_of(read: Reading, identifier: bytes, row: InstructionRow) -> SideStatus:
     digest = row.stated_digest or row.legs_digest
     digest = digest if read.scope.may_read(row.by) else b""  # It would betray hidden fees.
-    return SideStatus(identifier, *state_of(read.books, identifier, row), row.tolerance, digest)
+    state, trade = state_of(read.books, identifier, row)
+    participant = _participant_for(read.books, trade, row.by) if state == "linked" else row.by
+    links = tuple(split_identifiers(principal_of(read.books, identifier)[1].links))
+    return SideStatus(identifier, state, trade, row.tolerance, digest, row.by, participant, links)
+
+
+def _participant_for(books: Books, trade: bytes, sender: bytes) -> bytes:
+    """Return a linked side's sender if it takes part in the trade, or else a participant with its keys."""
+    signer = signer_of(books, sender)
+    own = [account for account, _ in participants_of(books, trade) if signer_of(books, account) == signer]
+    return own[0] if own and sender not in own else sender
 
 
 def state_of(books: Books, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:

@@ -1,0 +1,248 @@
+"""Affirming is entering one's own side with the counterparty's terms (docs/reference/protocol/sides.md).
+
+This view decides the operation for commands, the library and the desk. The operation does not name the affirmed
+instruction, its *target*. If that changes or ends before the operation is executed, the side just waits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence, Set
+from typing import NamedTuple
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.parties import holder_of, signer_of
+from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.features.settlement.agreement import is_live
+from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.indexes import REFERENCES
+from p2pledger.market.features.settlement.linking import is_between_firms
+from p2pledger.market.features.settlement.own_references import (
+    day_of_scope,
+    derived_identifiers,
+    find_sides,
+    spelling_subjects,
+)
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.market.features.settlement.side_views import state_of
+from p2pledger.market.features.settlement.trade_keys import SIDE, TradeKey, find_listing, key_of, listed, unbooked_firms
+from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.reading.access import NoView, Reading, optional
+from p2pledger.market.reading.causes import is_money
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import Fields, encode
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction, Instruct, Leg, Origin
+from p2pledger.primitives.market.sides import build_side
+from p2pledger.primitives.responses.matching import Affirmation
+
+
+class _Instruction(NamedTuple):
+    id: bytes
+    row: InstructionRow
+
+
+class _Terms(NamedTuple):
+    counterparty: bytes
+    common_reference: str
+    legs: tuple[Leg, ...]
+
+
+def affirmation(read: Reading, fields: Fields) -> Affirmation:
+    """The operation that gives a firm's booking the terms of an instruction. The booking is named by its own
+    reference, or as the ``side`` of a break."""
+    target, account = _read_instruction(read, fields.binary("instruction", 32)), fields.binary("account", 32)
+    own_reference = fields.text("own_reference", most=35).strip()
+    stated_reference, chosen = fields.text("common_reference", most=35), optional(fields, "side")
+    if bool(own_reference) == bool(chosen) or (chosen and stated_reference):
+        raise NoView("bad_field", "give either the own reference of your booking, or its side")
+    if not read.place.has(Gate.TRADES_SETTLE_ONCE):
+        raise NoView("not_affirmable", "own references need rules version 7")
+    own = _own_accounts(read, target, account)
+    side = _read_instruction(read, chosen) if chosen else _find_booking(read, target, own, own_reference)
+    if side:
+        _require_correctable(read.books, side, target, own, account)
+    if target.row.leg_count > MAX_CORRECTED_LEGS:
+        raise NoView("not_affirmable", f"the instruction has more than {MAX_CORRECTED_LEGS} legs: enter your side")
+    is_link = target.row.origin is Origin.VENUE or (side is not None and side.row.conflict == target.id)
+    if is_link:
+        terms = _terms_of_trade(read, target, own, account, with_fees=not chosen)
+    else:
+        terms = _terms_of_side(read, target, own, account, side)
+    given = terms.common_reference, stated_reference, side.row.reference if side else ""
+    references = list(dict.fromkeys(filter(None, given)))
+    # Without own references, or under version 7, the common reference can be the subject of a break.
+    may_differ = chosen and side and not (side.row.is_side and read.place.has(Gate.FIRMS_MATCH))
+    if len(references) > 1 and not may_differ:
+        raise NoView("not_affirmable", f"the common references differ: {' and '.join(references)}")
+    terms = terms._replace(common_reference=references[0] if references else "")
+    if side:
+        operation: Instruct | CorrectInstruction = _correction(side, target.row, terms)
+    else:
+        operation = _new_side(read.books, account, own_reference, target.row, terms)
+    return Affirmation(encode(operation.values()), signer_of(read.books, operation.by), is_link)
+
+
+def unbooked_key(read: Reading, identifier: bytes, trade: InstructionRow, account: bytes) -> TradeKey | None:
+    """Return the key of a trade to which an account's firm can link a side; None for any other instruction."""
+    books = read.books
+    if not read.place.has(Gate.FIRMS_MATCH) or not is_live(books, identifier, trade):
+        return None
+    key = key_of(books, identifier, trade)
+    return key if key and unbooked_firms(books, key, trade) & key.bit_of(books, account) else None
+
+
+def _read_instruction(read: Reading, identifier: bytes) -> _Instruction:
+    if (row := read.books.row(InstructionRow, identifier)) is None:
+        raise NoView("unknown_instruction", f"there is no instruction {identifier.hex()}")
+    if not concerns(read, identifier, row):
+        raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
+    return _Instruction(identifier, row)
+
+
+def _own_accounts(read: Reading, target: _Instruction, account: bytes) -> set[bytes]:
+    """Return the accounts of the affirming firm. In a trade within one firm, the account stands for itself."""
+    books, row = read.books, target.row
+    read.scope.require("the trades of", [account])
+    firm = holder_of(books, account)
+    key = key_of(books, *target) if row.origin is Origin.VENUE else None
+    if all(end and holder_of(books, end) == firm for end in (key.firms if key else (row.by, row.counterparty))):
+        return {account}
+    accounts = read.with_managed(read.accounts_for("the trades of", firm))
+    return {account, *(each for each in accounts if holder_of(books, each) == firm)}
+
+
+def _find_booking(read: Reading, target: _Instruction, own: Set[bytes], reference: str) -> _Instruction | None:
+    """Return the one side with an own reference, or None if the booking is not on the ledger."""
+    day = target.row.trade_day
+    for identifier in derived_identifiers(own, reference, day):
+        try:
+            require_not_retired(read.books, identifier)
+        except Refused:
+            raise NoView("identifier_used", f"your side {reference} has ended, and has retired") from None
+    sides = [_Instruction(*each) for each in sorted(find_sides(read, own, reference, day).items())]
+    if not sides:
+        _require_no_plain_booking(read, target, own, reference)
+        # A side that came by FIX leaves no trace of its own reference when it retires.
+        key = key_of(read.books, *target)
+        if key and any(read.books.row(InstructionRow, side) is None for side, _ in listed(read.books, key, SIDE)):
+            raise NoView("ambiguous", f"{reference} may be your booking of trade {key.reference}, which has retired")
+        return None
+    sides = [side for side in sides if day_of_scope(*side) in (0, day)]
+    if not sides:
+        raise NoView("ambiguous", f"{reference} is your daily reference of another trade date: import your side")
+    sides = [side for side in sides if state_of(read.books, *side)[0] != "cancelled"] or sides[:1]
+    if len(sides) > 1:
+        some = ", ".join(side.id.hex()[:16] for side in sides[:4])
+        raise NoView(
+            "ambiguous", f"{len(sides)} of your sides have the own reference {reference}: correct one of {some}"
+        )
+    return sides[0]
+
+
+def _require_no_plain_booking(read: Reading, target: _Instruction, own: Set[bytes], reference: str) -> None:
+    """Refuse a booking that was entered with its reference as the common one, as an import of both sides does."""
+    books = read.books
+    firms = {holder_of(books, end) for leg in legs_of(books, target.id) for end in (leg.giver, leg.taker)}
+    for key, row in read.indexed(REFERENCES, spelling_subjects(reference)):
+        parties = row.by, row.counterparty
+        if key == target.id or row.own_reference or not row.is_bilateral or own.isdisjoint(parties):
+            continue
+        is_booked = is_live(books, key, row) or (row.is_open and row.by in own)
+        if is_booked and all(holder_of(books, party) in firms for party in parties):
+            raise NoView("identifier_used", f"your booking {reference} is already instruction {key.hex()[:16]}")
+
+
+def _require_correctable(
+    books: Books, side: _Instruction, target: _Instruction, own: Set[bytes], account: bytes
+) -> None:
+    state, trade = state_of(books, *side)
+    about = f"your side {side.row.own_reference or side.id.hex()[:16]}"
+    if side.row.by not in own:
+        raise NoView("not_affirmable", f"instruction {side.id.hex()[:16]} is not your firm's")
+    if side.row.matched is Matched.MATCHED:
+        raise NoView("already_matched", f"{about} is already {state}, in trade {trade.hex()[:16]}")
+    if state in ("cancelled", "incomplete"):
+        raise NoView("identifier_used", f"{about} is {state}")
+    is_named = any(account in (leg.giver, leg.taker) for leg in legs_of(books, target.id))
+    if not is_named and account not in (side.row.by, target.row.counterparty, holder_of(books, account)):
+        raise NoView("not_affirmable", f"{about} belongs to another of your accounts")
+
+
+def _terms_of_trade(read: Reading, target: _Instruction, own: Set[bytes], account: bytes, *, with_fees: bool) -> _Terms:
+    """Return the terms that link a side to a trade, whose accounts are fixed. With its own fees, it affirms too."""
+    books = read.books
+    if (key := unbooked_key(read, *target, account)) is None:
+        needs = "rules version 8, and a live trade of your firm with a common reference and without your booking"
+        raise NoView("not_affirmable", f"no side can be linked to this instruction: that needs {needs}")
+    listing = find_listing(books, key, target.id)
+    agreed = (listing and listing[1].legs) or legs_of(books, target.id)
+    legs = [leg for leg in agreed if is_between_firms(books, key, leg) or (with_fees and leg.giver in own)]
+    if with_fees and account not in key.firms and not any(account in (leg.giver, leg.taker) for leg in legs):
+        raise NoView("not_affirmable", "the trade settles in another of your accounts")
+    other = next(firm for firm in key.firms if firm not in own)
+    return _Terms(other, key.reference, tuple(Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs))
+
+
+def _terms_of_side(
+    read: Reading, target: _Instruction, own: Set[bytes], account: bytes, side: _Instruction | None
+) -> _Terms:
+    """Return the terms that match a waiting instruction, with the firm's own choice of accounts."""
+    books, row = read.books, target.row
+    if row.counterparty not in own:
+        raise NoView("not_affirmable", "your firm is not the instruction's counterparty")
+    if (state := state_of(books, *target)[0]) != "waiting":
+        raise NoView("not_affirmable", f"the instruction does not wait for your side: it is {state}")
+    if row.transformed_ms:
+        raise NoView("not_affirmable", "a corporate action has transformed the instruction")
+    legs = tuple(Leg(x.giver, x.taker, x.asset, x.amount) for x in visible_legs(read.scope, books, *target))
+    if len(legs) < row.leg_count:
+        raise NoView("not_affirmable", "the instruction has hidden fees, which your side cannot state")
+    if read.place.has(Gate.FIRMS_MATCH):
+        return _Terms(row.by, row.reference, _with_own_accounts(books, legs, own, account, side))
+    parties = (side.row.by, side.row.counterparty) if side else (account, row.by)
+    if parties != (row.counterparty, row.by):
+        raise NoView("not_affirmable", "before rules version 8, both sides must name the same accounts")
+    return _Terms(row.by, row.reference, legs)
+
+
+def _with_own_accounts(
+    books: Books, legs: Sequence[Leg], own: Set[bytes], account: bytes, side: _Instruction | None
+) -> tuple[Leg, ...]:
+    """Replace the firm's accounts by the one that its side has for securities or for money, or else by ``account``."""
+    stated = [leg for leg in legs_of(books, side.id) if not {leg.giver, leg.taker} <= own] if side else []
+
+    def choose(named: bytes, leg: Leg) -> bytes:
+        if named not in own or {leg.giver, leg.taker} <= own:
+            return named
+        alike = [each for each in stated if is_money(books, each.asset) == is_money(books, leg.asset)]
+        accounts = {end for each in alike for end in (each.giver, each.taker) if end in own}
+        if named in accounts:
+            return named
+        if len(accounts) > 1:
+            raise NoView("ambiguous", "your side has several accounts for one leg: correct it")
+        return next(iter(accounts), side.row.by if side else account)
+
+    return tuple(Leg(choose(leg.giver, leg), choose(leg.taker, leg), leg.asset, leg.amount) for leg in legs)
+
+
+def _correction(side: _Instruction, target: InstructionRow, terms: _Terms) -> CorrectInstruction:
+    dates = target.trade_day, target.settle_day, target.calendar
+    counterparty = b"" if terms.counterparty == side.row.counterparty else terms.counterparty
+    return CorrectInstruction(side.id, side.row.by, terms.common_reference, *dates, terms.legs, counterparty)
+
+
+def _new_side(books: Books, account: bytes, own_reference: str, target: InstructionRow, terms: _Terms) -> Instruct:
+    monies = {leg.asset for leg in terms.legs if is_money(books, leg.asset)}
+    return build_side(
+        account,
+        terms.counterparty,
+        terms.legs,
+        own_reference=own_reference,
+        common_reference=terms.common_reference,
+        trade_day=target.trade_day,
+        settle_day=target.settle_day,
+        calendar=target.calendar,
+        money=monies.pop() if len(monies) == 1 else b"",
+        market_tolerances=require_calendar(books, target.calendar).cash_tolerances,
+    )
