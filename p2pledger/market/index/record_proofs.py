@@ -137,7 +137,8 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
     row = books.row(kind, key)
     if isinstance(row, InstructionRow):
         pair = books.row(InstructionRow, row.pair) if row.pair else None
-        sides = [(key, row), *([(row.pair, pair)] if pair else [])]
+        is_half = pair is not None and pair.pair == key  # A linked side's row has no digest of its trade.
+        sides = [(key, row), *([(row.pair, pair)] if pair and is_half else [])]
         has_hidden = any(hidden_legs(scope, books, each, legs_of(books, name)) for name, each in sides)
         return concerns(read, key, row) and not has_hidden
     if isinstance(row, ContractRow):  # Its terms name the parties.

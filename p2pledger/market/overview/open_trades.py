@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from heapq import merge
 from typing import Final
 
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.approvals.views import requests_of
+from p2pledger.market.features.settlement.affirming import unbooked_key
 from p2pledger.market.features.settlement.breaks import INSTRUCTIONS, Breaks, terms_of
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
+from p2pledger.market.features.settlement.linking import conflicting_trade
 from p2pledger.market.features.settlement.reasons import MEANINGS, Standing
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -21,12 +24,14 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.side_views import rejected_sides
 from p2pledger.market.features.settlement.views import concerns, instruction_line
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.approvals import from_bitmap
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
 from p2pledger.primitives.responses.open_trades import QUEUES, OpenTrade, OpenTrades, OwnReferences, TradeAction
@@ -46,8 +51,9 @@ def open_trades(read: Reading, fields: Fields) -> OpenTrades:
     principals: dict[bytes, bytes] = {}
 
     def lines() -> Iterator[OpenTrade]:
-        for key, row in pager.rows(read.indexed(OPEN_INSTRUCTIONS, accounts, after)):
-            if trade := queue.trade(key, row):
+        rejected = sorted((key, row) for key, row, _ in rejected_sides(read.books, accounts) if key > after)
+        for key, row in pager.rows(merge(read.indexed(OPEN_INSTRUCTIONS, accounts, after), rejected)):
+            if trade := queue.trade(key, row) if row.is_open else queue.rejected_side(key, row):
                 principals[trade.line.id] = key
                 yield trade
 
@@ -64,19 +70,23 @@ class _Queue:
         """Return the trade of a principal instruction, or None if it is not in the queue."""
         read, accounts = self._read, self._accounts
         is_ours, is_matched = row.by in accounts, row.matched is Matched.MATCHED
+        if row.conflict and not is_ours:  # Only its sender can resolve it.
+            return None
         near = self._breaks.line(key, row) if is_ours or row.counterparty in accounts else None
         if near and not is_ours and not near.is_duplicate:  # Our side of the break stands for both.
             return None
         own = {account: said for account, said in participants_of(read.books, key) if account in accounts}
         rival = self._breaks.rival(key, row) if row.counterparty in accounts else b""
         actions = tuple(
-            TradeAction(name, by, signer_of(read.books, by)) for by in own for name in _actions(row, by, own[by], rival)
+            TradeAction(name, by, signer_of(read.books, by))
+            for by in own
+            for name in _actions(read, key, row, by, own[by], rival)
         )
-        requests = tuple(sorted({each for side in (key, row.pair) for each in self._requests.get(side, ())}))
+        requests = tuple(sorted({each for side in (key, *row.followers) for each in self._requests.get(side, ())}))
         is_in = {
-            "breaks": near and is_ours,
+            "breaks": is_ours and (near or row.conflict),
             "affirm": any(each.action.startswith("affirm") for each in actions),
-            "unmatched": is_ours and not is_matched and not near,
+            "unmatched": is_ours and not is_matched and not near and not row.conflict,
             "fails": row.settlement is Settlement.FAILING,
             "held": row.holds,
             "cancellations": row.cancels,
@@ -85,6 +95,8 @@ class _Queue:
         }
         if not is_in[self._name]:
             return None
+        sides = (require_instruction(read.books, each) for each in row.followers if each != row.pair)
+        linked = next((side for side in sides if side.by in accounts), None)
         if row.pair and not is_ours and row.counterparty in accounts and not is_in["affirm"]:
             key, row = row.pair, require_instruction(read.books, row.pair)
         row = foreseen(read.books, row)
@@ -97,25 +109,50 @@ class _Queue:
         elif near and near.differences:
             code = near.differences[0].code
             why = "; ".join(f"{x.field.replace('_day', ' date')} {x.ours} against {x.theirs}" for x in near.differences)
-        elif not is_matched and row.counterparty and row.processing is Processing.ACCEPTED:
+        elif not is_matched and not row.conflict and row.counterparty and row.processing is Processing.ACCEPTED:
             code, why = "CMIS", "you have not affirmed it" if is_in["affirm"] else MEANINGS["CMIS"]
         else:
             standing = Standing(read, key, row)
             code, why = standing.code(next(iter(own or accounts))), standing.sentence
         theirs, differences = (near.theirs, near.differences) if near else (None, ())
         line, queues = instruction_line(key, row, code), tuple(filter(is_in.get, QUEUES))
-        return OpenTrade(line, why, terms_of(read, key, row), theirs, differences, queues, actions, requests)
+        terms = terms_of(read, key, row)
+        terms = replace(terms, own_reference=linked.own_reference) if linked else terms
+        return OpenTrade(line, why, terms, theirs, differences, queues, actions, requests)
+
+    def rejected_side(self, key: bytes, row: InstructionRow) -> OpenTrade | None:
+        """Return a rejected side, which its sender's books still expect; None if it is not in the queue."""
+        read, requests = self._read, tuple(sorted(self._requests.get(key, ())))
+        queues = ("breaks", "approvals", "open") if requests else ("breaks", "open")
+        if self._name not in queues:
+            return None
+        can_resend = row.matched is Matched.UNMATCHED and row.leg_count <= MAX_CORRECTED_LEGS
+        names = ("correct", "resend", "cancel") if can_resend else ("cancel",)
+        actions = tuple(TradeAction(name, row.by, signer_of(read.books, row.by)) for name in names)
+        line, why = instruction_line(key, row, row.reported_reason), Standing(read, key, row).sentence
+        return OpenTrade(line, why, terms_of(read, key, row), None, (), queues, actions, requests)
 
 
-def _actions(row: InstructionRow, account: bytes, said: AffirmationRow, rival: bytes) -> Iterator[str]:
+def _actions(
+    read: Reading, key: bytes, row: InstructionRow, account: bytes, said: AffirmationRow, rival: bytes
+) -> Iterator[str]:
     if row.is_locked:
+        return
+    if conflicting_trade(read.books, key, row):
+        if account == row.by:
+            yield "correct"
         return
     is_matched, is_sender = row.matched is Matched.MATCHED, account == row.by
     if row.processing is Processing.ACCEPTED:
         if not said.affirmed:
+            awaits_side = row.is_side and not is_matched and account == row.counterparty
+            if awaits_side or (row.origin is Origin.VENUE and unbooked_key(read, key, row, account)):
+                yield "affirm_own"
             yield "affirm_separate" if rival and account == row.counterparty else "affirm"
         if is_sender and not is_matched and row.leg_count <= MAX_CORRECTED_LEGS and not row.transformed_ms:
             yield "correct"
+            if row.conflict:
+                yield "resend"
     yield "release" if said.held else "hold"
     decides = is_matched and (row.origin is Origin.VENUE or row.counterparty in (b"", account))
     if not said.cancels and (is_sender or decides or not said.affirmed):

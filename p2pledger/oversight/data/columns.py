@@ -86,7 +86,7 @@ _MEANINGS: Final = {
         "cause": "why the units moved",
         "operation": "that moved them; null for a scheduled task",
         "instruction_id": "the identifier of the instruction",
-        "pair_id": "the instruction that it was matched with",
+        "pair_id": "the instruction that it was matched with, or linked to",
         "reference": "the instructing party's own text",
         "origin": "the kind of party that instructed",
         "counterparty_account": "the other side",
@@ -204,7 +204,7 @@ _MEANINGS: Final = {
         "has_penalties": "whether the market has rules for settlement fails",
         "is_open": "whether the link has neither ended nor expired",
         "is_forced": "whether governance has stood in for another ledger's vote",
-        "is_principal": "false for one of two matched instructions; the table trades counts a pair once",
+        "is_principal": "false for one half of a pair, and for a linked side; the table trades counts a trade once",
     },
 }
 COLUMNS: Final[Mapping[str, Column]] = {

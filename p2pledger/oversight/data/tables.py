@@ -266,18 +266,19 @@ def _own_references(source: Source) -> Iterator[Row]:
 
 
 def _with_followers(source: Source, changes: Iterable[_Instructed]) -> Iterator[_Instructed]:
-    """Yield the changed instructions, adding the other side of a matched pair if its reported reason changed too.
+    """Yield the changed instructions, adding a pair's other half and linked sides if their reason changed too.
 
     That happens without a change to its own row, for example when a third party affirms the pair.
     """
     for height, key, row in changes:
         yield height, key, row
-        if row.is_open and row.is_principal and row.pair and row.participants > 2:
+        if row.is_open and row.is_principal and row.participants > 2 and row.followers:
             before, after = Books(source.index.at(height - 1)), Books(source.index.at(height))
-            follower = require_instruction(after, row.pair)
-            is_unchanged = follower == before.row(InstructionRow, row.pair)
-            if is_unchanged and _reason(source, height - 1, follower) != _reason(source, height, follower):
-                yield height, row.pair, follower
+            for side in row.followers:
+                follower = require_instruction(after, side)
+                is_unchanged = follower == before.row(InstructionRow, side)
+                if is_unchanged and _reason(source, height - 1, follower) != _reason(source, height, follower):
+                    yield height, side, follower
 
 
 def _latest_instructions(source: Source) -> Iterator[Row]:
@@ -311,9 +312,9 @@ def _instructed(source: Source, shown: Iterable[_Instructed]) -> Iterator[Row]:
 def _reason(source: Source, height: int, row: InstructionRow) -> str:
     """Return an instruction's reported reason code.
 
-    If a third party must affirm a matched pair, the code comes from the pair's principal row, which alone records that.
+    Only the principal records a missing affirmation: a third party's, or any on the trade of a common reference.
     """
-    if row.is_open and not row.is_principal and row.participants > 2:
+    if row.is_open and not row.is_principal and (row.participants > 2 or row.reference):
         row = require_instruction(Books(source.index.at(height)), row.pair)
     return row.reported_reason
 

@@ -174,8 +174,7 @@ def without_financing(
     instructions = Instructions(past, read)
     for trade in settled:
         if trade.way == "instruction":
-            pair = instructions.at(trade.id, trade.height).row.pair
-            if is_financing([trade.id, pair] if pair else [trade.id]):
+            if is_financing([trade.id, *instructions.at(trade.id, trade.height).row.followers]):
                 continue
         yield trade
 

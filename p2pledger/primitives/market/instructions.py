@@ -180,7 +180,10 @@ class AddLegs(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Affirm(Operation):
-    """Affirms all legs of an instruction for one account."""
+    """Affirms all legs of an instruction for one account.
+
+    For a trade that you have booked, give the command or the library its own reference. They then enter your side.
+    """
 
     code: ClassVar[int] = 52
     rules_version: ClassVar[int] = 1

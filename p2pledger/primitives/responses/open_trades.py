@@ -16,7 +16,8 @@ QUEUES: Final = ("breaks", "affirm", "unmatched", "fails", "held", "cancellation
 class TradeAction:
     """A possible action of one of the party's accounts: affirm, affirm_separate, correct, hold, release or cancel.
 
-    ``signer`` is that account, or the broker of a customer's sub-account.
+    There are also affirm_own, with an own reference (the view ``affirmation``), and resend, a correction that changes
+    nothing. ``signer`` is that account, or the broker of a customer's sub-account.
     """
 
     action: str

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from p2pledger.client.api.index import Earlier
+from p2pledger.client.api.own_sides import fetch_side_status
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import resolve_instruction
 from p2pledger.engine.ledger.tables import Table
@@ -81,7 +82,13 @@ class Answers:
         if isinstance(found, Message):
             raise InvalidInput(f"{text} has not been entered on the ledger", why=found.reason, code="not_settled")
         reasons, recipient = await self.own_side(found, text, account)
-        told, parts = reasons.told, await parts_of(self.client, reasons.told)
+        told = reasons.told
+        trade = await self._linked_trade(told)
+        parts = (
+            [_as_stated(each, told) for each in await parts_of(self.client, trade)]
+            if trade
+            else await parts_of(self.client, told)
+        )
         if not 0 <= part <= len(parts):
             raise InvalidInput(f"{text} has no part {part}", why=f"it has {len(parts)}", code="not_settled")
         if replacement_of(told) and parts and all(each.line.settlement == "settled" for each in parts):
@@ -94,7 +101,8 @@ class Answers:
         if parts and told.line.settlement != "settled":
             hint = f"Confirm its parts with --part, from 1 to {len(parts)}"
             raise InvalidInput(f"{text} has not settled in full", hint=hint, code="not_settled")
-        return confirmation(told, await self.principal(told), recipient, "PARC" if parts else "")
+        settled = _as_stated(trade, told) if trade else await self.principal(told)
+        return confirmation(told, settled, recipient, "PARC" if parts else "")
 
     async def _find(self, text: str, account: bytes) -> bytes | Message:
         if account and (own := await find_instruction(self.client, instruction_id(account, text))):
@@ -123,6 +131,11 @@ class Answers:
         found = (await self.client.instruction_reasons(identifier)).statement
         if found.told.pair and account == found.told.line.counterparty:
             found = (await self.client.instruction_reasons(found.told.pair)).statement
+        if account not in (b"", found.told.line.by) and found.told.line.reference:
+            status = await fetch_side_status(self.client, found.told.line.id)
+            for link in status.links if status else ():
+                if (side := await fetch_side_status(self.client, link)) and side.sender == account:
+                    found = (await self.client.instruction_reasons(link)).statement
         line = found.told.line
         account = account or line.by
         if account not in (line.by, line.counterparty, *(a for leg in found.told.legs for a in (leg.giver, leg.taker))):
@@ -130,11 +143,21 @@ class Answers:
                 f"{self.names.name_of(account) or account.hex()} is not a participant in {text}", code="usage"
             )
         origin = self.inbox.origin_of(line.id) if account == line.by else None
+        tx_id = text if line.id == instruction_id(account, text) else ""
+        if account == line.by and not any(account in (leg.giver, leg.taker) for leg in found.told.legs):
+            if side := await fetch_side_status(self.client, line.id):  # A linked side takes its trade's account.
+                account = side.participant
         if origin is None or not self.may_see(origin):
-            tx_id = text if line.id == instruction_id(account, text) else ""
             return found, Recipient(account, self.names, self.settings, tx_id=tx_id)
         request = entered_request(self.inbox.body(origin.number))
         return found, Recipient(account, self.names, self.settings, request, request.tx_id)
+
+    async def _linked_trade(self, told: InstructionStatement) -> InstructionStatement | None:
+        """Return the trade of a linked side; None for any other instruction."""
+        if not (told.pair and told.line.reference):
+            return None
+        trade = (await self.client.instruction(told.pair)).statement
+        return None if trade.pair == told.line.id else trade
 
     async def principal(self, told: InstructionStatement) -> InstructionStatement:
         """Return the instruction whose legs actually moved: ``told``, or the instruction that it was matched with.
@@ -144,6 +167,8 @@ class Answers:
         if not told.pair or told.line.settlement != "settled":
             return told
         other = (await self.client.instruction(told.pair)).statement
+        if other.pair != told.line.id:  # It is linked.
+            return other
         if set(other.legs) == set(told.legs):
             return told
         height, skip = max(moment.height for moment in told.moments), 0
@@ -152,3 +177,11 @@ class Answers:
                 return other
             skip += len(lines)
         return told
+
+
+def _as_stated(settled: InstructionStatement, side: InstructionStatement) -> InstructionStatement:
+    """Return a venue's trade, or a part of it, without the venue's fees that a linked side does not state."""
+    venue = settled.line.by
+    if settled.origin != "venue" or any(venue in (leg.giver, leg.taker) for leg in side.legs):
+        return settled
+    return replace(settled, legs=tuple(leg for leg in settled.legs if venue not in (leg.giver, leg.taker)))

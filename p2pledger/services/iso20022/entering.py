@@ -1,7 +1,8 @@
 """Enters the messages of the inbox on the ledger, each exactly once.
 
 An instruction's identifier derives from its account and the message's TxId, and the ledger refuses a used identifier.
-So a message cannot enter twice, even if it is resent by anybody or the inbox is lost.
+So a message cannot enter twice, even if it is resent by anybody or the inbox is lost. Only if the counterparty has
+rejected the instruction do new terms under its TxId correct it.
 
 With retention, the ledger forgets an identifier after the duplicate window. It then refuses the old message because of
 its trade date, and the inbox refuses new terms under the old TxId.
@@ -21,6 +22,8 @@ from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.ledger import find_payer_and_keys
 from p2pledger.client.api.names import all_decimals, rows_of_kind
+from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.own_sides import correction_if_rejected, fetch_side_status
 from p2pledger.client.api.party_cache import PartyCache, fetch_parties
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import resolve_instruction
@@ -238,19 +241,36 @@ class Gateway:
         payer, keypairs = await self._signers(operations, message.sender)
         is_known = self.inbox.origin_of(instruct.id) is not None
         if is_known or await self._has_entered(instruct.id, ask_index=False):
-            if await self._is_there(request, instruct):
+            correction = await correction_if_rejected(self.client, instruct)
+            if correction and not self._was_entered(request, instruct.id):
+                operations[0] = correction
+                self.inbox.mark_correction(message.number)
+            elif await self._is_there(request, instruct):
                 return False
         # From here on an earlier rejection is no longer true, whether or not the outcome is heard.
         self.inbox.mark_sent(message.number, request.tx_id)
         outcome = await self.client.transact(operations, payer, keypairs)
+        while _is_dispensable(operations, outcome):
+            del operations[outcome.operation]
+            outcome = await self.client.transact(operations, *await self._signers(operations, message.sender))
         if outcome.ok:
             return True
-        if is_known and outcome.code == Reason.BEFORE_WINDOW:  # It has retired, and no index remembers it.
+        is_correction = operations[0] is not instruct
+        if (
+            is_known and not is_correction and outcome.code == Reason.BEFORE_WINDOW
+        ):  # It has retired, and no index remembers it.
             return False
-        if await self._is_there(request, instruct):  # Another process was faster.
+        if not is_correction and await self._is_there(request, instruct):  # Another process was faster.
             return False
         why = reason_message(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
+        if outcome.code == Reason.NOT_MATCHED:
+            why = f"its hold would not stop the trade that CmonId names: {outcome.rule}"
         raise Rejected("the ledger refused it", why=why, code=_CODES.get(outcome.code, "OTHR"))
+
+    def _was_entered(self, request: Request, identifier: bytes) -> bool:
+        """Return whether an equal message has entered or corrected this instruction."""
+        entered = (each for each in self.inbox.named(request.tx_id) if each.instruction == identifier)
+        return any(entered_request(self.inbox.body(each.number)) == request for each in entered)
 
     async def _signers(self, operations: Sequence[Operation], sender: str) -> tuple[bytes, list[Keypair]]:
         account = self.names.find_account(sender) if sender else None
@@ -299,11 +319,14 @@ class Gateway:
         for piece in (found, *await parts_of(self.client, found)):
             amounts.update({(leg.giver, leg.taker, leg.asset): leg.amount for leg in piece.legs})
         line = found.line
-        if origin is not None and first == request:
+        if self._was_entered(request, instruct.id):
             return True
+        has_legs = dict(amounts) == {(leg.giver, leg.taker, leg.asset): leg.amount for leg in instruct.legs}
+        status = await fetch_side_status(self.client, instruct.id)  # A match may have changed its accounts.
+        is_as_stated = status is not None and status.stated_digest == instruct.digest
         if (
-            dict(amounts) != {(leg.giver, leg.taker, leg.asset): leg.amount for leg in instruct.legs}
-            or (line.counterparty, line.reference) != (instruct.counterparty, instruct.reference)
+            not (is_as_stated or (has_legs and line.counterparty == instruct.counterparty))
+            or line.reference != instruct.reference
             or (found.trade_day, line.settle_day) != (instruct.trade_day, instruct.settle_day)
             or (first.on_hold, first.allows_parts) != (request.on_hold, request.allows_parts)
             or first.type_element != request.type_element
@@ -359,16 +382,18 @@ class Gateway:
         own = Cancel(instruction_id(account, request.tx_id), account)
         payer, keypairs = await self._signers([own], message.sender)
         found = await self._to_cancel(account, request)
-        if _is_cancelled_by(found, account):
+        side = await fetch_side_status(self.client, found.line.id)
+        actor = side.participant if side and side.sender == account else account
+        if _is_cancelled_by(found, actor) and not (side and side.state == "rejected"):
             return found.line.id, False
         if why := replacement_of(found):
             raise Rejected(f"instruction {request.tx_id} cannot be cancelled", why=why, code="OTHR")
         self.inbox.mark_sent(message.number, "")
-        outcome = await self.client.transact([Cancel(found.line.id, account)], payer, keypairs)
+        outcome = await self.client.transact([Cancel(found.line.id, actor)], payer, keypairs)
         if outcome.ok:
             return found.line.id, True
         found = await self._to_cancel(account, request)
-        if _is_cancelled_by(found, account):  # Another process was faster.
+        if _is_cancelled_by(found, actor):  # Another process was faster.
             return found.line.id, False
         code = denial_of(found) or ("DPRG" if outcome.code == Reason.CYCLE_CLOSED else "OTHR")
         why = reason_message(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
@@ -391,12 +416,15 @@ class Gateway:
             if error.code not in ("unknown_instruction", "not_entitled"):
                 raise
             found = None
-        if found is None or account not in (each.account for each in found.participants):
+        if found is None or account not in (found.line.by, *(each.account for each in found.participants)):
             raise Rejected(f"{request.account} has no instruction {request.tx_id} to cancel", code="NRGN")
         deliveries = [leg for leg in found.legs if is_security(leg.asset)]
+        own = {account}
+        if found.line.by == account and (side := await fetch_side_status(self.client, found.line.id)):
+            own.add(side.participant)
         for element, agrees in {
             "MktInfrstrctrTxId": ledger_id in ("", found.line.id[:16].hex()),
-            "SctiesMvmntTp": any(account == (leg.giver if request.delivers else leg.taker) for leg in deliveries),
+            "SctiesMvmntTp": any((leg.giver if request.delivers else leg.taker) in own for leg in deliveries),
             "Pmt": not request.is_free or len(deliveries) == len(found.legs),
             "TxDtls/FinInstrmId": self._identifiers.isins(request) <= {leg.asset[:12].decode() for leg in deliveries},
             "TxDtls/SttlmQty": await self._has_quantity(found, request),
@@ -419,6 +447,21 @@ class Gateway:
             if request.quantity.scaleb(leg.decimals) in (leg.amount * face, (leg.amount + settled) * face):
                 return True
         return False
+
+
+def _is_dispensable(operations: Sequence[Operation], outcome: Outcome) -> bool:
+    """Return whether a side can enter without the refused operation, because it is linked to an existing trade.
+
+    Nothing applies to a settled trade. A missing affirmation shows in the status, and a locked trade settles whole.
+    """
+    if outcome.ok or not 0 < outcome.operation < len(operations):
+        return False
+    refused = operations[outcome.operation]
+    if outcome.code == Reason.INSTRUCTION_CLOSED:  # The rule is the trade's reason code, which settlement clears.
+        return not outcome.rule or (isinstance(refused, Affirm) and outcome.rule in ("CANI", "CANS"))
+    if isinstance(refused, Affirm):
+        return outcome.code in (Reason.IRREVOCABLE, Reason.CYCLE_CLOSED, Reason.BAD_LEGS)
+    return isinstance(refused, AllowPartial) and outcome.code == Reason.IRREVOCABLE
 
 
 def _require_local_dates(request: Request, calendar: CalendarRow | None) -> None:

@@ -30,6 +30,7 @@ MOST_BYTES: Final = 262_144
 """The maximum size of one message."""
 MOST_OPEN: Final = 10_000
 _FORMAT: Final = 1
+_CORRECTION: Final = "corrects a rejected instruction"
 _MOST_REASON: Final = 2_000
 _TABLES: Final = f"""
 BEGIN IMMEDIATE;
@@ -175,8 +176,14 @@ class Inbox:
         return self._select("tx_id = ? AND tx_id != '' ORDER BY number", tx_id)
 
     def origin_of(self, instruction: bytes) -> Message | None:
-        """Return the message that became an instruction."""
-        return next(iter(self._select("instruction = ? AND tx_id != '' ORDER BY number LIMIT 1", instruction)), None)
+        """Return the message that became an instruction, or the last one that corrected it after a rejection."""
+        order = "iif(note = ?, -number, number)"
+        found = self._select(f"instruction = ? AND tx_id != '' ORDER BY {order} LIMIT 1", instruction, _CORRECTION)
+        return next(iter(found), None)
+
+    def mark_correction(self, number: int) -> None:
+        """Record that a message corrects a rejected side. This counts once the message has entered."""
+        self._run("UPDATE messages SET note = ? WHERE number = ?", _CORRECTION, number)
 
     def mark_sent(self, number: int, tx_id: str) -> None:
         """Record that a message is about to be submitted."""

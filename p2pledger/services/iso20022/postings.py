@@ -192,6 +192,8 @@ class _Block:
             elif isinstance(event, Changed) and event.what == "instruction" and event.identifier not in seen:
                 if event.after.startswith("settled") and not event.before.startswith("settled"):
                     told = await answers.principal((await answers.client.instruction(event.identifier)).statement)
+                    if told.line.id in seen:  # The event was that of a linked side.
+                        continue
                     seen.update((told.line.id, told.pair))
                     for leg in told.legs:
                         block.settled[_terms(leg)].append((event.transaction, told))

@@ -193,7 +193,7 @@ def instruction_named(look: ReadContext, text: str) -> bytes:
     """
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         return bytes.fromhex(text)
-    lines = look.view("instruction_list", b"", b"", text, b"", 3).lines if len(text.encode()) <= 35 else ()
+    lines = look.view("instruction_list", b"", b"", text, b"", 5).lines if len(text.encode()) <= 35 else ()
     retired = [] if lines else [(line, at) for line, at in _retired(look, text) if line.reference == text]
     found: list[bytes] = [one.line.id for one in lines] or [line.id for line, at in retired if not at]
     if retired and not found:
@@ -203,10 +203,14 @@ def instruction_named(look: ReadContext, text: str) -> bytes:
         near = " or ".join(line.reference for line in _near_instructions(look, text))
         hint = f"Did you mean {near}?" if near else "Give its reference, or the 64 digits of its identifier"
         raise InvalidInput(f"there is no instruction {text!r}", hint=hint, code="unknown_instruction")
-    if found[1:] not in ([], [look.view("instruction", found[0]).pair]):
+    if len(found) == 1:
+        return found[0]
+    # A trade's pair and its linked sides all name the trade.
+    shared = set.intersection(*({each, look.view("instruction", each).pair} - {b""} for each in found))
+    if not shared:
         hint = "Search for the reference, and choose one by its identifier"
         raise InvalidInput(f"several trades have the reference {text!r}", hint=hint, code="ambiguous")
-    return found[0]
+    return next((each for each in found if each in shared), found[0])
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (read("/search", search, "Search"),)

@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger.market.overview import open_trades
 from p2pledger.market.reading.access import NoView
+from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.responses.open_trades import OpenTrades
 from tests.market.market_world import account, founded
 from tests.market.reading.queries import seen
@@ -46,4 +47,18 @@ def test_a_repeat_of_an_affirmed_trade_offers_no_plain_affirmation():
     world.do(side("bob", 7), "bob")
     [ours], [theirs] = queue(world, "bob", "breaks"), queue(world, "alice", "affirm")
     assert (ours.theirs, ours.why) == (None, "it may repeat a trade that you have affirmed")
-    assert [each.action for each in theirs.actions] == ["affirm_separate", "hold", "cancel"]
+    assert [each.action for each in theirs.actions] == ["affirm_own", "affirm_separate", "hold", "cancel"]
+
+
+def test_rejected_conflicting_and_linked_sides_are_their_senders_alone():
+    def listed(who, only):
+        return {x.terms.own_reference: [each.action for each in x.actions] for x in queue(world, who, only)}
+
+    world, trade = founded(), instruct("alice", dvp(quantity=7, price=7_000), "bob", reference="C")
+    world.do([trade, affirm(trade, "bob")], "alice", "bob")
+    world.do(replace(side("alice", 8), reference="C"), "alice")
+    world.do(replace(side("bob", 7), reference="C"), "bob")
+    world.do(rejected := side("alice", 1), "alice")
+    world.do(Cancel(rejected.id, account("bob")), "bob")
+    assert listed("alice", "breaks") == {"alice-8": ["correct"], "alice-1": ["correct", "resend", "cancel"]}
+    assert listed("bob", "open") == {"bob-7": ["hold", "cancel"]}

@@ -102,6 +102,8 @@ class Operations(Generic[_T]):
         account: str | bytes,
         legs: str | bytes,
         separate: bool | str | None = None,
+        own_reference: _Number | None = None,
+        common_reference: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Affirms all legs of an instruction for one account."""

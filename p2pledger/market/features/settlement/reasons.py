@@ -250,7 +250,8 @@ class Standing:
         if number is None or number >= len(self.legs):
             return _Reason(str(row.reason), "something is missing")
         leg = self.legs[number]
-        short = short_of_legs(self._read, self.legs, committed_to(self._read.books, self._identifier, row))
+        trade = require_instruction(self._read.books, self._principal)
+        short = short_of_legs(self._read, self.legs, committed_to(self._read.books, self._principal, trade))
         who = self._read.called(leg.giver)
         liable = [line for line in short if (line.account, line.asset) == (leg.giver, leg.asset)]
         told = lacks_text(liable[0]) if liable else f"{who} lacked {asset_text(leg.asset)}"

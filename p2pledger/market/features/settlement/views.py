@@ -31,6 +31,7 @@ from p2pledger.market.features.settlement.rows import (
     affirmation_key,
     legs_of,
     participants_of,
+    principal_of,
     require_instruction,
 )
 from p2pledger.market.features.settlement.settling import simulate_settlement
@@ -101,7 +102,8 @@ def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
     row = _require_instruction(read, identifier)
     standing = Standing(read, identifier, row)
     is_due = row.is_open and not row.is_locked and row.matched is Matched.MATCHED
-    short = short_of_legs(read, standing.legs, committed_to(read.books, identifier, row)) if is_due else ()
+    trade = principal_of(read.books, identifier)
+    short = short_of_legs(read, standing.legs, committed_to(read.books, *trade)) if is_due else ()
     return InstructionReasons(_told(read, identifier, row, standing), standing.sentence, standing.sides(), short)
 
 

@@ -40,7 +40,17 @@ _MONEY_AMOUNTS: Final = frozenset(
 _RATES: Final = frozenset({"rate", "next_rate", "cash_rate", "haircut", "price_tolerance", "price_limit"})
 _BOOK_PRICES: Final = frozenset({"tick", "lowest", "highest", "reference_price"})
 _INTERNAL: Final = frozenset(
-    {"legs_digest", "legs_there", "due_kind", "is_principal", "over", "must_close", "next_entry"}
+    {
+        "legs_digest",
+        "stated_digest",
+        "firms",
+        "legs_there",
+        "due_kind",
+        "is_principal",
+        "over",
+        "must_close",
+        "next_entry",
+    }
 )
 _KINDS: Final[dict[tuple[Table, int | None], Any]] = {
     (row.table, row.kind if issubclass(row, PartRow) else None): row for feature in FEATURES for row in feature.rows

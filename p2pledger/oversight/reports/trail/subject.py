@@ -119,9 +119,9 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
     family = [key, *successors_of(books, key)]
     legs = [leg for each in family for leg in legs_of(books, each)]
     moved = frozenset(holding_key(leg.asset, side) for leg in legs for side in (leg.giver, leg.taker))
-    pairs = [pair for each in family if (pair := principal_of(books, each)[1].pair)]
+    followers = [side for each in family for side in principal_of(books, each)[1].followers]
     name = row.name or key.hex()
-    return Subject(kind, name, (*family, *pairs), moved, row.entry.height, trade_day=row.trade_day)
+    return Subject(kind, name, (*family, *followers), moved, row.entry.height, trade_day=row.trade_day)
 
 
 def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = None) -> Subject:

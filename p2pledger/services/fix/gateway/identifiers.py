@@ -6,6 +6,7 @@ request's *key* is its ``reference`` in the store, and gives the salt of its rec
     ID                     a request of the client itself, or of a firm if stored before firm keys existed
     FIRM <1> ID            a firm's request; FIRM is empty for the client's own if an old request has its ID
     either, then <2> DAY   a ClOrdID in a session that may reuse it on a later day
+    either, then <2> N     the Nth later report under a TradeReportID, which may correct a rejected side
 
 Keys are never freed. A table points to the newest request of each ClOrdID with dated keys.
 """
@@ -18,13 +19,15 @@ from typing import Final
 
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.fix.gateway.config import SessionConfig
-from p2pledger.services.fix.gateway.records import Records, unpacked
+from p2pledger.services.fix.gateway.records import Records, digest_of, digest_of_request, unpacked
 from p2pledger.services.fix.gateway.rows import Request, State
 from p2pledger.services.fix.message import BusinessReason, BusinessReject, Message, parse_timestamp
 from p2pledger.services.fix.tags import Tag
 
 MAX_FIRMS: Final = 256
 """The maximum number of firms behind one session."""
+MAX_CORRECTIONS: Final = 64
+"""The maximum number of stored later reports under one TradeReportID."""
 _RECOVERED_DAYS: Final = 8
 """The number of past days whose dated keys are tried when an order that the store has lost is recovered.
 
@@ -89,6 +92,23 @@ class Identifiers:
             for (number,) in self._db.execute(query, (self._session, firm, identifier)).fetchall():
                 found = self._records.request(number)
         return found, key
+
+    def find_correction(self, first: Request, message: Message) -> tuple[Request | None, str]:
+        """Return the report that a later one under the same TradeReportID repeats, or else a key for it."""
+        digest = digest_of(message)
+        if first.chain or first.cause or first.state != State.ANSWERED or digest_of_request(first) == digest:
+            return first, ""
+        is_resent = message.header.flag(Tag.PossDupFlag) or message.header.flag(Tag.PossResend)
+        refused = None
+        for number in range(1, MAX_CORRECTIONS + 1):
+            key = f"{first.reference}\x02{number}"
+            if (found := self._records.named(self._session, first.kind, key)) is None:
+                return refused if is_resent else None, key
+            if digest_of_request(found) == digest:
+                if not found.cause or found.state != State.ANSWERED:
+                    return found, ""
+                refused = found
+        return first, ""
 
     def is_finished(self, earlier: Request, message: Message, sent_ms: int) -> bool:
         """Return whether the ClOrdID of ``earlier`` may be reused by this message.

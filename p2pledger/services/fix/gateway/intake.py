@@ -2,7 +2,8 @@
 
 A request with a known identifier is never executed, unless its session may reuse a finished order's. If it has
 PossDupFlag or PossResend and the same fields, the client gets its order's status, or the earlier answer. Otherwise it
-is refused as a duplicate (FIX 4.4, volume 4, appendix D, matrices F.1.a and F.1.b).
+is refused as a duplicate (FIX 4.4, volume 4, appendix D, matrices F.1.a and F.1.b). A trade report with other fields
+is queued, since it corrects its side if the counterparty has rejected that.
 
 Requests stay in the store, so each session has a quota. Beyond it nothing is stored but valid cancellations, which may
 use as much again.
@@ -138,6 +139,10 @@ class Intake(Application):
             return self.inquiries[session.name].add(session, message)
         identifiers, firm = tenant.identifiers[session.name], firm_of(message) if is_routed else ""
         (earlier, key), at_ms = identifiers.find(kind, firm, reference), _first_sent_ms(message, tenant.clock.utc_ms())
+        corrected = 0
+        if earlier is not None and message.type == "AE" and not is_cancellation(message):
+            corrected = earlier.number
+            earlier, key = identifiers.find_correction(earlier, message)
         if earlier is not None:
             if not identifiers.is_finished(earlier, message, at_ms):
                 return self._repeat(earlier, message, is_same=digest_of_request(earlier) == digest_of(message))
@@ -148,7 +153,9 @@ class Intake(Application):
         number = self._records.next_number()
         request = Request(number, tenant.config.comp_id, session.name, +kind, key, b"", at_ms, packed(message))
         request.type, request.is_routed = message.type, is_routed
-        if firm or is_dated:
+        if corrected:
+            request.chain = corrected
+        elif firm or is_dated:
             identifiers.add(request, firm)
         try:
             self._check(request, message, config)

@@ -13,6 +13,7 @@ from fractions import Fraction
 from typing import Final
 
 from p2pledger.client.api.client import RequestFailed
+from p2pledger.client.api.own_sides import fetch_side_status
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
@@ -346,6 +347,24 @@ async def find_instruction(market: Market, identifier: bytes) -> InstructionStat
         if error.code not in ("unknown_instruction", "retired", "not_entitled"):
             raise
         return None
+
+
+async def describe_side(market: Market, found: InstructionStatement) -> str:
+    """Describe a side's link or conflict, and the payment that settles if a tolerance applies."""
+    if market.is_venue or found.line.code == "CMIS":
+        return ""
+    side = await fetch_side_status(market.client, found.line.id)
+    if side is None or not side.trade:
+        return ""
+    if side.state == "conflicting":
+        return f"its terms differ from trade {side.trade.hex()[:16]}, which TrdMatchID names"
+    notes = [f"linked to trade {side.trade.hex()[:16]}"] if side.state == "linked" else []
+    if side.tolerance:
+        is_follower = side.state == "matched" and side.trade != side.id
+        trade = await find_instruction(market, side.trade) if is_follower else found
+        payments = [leg for leg in trade.legs if leg.asset == found.legs[-1].asset] if trade else []
+        notes += [f"payment {amount_text(leg.amount, leg.decimals)}" for leg in payments]
+    return ", ".join(notes)
 
 
 async def allocation(market: Market, session: SessionConfig, message: Message, block: bytes) -> AllocateBlock:

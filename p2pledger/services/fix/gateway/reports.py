@@ -222,24 +222,29 @@ def mass_cancel_report(request: Message, version: str, time_ms: int, affected: i
     return Message("r", body, request.reply_header())
 
 
-def acceptance(request: Message, identifier: bytes, found: InstructionStatement | None, time_ms: int) -> Message:
+def acceptance(
+    request: Message, identifier: bytes, found: InstructionStatement | None, time_ms: int, note: str = ""
+) -> Message:
     """Return the acceptance of a trade capture (AE) or allocation (J) that the ledger has executed.
 
-    ``found`` is the resulting instruction.
+    ``found`` is the resulting instruction, and ``note`` relates it to its trade.
     """
     if request.type == "J":
         return _allocation_answer(request, {Tag.AllocStatus: 0}, "", time_ms)
     kind, text = TRADE_CANCEL if is_cancellation(request) else TRADE, ""
     if found is not None:
         line = found.line
-        text = ", ".join(filter(None, (line.processing, line.matching, line.settlement, line.rule)))
+        text = ", ".join(filter(None, (line.processing, line.matching, line.settlement, line.rule, note)))
+        is_conflicting = bool(note) and line.matching == "unmatched"
         if kind == TRADE_CANCEL and line.processing != "cancelled":
             others = ", ".join(
                 each.name or each.account.hex() for each in found.participants if not each.wants_to_cancel
             )
             kind, text = PENDING_CANCEL, f"{text}; it is cancelled only if {others} also cancel"
-        elif kind == TRADE and (
-            others := ", ".join(x.name or x.account.hex() for x in found.participants if not x.affirmed)
+        elif (
+            kind == TRADE
+            and not is_conflicting
+            and (others := ", ".join(x.name or x.account.hex() for x in found.participants if not x.affirmed))
         ):
             text += f"; it waits for {others}"
     body: dict[int, Value] = {Tag.ExecType: kind, Tag.TrdRptStatus: 0, Tag.ExecID: identifier.hex()}

@@ -46,6 +46,7 @@ from p2pledger import core
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.client.api.executions import Executions
 from p2pledger.client.api.outbox import OutboxEntry
+from p2pledger.client.api.own_sides import correction_if_rejected, fetch_side_status
 from p2pledger.client.api.queries import Queries
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
@@ -57,11 +58,18 @@ from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTrading
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import TradingOrderLine
 from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, refusal_of, symbol_of
 from p2pledger.services.fix.gateway.market import Market, is_transient
 from p2pledger.services.fix.gateway.mass_cancel import MassCancel
 from p2pledger.services.fix.gateway.orders import trading_order
-from p2pledger.services.fix.gateway.post_trade import allocation, find_instruction, instruction, is_cancellation
+from p2pledger.services.fix.gateway.post_trade import (
+    allocation,
+    describe_side,
+    find_instruction,
+    instruction,
+    is_cancellation,
+)
 from p2pledger.services.fix.gateway.records import unpacked
 from p2pledger.services.fix.gateway.reports import acceptance, refusal_by_ledger
 from p2pledger.services.fix.gateway.rows import Order, Request, State
@@ -249,6 +257,8 @@ class Rounds:
         market, message = self._market, unpacked(request.message)
         if request.type in ("AE", "J"):
             if request.type == "AE" and not is_cancellation(message):
+                if request.chain:
+                    return await self._correction(request)
                 salt = salt_of(request.session, request.kind, request.reference)
                 made = await instruction(market, self._config, message, salt)
                 request.account, request.record = made.by, made.id
@@ -259,7 +269,8 @@ class Rounds:
                     raise Refusal(Cause.UNKNOWN_RECORD, f"trade {trade.identifier} was refused")
                 request.account, request.target = trade.account, trade.record
             if request.type == "AE":
-                return Cancel(request.target, request.account)
+                side = None if market.is_venue else await fetch_side_status(market.client, request.target)
+                return Cancel(request.target, side.participant if side else request.account)
             return await allocation(market, self._config, message, request.target)
 
         if request.type != "D":
@@ -294,6 +305,19 @@ class Rounds:
         request.record = entered.id
         return entered
 
+    async def _correction(self, request: Request) -> Operation:
+        """Build the correction of a rejected side from a later report with its TradeReportID."""
+        first = self._records.request(request.chain)
+        used = f"{named(request.kind)} {request.identifier} was used before"
+        salt = salt_of(first.session, first.kind, first.reference)
+        side = await instruction(self._market, self._config, unpacked(request.message), salt)
+        if side.id != first.record:
+            raise Refusal(Cause.DUPLICATE, f"{used}, for another account")
+        if (correction := await correction_if_rejected(self._market.client, side)) is None:
+            raise Refusal(Cause.DUPLICATE, used)
+        request.account, request.target = side.by, side.id
+        return correction
+
     async def _require_no_original(self, request: Request, entered: EnterTradingOrder) -> None:
         """Refuse a resent request if its original reached the ledger under another key.
 
@@ -323,6 +347,7 @@ class Rounds:
             for request, outcome in zip(signed, outcomes, strict=True)
             if request.type == "AE" and outcome.ok
         }
+        notes = {number: await describe_side(market, found) for number, found in instructions.items() if found}
         open_numbers = [self._records.in_state(self._session, state) for state in (State.SIGNED, State.HELD)]
         if not any(open_numbers):  # The stream has answered them all.
             return
@@ -337,7 +362,7 @@ class Rounds:
                 is_held = request.state == State.HELD
                 if outcome.ok:
                     request.cause, request.text = "", ""
-                    self._executed(request, outcome, instructions.get(number))
+                    self._executed(request, outcome, instructions.get(number), notes.get(number, ""))
                 elif is_held and outcome.code == Reason.EXPIRED:
                     self._tenant.refuse(request, Refusal(Cause[request.cause], request.text))
                 elif is_held and (outcome.open_until or not outcome.height):
@@ -357,7 +382,7 @@ class Rounds:
         if unpaid is not None:
             unpaid.check()
 
-    def _executed(self, request: Request, outcome: Outcome, found: InstructionStatement | None) -> None:
+    def _executed(self, request: Request, outcome: Outcome, found: InstructionStatement | None, note: str) -> None:
         if request.type not in ("AE", "J"):
             request.state, request.signed = State.EXECUTED, b""
             self._records.save(request)
@@ -365,7 +390,7 @@ class Rounds:
             self._tenant.refuse(request, Refusal(Cause.OTHER, f"the ledger rejected the trade: {found.line.rule}"))
         else:
             message, identifier = unpacked(request.message), request.record or request.target
-            self._tenant.answer(request, acceptance(message, identifier, found, outcome.time_ms))
+            self._tenant.answer(request, acceptance(message, identifier, found, outcome.time_ms, note))
 
     def _was_premature(self, request: Request, outcome: Outcome, executed_height: int) -> bool:
         if request.state == State.HELD and not (request.ends_order and outcome.code in _GONE):

@@ -149,7 +149,15 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
         assert MARKUP in ann.queue("affirm", 1)
         ann.picture("desk-affirm")
         assert "may be the same trade as your A-" in ann.text()
-        assert f"separate trade {MARKUP} {US} → {THEM} 3 {BOND}" in ann.review("affirm_separate")
+        assert not ann.run("return document.querySelector('[name=affirm], [name=affirm_separate]')")
+        assert f"{MARKUP} 3 {BOND}" in ann.review("affirm_own")
+        ann.type("[name=own_reference]", "A-4")
+        ann.click("[name=review]")
+        ann.sees("your side A-4 is already matched")
+        assert all(" 400 " in each["message"] for each in ann.driver.get_log("browser") if each["level"] == "SEVERE")
+        ann.type("[name=own_reference]", "A-3")
+        ann.click("[name=review]")
+        ann.sees(f"A-3 {US} → {THEM} 3 {BOND}")
         ann.sign()
         assert f"LACK {US} lacks 1,000,000" in ann.queue("fails", 1)
         ann.review("cancel")
@@ -170,6 +178,12 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
             other.picture(f"desk-{queue}")
             other.review(action)
             assert other.sign() == f"Executed: {count}"
+        ledger.do("instruct", **side(THEM, "B-9", 1, "1")[1] | {"counterparty": "broker-3"}).check()
+        desk.web.reach(closed.ledger("broker-3").do("cancel", instruction="B-9", by="broker-3").check().height)
+        assert "rejected it" in other.queue("breaks", 1)
+        other.review("resend")
+        other.sign()
+        assert "B-9" in other.queue("unmatched", 1)
     closed.advance("10d")
     after = ledger.holdings(THEM)
     assert [after[each] - before[each] for each in (BOND, CASH)] == [60, -5_731]
@@ -178,7 +192,8 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
 def test_one_decision_covers_a_days_trades(closed, office):
     count, ledger = sized(30, full=1_000), closed.ledger(THEM)
     before = ledger.holdings(THEM)[BOND]
-    with office(closed, [side(THEM, f"B-{n}", n, f"{n}.50") for n in range(1, count + 1)]) as desk:
+    plain = [("instruct", side(THEM, "", n, f"{n}.50")[1] | {"reference": f"B-{n}"}) for n in range(1, count + 1)]
+    with office(closed, plain) as desk:
         ann, ben, total = desk.ann, desk.ben, count * (count + 1) // 2
         ann.queue("affirm", count)
         assert f"{count:,} × Affirm {US} → {THEM} {total:,} {BOND}" in ann.review("affirm")

@@ -9,7 +9,7 @@ import { keepFresh } from "../live.js";
 import { acting, allPages, block, empty, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
 import { Description } from "../signing/description.js";
 import { encodeOperation, legsDigest, termsOf } from "../signing/operations.js";
-import { editTerms, nameOf, review, signatures } from "../signing/review.js";
+import { askForBookings, editTerms, nameOf, review, signatures } from "../signing/review.js";
 import { readRequest } from "../signing/sender.js";
 import { instructionState } from "../states.js";
 import { amount, number, said, t, time } from "../words.js";
@@ -19,14 +19,16 @@ import { visible } from "./transaction.js";
 const QUEUES = ["breaks", "affirm", "unmatched", "fails", "held", "cancellations", "approvals", "open"];
 const MAX_TRADES = 2000;
 
-const correction = (id, by, terms) => encodeOperation("correct_instruction", { ...terms, instruction: id, by });
+const correction = (id, by, { reference, trade_day, settle_day, calendar, legs }) => encodeOperation("correct_instruction", { instruction: id, by, reference, trade_day, settle_day, calendar, legs });
 const affirmation = (options) => ({ id, terms }, by) => encodeOperation("affirm", { instruction: id, account: by, legs: legsDigest(termsOf(terms)), ...options });
 /** Action -> its operation for a trade and one of the firm's accounts. */
 const OPERATIONS = {
-  accept: ({ id, theirs }, by) => correction(id, by, termsOf(theirs)),
+  accept: async ({ id, theirs }, by) => (await get("views/affirmation", { instruction: theirs.id, account: by, side: id })).operation,
+  affirm_own: null, // Its dialog gets the operations from the node.
   affirm: affirmation({}),
   affirm_separate: affirmation({ separate: true }),
   correct: ({ id }, by, edited) => correction(id, by, edited),
+  resend: ({ id, terms }, by) => correction(id, by, termsOf(terms)),
   hold: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: true }),
   release: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: false }),
   cancel: ({ id }, by) => encodeOperation("cancel", { instruction: id, by }),
@@ -34,11 +36,22 @@ const OPERATIONS = {
 
 const actorsOf = (row, action) => row.actions.filter((each) => each.action === action);
 
-async function act(action, rows) {
-  if (!OPERATIONS[action]) return review(action, rows);
+/** Returns the steps of an action on trades, or null if the clerk gives up. */
+async function stepsOf(action, rows) {
+  if (action === "affirm_own") return askForBookings(rows.map((row) => ({ terms: row.terms, account: actorsOf(row, action)[0].account })));
   const edited = action === "correct" ? await editTerms(rows.map((row) => row.terms)) : [];
-  if (!edited) return false;
-  const steps = rows.flatMap((row, place) => actorsOf(row, action).map((each) => ({ by: each.signer, operations: [OPERATIONS[action](row, each.account, edited[place])] })));
+  if (!edited) return null;
+  const steps = [];
+  for (const [place, row] of rows.entries()) {
+    for (const each of actorsOf(row, action)) steps.push({ by: each.signer, operations: [await OPERATIONS[action](row, each.account, edited[place])] });
+  }
+  return steps;
+}
+
+async function act(action, rows) {
+  if (!(action in OPERATIONS)) return review(action, rows);
+  const steps = await stepsOf(action, rows);
+  if (!steps) return false;
   return review(action, [...Map.groupBy(steps, (step) => step.by)].map(([by, own]) => ({ by, steps: own.map((step, place) => ({ ...step, number: place + 1 })) })));
 }
 
@@ -48,7 +61,9 @@ async function readTrades(party, queue) {
   const all = await read("");
   const found = all.more && queue !== "open" ? await read(queue) : all;
   const rows = found.rows.map((trade) => {
-    const { line, terms, theirs, actions } = trade;
+    const { line, terms, theirs } = trade;
+    const needsBooking = terms.own_reference && actorsOf(trade, "affirm_own").length > 0;
+    const actions = trade.actions.filter(({ action }) => !(needsBooking && ["affirm", "affirm_separate"].includes(action)));
     const accepting = theirs && theirs.legs.length === theirs.leg_count ? actorsOf(trade, "correct") : [];
     const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, ...terms.legs.flatMap((leg) => [leg.asset, leg.giver_name ?? leg.giver_owner, leg.taker_name ?? leg.taker_owner])];
     return { ...trade, id: line.id, words: words.join(" "), actions: [...actions, ...accepting.map((each) => ({ ...each, action: "accept" }))] };
@@ -150,7 +165,7 @@ export default async function ({ id, parameters, signal }) {
       h("button", { name: "all", onclick: selectAll }, count === rows.length ? t("work.select_none") : t("work.select_all", { count: number(rows.length) })),
       ["approve", "reject", ...Object.keys(OPERATIONS)].filter((action) => rows.some((row) => actorsOf(row, action).length)).map((action) => {
         const { length } = targets(action);
-        return h("button", { name: action, class: ["approve", "accept", "affirm"].includes(action) && "first", disabled: !length, onclick: run(action) }, said("act", action), length > 0 && ` (${number(length)})`);
+        return h("button", { name: action, class: ["approve", "accept", "affirm", "affirm_own"].includes(action) && "first", disabled: !length, onclick: run(action) }, said("act", action), length > 0 && ` (${number(length)})`);
       }),
     ]);
     for (const box of list.querySelectorAll("input")) box.checked = selected.has(box.value);

@@ -122,7 +122,7 @@ export class Description {
     const assetsIn = (some) => some.filter((each) => each.kind === "AssetName").map((each) => values[each.name]).filter(Boolean);
     return fields.map((field, at) => {
       const [value, before] = [values[field.name] ?? "", former?.[field.name]];
-      const isChanged = before !== undefined && before !== value;
+      const isChanged = before !== undefined && field.name in values && before !== value;
       if (omitted.includes(field.name) || (value === "" && !isChanged)) return null;
       const asset = field.of ? assetsIn(fields.filter((each) => each.name === field.of))[0] : assetsIn(fields.slice(0, at)).at(-1) ?? assetsIn(fields)[0];
       return [h("span", { class: "term" }, said("field", field.name), ": ", isChanged && [h("del", {}, this.#value(field, before)), " "], this.#value(field, value, asset)), " "];

@@ -7,7 +7,7 @@ import { account, short, text } from "../links.js";
 import { visible } from "../pages/transaction.js";
 import { acting, failure, inPages, mark, table } from "../parts.js";
 import { ascii } from "../proof/bytes.js";
-import { number, said, t } from "../words.js";
+import { amount, number, said, t } from "../words.js";
 import { Description, lookUp } from "./description.js";
 import { termsOf } from "./operations.js";
 import { Sender } from "./sender.js";
@@ -53,6 +53,36 @@ export async function editTerms(instructions) {
     dialog.close();
   });
   const { dialog, closed } = openDialog(t("act.correct"), form, result, h("button", { class: "first", name: "review", onclick: next }, t("review.next")));
+  await closed;
+  return found;
+}
+
+/** Asks for the firm's booking of each trade. Returns the steps that enter or correct its sides, or null if the clerk gives up. */
+export async function askForBookings(trades) {
+  const result = h("div", {});
+  const bookings = trades.map((trade) => ({ ...trade, given: {}, refusal: h("div", {}) }));
+  const input = (given, name, label) => h("label", {}, label, h("input", { name, autocomplete: "off", required: name === "own_reference", oninput: ({ target }) => { given[name] = target.value.trim(); } }));
+  const form = h("form", {}, bookings.map(({ terms, given, refusal }) => [
+    h("h3", {}, text(nameOf(terms))),
+    h("p", {}, terms.legs.slice(0, 4).map((leg) => [amount(leg.amount, leg.asset), " "])),
+    h("div", { class: "filter" }, input(given, "own_reference", t("review.own_reference")), input(given, "account", t("review.own_account")), input(given, "common_reference", t("review.reference"))),
+    refusal,
+  ]));
+  let found = null;
+  const next = acting(result, async () => {
+    if (!form.reportValidity()) return;
+    const steps = [];
+    for (const booking of bookings) {
+      show(booking.refusal);
+      await get("views/affirmation", { ...booking.given, instruction: booking.terms.id, account: booking.given.account || booking.account })
+        .then((answer) => steps.push({ by: answer.signer, operations: [answer.operation] }), (error) => show(booking.refusal, failure(error)));
+    }
+    form.querySelector(".failure")?.scrollIntoView();
+    if (steps.length < bookings.length) return;
+    found = steps;
+    dialog.close();
+  });
+  const { dialog, closed } = openDialog(t("act.affirm_own"), form, result, h("button", { class: "first", name: "review", onclick: next }, t("review.next")));
   await closed;
   return found;
 }
