@@ -395,24 +395,71 @@ static int wait_for_counterpart(struct p2l_dealings *dealings, struct p2l_instru
     return p2l_matching_wait(journal, row->id, mine) && keep_waiting(dealings, row, reason);
 }
 
-/* Writes a side's `NewSide` row. Returns 0 if it may repeat one of this block or of an earlier one. */
-static int note_new_side(struct p2l_journal *journal, const struct p2l_instruction *row)
+/* Whether `sender` may have used the side's own reference, in this block or before. Sets its `NewSide` prefix. */
+static int may_have_sent(const struct p2l_state *state, const struct p2l_instruction *row, const uint8_t *sender,
+                         uint8_t prefix[33])
 {
-    static const uint8_t EMPTY[2] = {0x91, 1};
-    uint8_t key[81] = {NEW_SIDE};
     struct p2l_cursor cursor;
     struct p2l_span found, value;
-    if (p2l_state_width(journal->state, SHARED) != sizeof key)
+    prefix[0] = NEW_SIDE;
+    p2l_side_subject(sender, row->trade_day, (struct p2l_span){row->own_reference, row->own_reference_size}, prefix + 1);
+    p2l_cursor_open(&cursor, state, SHARED, prefix, 33, NULL);
+    return p2l_cursor_next(&cursor, &found, &value) || p2l_references_may_list(state, prefix + 1);
+}
+
+/* The same for the other accounts of _possible_senders in repeats.py. */
+static int firm_may_have_sent(const struct p2l_state *state, const struct p2l_instruction *row,
+                              const struct p2l_instruct *operation)
+{
+    struct p2l_reader reader = p2l_reader_over(operation->legs);
+    struct p2l_leg leg;
+    const uint8_t *firm;
+    uint8_t prefix[33];
+    if (!p2l_holder_of(state, row->by, &firm))
+        return 1;
+    if (memcmp(firm, row->by, 32) != 0 && may_have_sent(state, row, firm, prefix))
+        return 1;
+    for (uint32_t i = 0; i < operation->there; i++) {
+        if (!p2l_leg_read(&reader, &leg))
+            return 1;
+        for (int end = 0; end < 2; end++) {
+            const uint8_t *account = end ? leg.taker : leg.giver, *holder;
+            if (memcmp(account, row->by, 32) == 0 || memcmp(account, row->counterparty, 32) == 0)
+                continue;
+            if (!p2l_holder_of(state, account, &holder) ||
+                (memcmp(holder, firm, 32) == 0 && may_have_sent(state, row, account, prefix)))
+                return 1;
+        }
+    }
+    return 0;
+}
+
+static int is_within_firm(const struct p2l_state *state, const struct p2l_instruction *row)
+{
+    const uint8_t *ours, *theirs;
+    return p2l_holder_of(state, row->by, &ours) && p2l_holder_of(state, row->counterparty, &theirs) &&
+           memcmp(ours, theirs, 32) == 0;
+}
+
+/* Writes a side's `NewSide` row. Returns 0 if it may repeat one of this block or of an earlier one. */
+static int note_new_side(struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                         const struct p2l_instruct *operation)
+{
+    static const uint8_t EMPTY[2] = {0x91, 1};
+    const struct p2l_state *state = dealings->journal.state;
+    uint8_t key[81] = {0};
+    if (p2l_state_width(state, SHARED) != sizeof key || may_have_sent(state, row, row->by, key))
         return 0;
-    p2l_side_subject(row->by, row->trade_day, (struct p2l_span){row->own_reference, row->own_reference_size}, key + 1);
+    if (matches_by_firm(dealings) && row->counterparty != NULL && firm_may_have_sent(state, row, operation) &&
+        !is_within_firm(state, row))
+        return 0;
     memcpy(key + 33, row->id, 32);
-    p2l_cursor_open(&cursor, journal->state, SHARED, key, 33, NULL);
-    return !p2l_cursor_next(&cursor, &found, &value) && !p2l_references_may_list(journal->state, key + 1) &&
-           p2l_journal_put(journal, SHARED, key, EMPTY, sizeof EMPTY);
+    return p2l_journal_put(&dealings->journal, SHARED, key, EMPTY, sizeof EMPTY);
 }
 
 /* A party instructs a trade, mostly with another one that it names; or a venue what was traded there. */
-static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruction *row)
+static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                        const struct p2l_instruct *operation)
 {
     const struct p2l_state *state = dealings->journal.state;
     int is_same;
@@ -421,7 +468,7 @@ static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruct
     if (exists(state, INSTRUCTIONS, row->id))
         return p2l_decline(&dealings->rule, P2L_REASON_IDENTIFIER_USED, "");
     if (!p2l_is_no_duplicate(state, row->id, row->trade_day) ||
-        (row->own_reference_size > 0 && !note_new_side(&dealings->journal, row)))
+        (row->own_reference_size > 0 && !note_new_side(dealings, row, operation)))
         return 0;
     if (row->origin == ORIGIN_VENUE)
         return row->counterparty == NULL && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;
@@ -485,7 +532,7 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
         !p2l_instruction_begin(&row, operation))
         return 0;
     memcpy(row.id, operation->id, 32);
-    if (!may_instruct(dealings, &row) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal)))
+    if (!may_instruct(dealings, &row, operation) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal)))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == NULL || !set_day(dealings, calendar, &row))

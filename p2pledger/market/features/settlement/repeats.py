@@ -14,7 +14,7 @@ from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.indexes import (
     REFERENCES,
     NewSide,
-    side_subject,
+    own_reference_subject,
     side_subjects,
 )
 from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
@@ -44,7 +44,31 @@ def require_no_repeat(books: Books, place: BlockContext, operation: Instruct) ->
     The terms must be equal too, because a firm's systems may number their trades independently. Two FIX
     sessions never repeat each other, so one of the two salts must derive from the reference alone.
     """
-    subject, digest = side_subject(operation), operation.digest
+    for sender in _possible_senders(books, place, operation):
+        _require_not_sent_by(books, place, operation, sender)
+
+
+def _possible_senders(books: Books, place: BlockContext, operation: Instruct) -> list[bytes]:
+    """Return the accounts that may have sent the same booking.
+
+    An import sends a customer's trade from the firm's main account, and FIX and ISO 20022 from the sub-account.
+    """
+    if not place.has(Gate.FIRMS_MATCH) or not operation.counterparty or operation.leg_count > LEGS_IN_BASE_COST:
+        return [operation.by]
+    firm = holder_of(books, operation.by)
+    if firm == holder_of(books, operation.counterparty):
+        return [operation.by]
+    others = {firm, *_accounts_of(books, firm, operation.legs[:LEGS_IN_BASE_COST])} - {operation.by}
+    return [operation.by, *sorted(others)]
+
+
+def _accounts_of(books: Books, firm: bytes, legs: Iterable[Leg | LegRow]) -> set[bytes]:
+    return {account for leg in legs for account in (leg.giver, leg.taker) if holder_of(books, account) == firm}
+
+
+def _require_not_sent_by(books: Books, place: BlockContext, operation: Instruct, sender: bytes) -> None:
+    subject = own_reference_subject(sender, operation.trade_day, operation.own_reference)
+    digest = operation.digest
     firm = _compared_as(books, place, operation)
     new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
     for part in islice(chain(new, key_parts(books.state, REFERENCES, subject, b"")), MAX_SIMILAR):
@@ -54,8 +78,18 @@ def require_no_repeat(books: Books, place: BlockContext, operation: Instruct) ->
             is_same &= len({row.reference, operation.reference} - {""}) < 2
             is_same &= _is_named_by_reference(key, row) or _is_named_by_reference(operation.id, operation)
             digests = row.legs_digest + row.former_digests + row.stated_digest
+            if is_same and sender != operation.by and digest not in digests:
+                is_same = _has_own_accounts(books, key, row, operation)
             if is_same and (digest in digests or has_terms(books, place, key, row, operation, operation.legs)):
                 raise Refused(Reason.IDENTIFIER_USED, f"it repeats instruction {key.hex()[:16]}")
+
+
+def _has_own_accounts(books: Books, identifier: bytes, row: InstructionRow, side: Instruct) -> bool:
+    """Return whether a small instruction has a side's own accounts. Each account may number its trades from 1."""
+    if row.leg_count > LEGS_IN_BASE_COST:
+        return False
+    firm = holder_of(books, side.by)
+    return _accounts_of(books, firm, legs_of(books, identifier)) == _accounts_of(books, firm, side.legs)
 
 
 def _compared_as(books: Books, place: BlockContext, side: Instruct | InstructionRow) -> Callable[[bytes], bytes]:

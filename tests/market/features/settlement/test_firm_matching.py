@@ -89,6 +89,31 @@ def test_the_buyer_needs_to_know_only_the_broker(order, is_sent_by_broker):
     assert (bought(world), owned(world), owned(world, CASH)) == (7, 393, 700)
 
 
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("is_one_block", [False, True])
+def test_a_booking_enters_once_from_the_broker_and_its_sub_account(order, is_one_block):
+    world = with_customer()
+    hers = open_sub(world)
+    sides = side(BROKER, BOB, "S", hers), replace(side(hers, BOB, "S", hers), salt=bytes(16))
+    first, repeat = (world.signed(made, "broker") for made in sides[::order])
+    receipts = world.block(first, repeat) if is_one_block else world.block(first) + world.block(repeat)
+    assert [each.reason.title for each in receipts] == ["ok", "identifier_used"]
+
+
+def test_a_broker_and_its_customer_may_use_one_reference_for_equal_trades():
+    world = with_customer()
+    for seller in BROKER, open_sub(world):
+        world.do(made := side(seller, BOB, "1", seller), "broker")
+        assert state_of(world, made) == "waiting"
+
+
+def test_version_7_seeks_a_repeat_under_its_sender_alone():
+    world = with_customer(founded(rules_version=7))
+    hers = open_sub(world)
+    for by in BROKER, hers:
+        assert in_bulk(world, side(by, BOB, "S", hers), "broker")
+
+
 def test_a_hold_of_the_named_account_passes_to_the_chosen_one():
     world = with_customer()
     hers, paid = open_sub(world), side(BOB, BROKER, "P", BROKER)
