@@ -164,7 +164,8 @@ def _require_correctable(
         raise NoView("already_matched", f"{about} is already {state}, in trade {trade.hex()[:16]}")
     if state in ("cancelled", "incomplete"):
         raise NoView("identifier_used", f"{about} is {state}")
-    is_named = any(account in (leg.giver, leg.taker) for leg in legs_of(books, target.id))
+    legs = *legs_of(books, target.id), *legs_of(books, side.id)
+    is_named = any(account in (leg.giver, leg.taker) for leg in legs)
     if not is_named and account not in (side.row.by, target.row.counterparty, holder_of(books, account)):
         raise NoView("not_affirmable", f"{about} belongs to another of your accounts")
 

@@ -146,7 +146,8 @@ def _instruction_tasks(
             yield TaskLine("affirm", identifier, account, deadline_ms, what)
         if said.held:
             yield TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is on hold at your request")
-        if row.cancels and not said.cancels and row.matched is Matched.MATCHED:
+        may_cancel = not row.is_bilateral or account in (row.by, row.counterparty)
+        if row.cancels and may_cancel and not said.cancels and row.matched is Matched.MATCHED:
             yield TaskLine("cancel", identifier, account, deadline_ms, f"{about} is asked to be cancelled")
     if takes_part and row.matched is Matched.MATCHED and not is_funded_net(read, row):
         yield from _cover_tasks(read, identifier, row, about, accounts, left)

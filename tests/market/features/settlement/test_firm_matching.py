@@ -7,6 +7,7 @@ import pytest
 from p2pledger.market.features.settlement.rejections import Rejection
 from p2pledger.market.features.settlement.rows import REPEATS_TRADE, InstructionRow, legs_of
 from p2pledger.market.features.settlement.trade_keys import KeyedInstruction
+from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import (
@@ -19,7 +20,7 @@ from p2pledger.primitives.market.instructions import (
     own_reference_salt,
 )
 from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.responses.matching import SideStatus, TradeBreaks
+from p2pledger.primitives.responses.matching import Affirmation, SideStatus, TradeBreaks
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.features.corporate_actions.reorganising import Kind, announce, outturn, terms_of, with_outturns
 from tests.market.features.corporate_actions.servicing import announced, fund, market
@@ -112,6 +113,23 @@ def test_version_7_seeks_a_repeat_under_its_sender_alone():
     hers = open_sub(world)
     for by in BROKER, hers:
         assert in_bulk(world, side(by, BOB, "S", hers), "broker")
+
+
+def test_a_side_that_the_broker_sent_is_affirmed_for_its_sub_account():
+    world = with_customer()
+    hers, paid = open_sub(world), side(BOB, BROKER, "P", BROKER, price=707)
+    world.do([side(BROKER, BOB, "S", hers), paid], "broker", "bob")
+    answer = seen(world, Affirmation, "affirmation", paid.id, hers, "S", "", b"", reader="broker")
+    world.do(decode_operation(answer.operation), "broker")
+    assert (bought(world), owned(world, CASH)) == (7, 707)
+
+
+def test_only_the_other_party_is_asked_to_cancel():
+    world = with_customer()
+    sold = side(BROKER, BOB, "S", open_sub(world))
+    world.do([sold, side(BOB, BROKER, "P", BROKER), Cancel(sold.id, BROKER)], "broker", "bob")
+    assert not seen(world, Tasks, "tasks", BROKER, reader="broker").lines
+    assert tasks(world, BOB) == ["cancel"]
 
 
 def test_a_hold_of_the_named_account_passes_to_the_chosen_one():
