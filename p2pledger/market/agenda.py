@@ -58,7 +58,7 @@ from p2pledger.market.features.obligations.collection import claimed_action
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
 from p2pledger.market.features.settlement.market_claims import claims_of
-from p2pledger.market.features.settlement.matching_upgrade import begin_matching_upgrade
+from p2pledger.market.features.settlement.rekeying import begin_matching_upgrade
 from p2pledger.market.features.settlement.searches import schedule_reindexing
 from p2pledger.market.features.settlement.unmatched import schedule_review
 from p2pledger.market.holdings.backlog import backlog_of, note_block

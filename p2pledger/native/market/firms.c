@@ -3,6 +3,7 @@
 #include "market/firms.h"
 
 #include "market/conditions.h"
+#include "market/credit.h"
 
 enum { THIRD_PARTY, SENDER, COUNTERPARTY };
 enum { AT_ROLES = 64 };
@@ -174,6 +175,30 @@ static int restate(struct p2l_journal *journal, struct p2l_instruction *row, con
     return replace_participants(journal, row, legs, count, has_same_legs);
 }
 
+static int is_member(const struct p2l_state *state, struct p2l_span calendar, const uint8_t *account)
+{
+    uint8_t key[81] = {NETTING_MEMBER};
+    struct p2l_span row;
+    if (calendar.size > 16 || p2l_state_width(state, NETTING) != sizeof key)
+        return 0;
+    memcpy(key + 1, calendar.data, calendar.size);
+    memcpy(key + 17, account, 32);
+    return p2l_state_get(state, NETTING, key, &row);
+}
+
+/* _require_same_protection in firms.py. */
+static int has_same_protection(const struct p2l_state *state, struct p2l_span calendar, const uint8_t *named,
+                               const struct p2l_leg *leg)
+{
+    struct p2l_credit of_named, of_chosen;
+    if (is_member(state, calendar, named) && !is_member(state, calendar, leg->giver))
+        return 0;
+    return !p2l_has_credit(state) ||
+           (p2l_credit_read(state, LIMIT_COUNTERPARTY, named, leg->asset, leg->taker, &of_named) >= 0 &&
+            p2l_credit_read(state, LIMIT_COUNTERPARTY, leg->giver, leg->asset, leg->taker, &of_chosen) >= 0 &&
+            (of_chosen.binds || !of_named.binds));
+}
+
 int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruction *row, struct p2l_instruction *other)
 {
     const struct p2l_instruction *const rows[2] = {row, other};
@@ -190,11 +215,16 @@ int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruct
         sort_numbers(by_firm[side].legs, count, numbers[side]);
     }
     for (int i = 0; i < count; i++)
-        for (int end = 0; end < 2; end++) {
+        for (int end = 1; end >= 0; end--) { /* The check of the deliverer needs the receiver. */
             const int from = is_same(account_at(&by_firm[0].legs[numbers[0][i]], end), their_firm), to = !from;
-            const uint8_t *account = account_at(&chosen[from].legs[numbers[from][i]], end);
-            has_same_legs[to] &= is_same(account, account_at(&chosen[to].legs[numbers[to][i]], end));
-            set_account(&chosen[to], numbers[to][i], end, account);
+            const struct p2l_leg *leg = &chosen[from].legs[numbers[from][i]];
+            const uint8_t *named = account_at(&chosen[to].legs[numbers[to][i]], end);
+            if (is_same(named, account_at(leg, end)))
+                continue;
+            if (end == 0 && !has_same_protection(journal->state, row->calendar, named, leg))
+                return 0;
+            has_same_legs[to] = 0;
+            set_account(&chosen[to], numbers[to][i], end, account_at(leg, end));
         }
     return restate(journal, row, other->by, chosen[0].legs, count, has_same_legs[0]) &&
            restate(journal, other, row->by, chosen[1].legs, count, has_same_legs[1]);

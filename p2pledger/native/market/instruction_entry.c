@@ -598,7 +598,9 @@ static int is_affirmable(const struct p2l_state *state, struct p2l_instruction *
         row->firms_size = firms_size;
     }
     has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, NULL, legs, kinds, count) : 0;
-    return has_key == 0 || (has_key > 0 && !may_have_sides(&key, state, row->id));
+    if (has_key <= 0)
+        return has_key == 0;
+    return !may_have_sides(&key, state, row->id) && !p2l_trade_key_lists_any(&key, state, P2L_ON_VENUE_TRADE, NULL);
 }
 
 /* Removes an affirmed instruction from MATCHING. Python decides if the counterparty may have instructed the same trade

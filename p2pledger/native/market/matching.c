@@ -182,6 +182,7 @@ int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruct
     if (!read_statement((struct p2l_span){mine->row, mine->size}, &mine->says))
         return 0;
     mine->says.amounts_max = rules_version >= GATE_POOLS_HAVE_NO_LEGS ? UINT64_MAX : P2L_LEGS_MAX; /* see was_for_python */
+    mine->named = row->firms_size > 0 && memcmp(row->counterparty, row->firms + 32, 32) != 0 ? row->counterparty : NULL;
     mine->is_ordered = rules_version >= GATE_ORDERED_MATCHING;
     mine->ends_at_large = rules_version >= GATE_SIMPLE_DEALINGS;
     digests_of(&mine->says, 1, mine->is_ordered ? NULL : mine->exact, mine->parties);
@@ -359,7 +360,7 @@ struct search {
     uint64_t cash, reach, apart, steps_left;
     int compared, is_found, is_unfinished, has_failed, has_surcharges;
     uint8_t key[KEY_SIZE]; /* of the best match */
-    struct p2l_span best_reference;
+    struct p2l_span best_reference, best_row;
 };
 
 /* As _Steps in match_index.py, which must count the same. 0 if the search is for Python. */
@@ -410,6 +411,7 @@ static int consider(struct search *search, struct p2l_span key, struct p2l_span 
         search->is_found = 1;
         search->apart = apart;
         search->best_reference = other.reference;
+        search->best_row = row;
         memcpy(search->key, key.data, KEY_SIZE);
     }
     search->has_failed |= apart == UINT64_MAX;
@@ -456,6 +458,22 @@ static void search_group(const struct p2l_state *state, const struct p2l_own_sta
     search->is_unfinished |= search->compared >= MOST_COUNTERPARTS;
 }
 
+/* _sent_by in match_index.py. It replaces `found` if there is such an instruction. */
+static void prefer_sender(const struct p2l_state *state, const uint8_t prefix[AT_ID], struct p2l_span statement,
+                          const uint8_t *sender, uint8_t found[32])
+{
+    enum { AT_SENDER = 6 }; /* after the headers of the array and of the bytes, and the schema's number */
+    struct p2l_cursor cursor;
+    struct p2l_span key, row, instruction;
+    p2l_cursor_open(&cursor, state, MATCHING, prefix, AT_ID, NULL);
+    for (int i = 0; i < MAX_SIMILAR && p2l_cursor_next(&cursor, &key, &row); i++)
+        if (same(row, statement) && p2l_state_get(state, INSTRUCTIONS, key.data + AT_ID, &instruction) &&
+            instruction.size >= AT_SENDER + 32 && memcmp(instruction.data + AT_SENDER, sender, 32) == 0) {
+            memcpy(found, key.data + AT_ID, 32);
+            return;
+        }
+}
+
 static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statement *mine, int has_surcharges, uint8_t found[32])
 {
     struct search search = {.mine = &mine->says, .cash = cash_of(&mine->says), .has_surcharges = has_surcharges,
@@ -480,6 +498,11 @@ static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statem
     else
         reference_digest(search.best_reference, keys[0] + AT_REFERENCE);
     memcpy(keys[1] + AT_REFERENCE, ANY_REFERENCE, 4);
+    if (mine->named != NULL) {
+        prefer_sender(journal->state, keys[0], search.best_row, mine->named, found);
+        memcpy(keys[0] + AT_ID, found, 32);
+        memcpy(keys[1] + AT_ID, found, 32);
+    }
     return delete_keys(journal, keys, 1 + has_reference) ? 1 : -1;
 }
 

@@ -115,7 +115,7 @@ int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p
 
 int p2l_trade_keys_begin(struct p2l_journal *journal)
 {
-    static const uint8_t EMPTY[6] = {0x94, 1, 0, 0, 0xc4, 0};
+    static const uint8_t EMPTY[5] = {0x94, 1, 0, 0, 0};
     struct p2l_span row;
     return p2l_state_width(journal->state, SHARED) == sizeof UPGRADE_KEY &&
            (p2l_state_get(journal->state, SHARED, UPGRADE_KEY, &row) ||

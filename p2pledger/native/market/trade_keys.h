@@ -7,7 +7,7 @@
 #include "market/instructions.h"
 
 /* Values of `unbooked`, beside the bits 1 and 2 of the two firms. */
-enum { P2L_KEYED_SIDE = 0, P2L_BOTH_FIRMS = 3 };
+enum { P2L_KEYED_SIDE = 0, P2L_BOTH_FIRMS = 3, P2L_ON_VENUE_TRADE = 4 };
 
 struct p2l_trade_key {
     uint8_t subject[32 + 32 + 16]; /* the two firms and the security */

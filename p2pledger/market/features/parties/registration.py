@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, Party
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, Party, Table
 from p2pledger.market.conditions import holders, orders, permissions
 from p2pledger.market.conditions.account_counts import count_accounts
 from p2pledger.market.conditions.lookalikes import (
@@ -192,6 +192,8 @@ class RegisterAccountRule:
             set_account_flag(books, account, AccountFlag.OMNIBUS, True)
         if before != owner:
             merge_holder(books, place, account)
+            if place.has(Gate.FIRMS_MATCH) and not books.is_empty(Table.INSTRUCTIONS):
+                schedule(books, 0, DueKind.REKEY_INSTRUCTIONS, account)
         orders.refresh_account(books, account)
 
 

@@ -35,6 +35,8 @@ from p2pledger.market.features.settlement.rows import (
     require_participant,
 )
 from p2pledger.market.features.settlement.trade_keys import (
+    ON_VENUE_TRADE,
+    SIDE,
     TradeKey,
     key_of,
     unbooked_firms,
@@ -87,7 +89,11 @@ def _require_affirmable(
     if row.conflict:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
     key = key_of(books, identifier, row) if row.is_side and not is_separate else None
-    if key and (trade := booked_trade(books, key, row.counterparty, sides_with(books, place, key, identifier))):
+    if key and (
+        trade := booked_trade(
+            books, key, row.counterparty, sides_with(books, place, key, SIDE, ON_VENUE_TRADE, besides=identifier)
+        )
+    ):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"its common reference names trade {trade.hex()[:16]}")
 
 

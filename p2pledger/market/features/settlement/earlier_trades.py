@@ -1,4 +1,4 @@
-"""Gives trade keys to instructions from before rules version 8, when their reference is used again."""
+"""Finds trades from before rules version 8 by their references, until ``rekeying.py`` has listed them all."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     legs_of,
     principal_of,
+    require_instruction,
 )
 from p2pledger.market.features.settlement.trade_keys import (
-    BOTH_FIRMS,
     MatchingUpgrade,
     TradeKey,
+    charge,
     find_listing,
     key_of,
     list_side,
     list_trade,
-    unbooked_firms,
 )
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
@@ -45,20 +45,23 @@ def list_earlier_trades(books: Books, place: BlockContext, key: TradeKey) -> Non
     if upgrade is None or key.trade_day >= upgrade.day:
         return
     for part in islice(key_parts(books.state, REFERENCES, reference_subject(key.reference), b""), MAX_SEARCHED):
-        place.effort.is_unusual = True
-        place.effort.add(SEARCH_STEP_WORK)
+        charge(place, SEARCH_STEP_WORK)
         for identifier, row in list(islice(books.rows(InstructionRow, part), 2)):
             if row.entry.height >= upgrade.height or row.trade_day != key.trade_day:
                 continue
             if not key.bit_of(books, row.by) and row.origin is not Origin.VENUE:
                 continue
             principal, trade = principal_of(books, identifier)
-            if not is_live(books, principal, trade) or not _has_key(books, principal, trade, key):
-                continue
-            if find_listing(books, key, principal) is None:
-                list_trade(books, key, principal, trade)
-            if unbooked_firms(books, key, trade) != BOTH_FIRMS:
-                list_side(books, key, identifier)
+            if is_live(books, principal, trade) and _has_key(books, principal, trade, key):
+                list_existing_trade(books, key, principal, trade)
+
+
+def list_existing_trade(books: Books, key: TradeKey, identifier: bytes, trade: InstructionRow) -> None:
+    """List a live trade and its first side, unless they are listed."""
+    if find_listing(books, key, identifier) is None:
+        list_trade(books, key, identifier, trade)
+    if sides := [each for each in (identifier, *trade.followers) if require_instruction(books, each).is_side]:
+        list_side(books, key, sides[0], trade.origin)
 
 
 def _has_key(books: Books, identifier: bytes, trade: InstructionRow, key: TradeKey) -> bool:

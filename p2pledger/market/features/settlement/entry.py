@@ -47,6 +47,7 @@ from p2pledger.market.features.settlement.rows import (
     settlement_day,
 )
 from p2pledger.market.features.settlement.trade_keys import (
+    SIDE,
     key_of,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -134,7 +135,7 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
 
 def _enter_for_venue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     key = key_of(books, identifier, row) if place.has(Gate.FIRMS_MATCH) else None
-    sides = sides_with(books, place, key) if key else []
+    sides = sides_with(books, place, key, SIDE) if key else []
     if any(is_on_party_trade(books, side) for side in sides):
         terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, REPEATS_TRADE)
         return
@@ -148,7 +149,7 @@ def _enter_for_venue(books: Books, place: BlockContext, identifier: bytes, row: 
         schedule(books, place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS, DueKind.UNAFFIRMED_TIMEOUT, identifier)
     match_instruction(books, place, identifier, row)
     for side in sides:
-        place_again(books, place, side)
+        place_again(books, place, side, identifier)
 
 
 def _without_authority(

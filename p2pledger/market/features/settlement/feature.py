@@ -44,10 +44,10 @@ from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.matching_upgrade import place_waiting
 from p2pledger.market.features.settlement.near_matches import AffirmedSides, forget_affirmed
 from p2pledger.market.features.settlement.own_references import own_sides
 from p2pledger.market.features.settlement.rejections import Rejection, expire_rejection
+from p2pledger.market.features.settlement.rekeying import Rekeying, rekey_instructions
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
 from p2pledger.market.features.settlement.searches import reindex_unmatched
@@ -82,7 +82,7 @@ SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
-        *(AffirmedSides, KeyedInstruction, MatchingUpgrade, Rejection),
+        *(AffirmedSides, KeyedInstruction, MatchingUpgrade, Rejection, Rekeying),
         indexes.NewSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
@@ -103,7 +103,7 @@ SETTLEMENT: Final = Feature(
         DueKind.REINDEX_UNMATCHED: reindex_unmatched,
         DueKind.UNAFFIRMED_TIMEOUT: time_out_unaffirmed,
         DueKind.UNMATCHED_TIMEOUT: time_out_unmatched,
-        DueKind.PLACE_WAITING: place_waiting,
+        DueKind.REKEY_INSTRUCTIONS: rekey_instructions,
         DueKind.REJECTION_EXPIRY: expire_rejection,
         DueKind.REVIEW_UNMATCHED: review_unmatched,
     },

@@ -13,6 +13,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.conditions.limits import LimitRow, leg_limit_key
+from p2pledger.market.conditions.markets import market_of, member_of
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.fails.parts import write_legs
 from p2pledger.market.features.settlement.rows import (
@@ -26,6 +29,8 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.credit import LimitKind
+from p2pledger.primitives.reasons import Reason
 
 THIRD_PARTY, SENDER, COUNTERPARTY = range(3)
 
@@ -75,9 +80,25 @@ def exchange_accounts(
         ours, theirs = legs[at], other_legs[other_at]
         deliverer = theirs.giver if by_firm[at].giver == their_firm else ours.giver
         receiver = theirs.taker if by_firm[at].taker == their_firm else ours.taker
+        for named in {ours.giver, theirs.giver} - {deliverer}:
+            _require_same_protection(books, row.calendar, named, LegRow(deliverer, receiver, ours.asset, ours.amount))
         legs[at] = LegRow(deliverer, receiver, ours.asset, ours.amount)
         other_legs[other_at] = LegRow(deliverer, receiver, theirs.asset, theirs.amount)
     return restate(books, identifier, row, other_row.by, legs), restate(books, other, other_row, row.by, other_legs)
+
+
+def _require_same_protection(books: Books, calendar: str, named: bytes, leg: LegRow) -> None:
+    """Refuse a deliverer that lacks the clearing membership or the limit of the account that the other firm named."""
+    market = market_of(books, calendar)
+    if market and member_of(books, market, named) and not member_of(books, market, leg.giver):
+        raise Refused(Reason.BAD_NETTING, "one side names a member, and the other a non-member account")
+
+    def is_limited(deliverer: bytes) -> bool:
+        limit = books.row(LimitRow, leg_limit_key(LimitKind.COUNTERPARTY, deliverer, leg.taker, leg.asset))
+        return limit is not None and limit.is_active
+
+    if is_limited(named) and not is_limited(leg.giver):
+        raise Refused(Reason.OVER_LIMIT, "the counterparty limit does not cover the chosen account")
 
 
 def restate(

@@ -12,11 +12,11 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, holder_of, same_party
 from p2pledger.market.conditions.programs import is_program
-from p2pledger.market.conditions.retired import horizon_day, require_in_window, require_not_retired
+from p2pledger.market.conditions.retired import require_in_window, require_not_retired
 from p2pledger.market.features.settlement.agreement import (
     IN_DEFAULT,
     close,
@@ -29,15 +29,23 @@ from p2pledger.market.features.settlement.agreement import (
 from p2pledger.market.features.settlement.bare_affirmation import match_affirmed
 from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.entry import take_legs
+from p2pledger.market.features.settlement.entry_dates import (
+    is_too_late_to_match,
+    may_be_late,
+    may_be_overdue,
+    require_before_cut_off,
+    require_timely,
+)
 from p2pledger.market.features.settlement.fees import digest_for
+from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.holds import holders_of_firm, set_hold
 from p2pledger.market.features.settlement.indexes import NewSide, side_subject
-from p2pledger.market.features.settlement.late_sides import first_missed, require_present_units
 from p2pledger.market.features.settlement.linking import require_no_conflict, states_all_deliveries
 from p2pledger.market.features.settlement.real_time import with_earlier_attempt
 from p2pledger.market.features.settlement.rejections import can_be_resent, end_rejection, reject
 from p2pledger.market.features.settlement.repeats import require_no_repeat
 from p2pledger.market.features.settlement.rows import (
+    CANNOT_TRADE,
     REJECTED_BY_PARTICIPANT,
     SUPERSEDED,
     AffirmationRow,
@@ -51,7 +59,6 @@ from p2pledger.market.features.settlement.rows import (
     day_refused,
     expiry_ms,
     leg_key,
-    leg_rule,
     legs_of,
     participants_of,
     principal_of,
@@ -66,7 +73,6 @@ from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade, unl
 from p2pledger.market.features.settlement.unmatched import with_expiry
 from p2pledger.market.features.settlement.unusual import has_unusual_legs
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
     MAX_CORRECTED_LEGS,
@@ -122,7 +128,8 @@ class InstructRule:
             require_no_repeat(books, place, operation)
         row = _begin(books, place, identifier, operation)
         take_legs(books, place, identifier, row, operation.legs)
-        _require_timely(books, place, identifier, operation)
+        require_before_cut_off(books, place, identifier, operation)
+        require_timely(books, place, identifier, operation)
 
 
 def _with_implied_counterparty(books: Books, place: BlockContext, operation: Instruct) -> Instruct:
@@ -136,32 +143,9 @@ def _with_implied_counterparty(books: Books, place: BlockContext, operation: Ins
     return replace(operation, counterparty=others[0])
 
 
-def _may_be_late(place: BlockContext, operation: Instruct) -> bool:
-    is_bilateral = operation.origin is Origin.PARTY and bool(operation.counterparty)
-    is_small = len(operation.legs) == operation.leg_count <= LEGS_IN_BASE_COST
-    return place.has(Gate.LATE_SIDES) and is_bilateral and is_small
-
-
-def _require_timely(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> None:
-    """Refuse a late instruction, unless it has matched. Its counterpart then shows that the trade is still open."""
-    if not _may_be_late(place, operation):
-        return
-    assets, day = [leg.asset for leg in operation.legs], operation.trade_day
-    if day >= horizon_day(books) and not first_missed(books, assets, day):
-        return
-    place.effort.is_unusual = True
-    if require_instruction(books, identifier).matched is Matched.UNMATCHED:
-        require_in_window(books, day)
-        for index, asset in enumerate(() if operation.own_reference else assets):
-            try:
-                require_present_units(books, [asset], day)
-            except Refused as refusal:
-                raise Refused(refusal.reason, leg_rule(index, refusal)) from None
-
-
 def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
     """Check an instruction's parties and dates, and write its participants and task. Return its row, unwritten."""
-    require_in_window(books, operation.settle_day if _may_be_late(place, operation) else operation.trade_day)
+    require_in_window(books, operation.settle_day if may_be_late(place, operation) else operation.trade_day)
     origin = operation.origin
     if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
@@ -176,10 +160,12 @@ def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Inst
         is_odd = calendar.closed_day(day) is not None or (origin is Origin.VENUE and bool(operation.counterparty))
         is_odd |= bool(operation.counterparty) and is_program(books, operation.counterparty)
         place.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
-    if day < today and _may_be_overdue(operation, calendar, place):
+    if day < today and may_be_overdue(operation, calendar, place):
         day = calendar.business_day_from(today)
     if operation.settle_day < operation.trade_day or day < today:
         raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, place.time_ms, place.rules_version)
+    if is_too_late_to_match(calendar, place, operation):
+        day = calendar.business_day_from(today + 1)
     day, moved = calendar.moved_on(day)
     day = settlement_day(calendar, day, place.time_ms, place.rules_version)
     row = InstructionRow(
@@ -206,17 +192,6 @@ def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Inst
     if operation.counterparty:
         row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
     return with_expiry(books, place, identifier, row)
-
-
-def _may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockContext) -> bool:
-    """Return whether an instruction may enter after its settlement date, which it keeps for matching and market claims.
-
-    A venue may not: its instructions need no agreement, and the date decides who is entitled to income.
-    """
-    if not place.has(Gate.PAST_SETTLEMENT_DATES) or operation.origin is not Origin.PARTY or not operation.counterparty:
-        return False
-    day = calendar.moved_on(operation.settle_day)[0]
-    return calendar.is_business_day(day) and place.time_ms <= expiry_ms(calendar, day)
 
 
 class AddLegsRule:
@@ -273,7 +248,7 @@ class AffirmRule:
         if not _is_right_digest(books, place, operation, identifier, row):
             raise Refused(Reason.BAD_LEGS)
         if place.effort.is_still_simple:
-            is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms)
+            is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms or row.conflict)
             place.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
         if said.affirmed:
             return
@@ -311,7 +286,8 @@ def _is_right_digest(
         return False
     if operation.instruction in (identifier, row.pair) or require_participant(books, identifier, account).affirmed:
         return True
-    return states_all_deliveries(books, identifier, account, legs_of(books, operation.instruction))
+    agreed = agreed_legs(books, identifier, row) or legs_of(books, identifier)
+    return states_all_deliveries(agreed, account, legs_of(books, operation.instruction))
 
 
 class CorrectInstructionRule:
@@ -366,8 +342,9 @@ class CorrectInstructionRule:
             books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(account == old.by, True))
         row = replace(row, holds=len(holders), former_digests=old.former_digests or old.legs_digest)
         take_legs(books, place, identifier, replace(row, first_trade_day=old.first_trade_day or old.trade_day), legs)
+        require_before_cut_off(books, place, identifier, restated)
         if not keeps_place:
-            _require_timely(books, place, identifier, restated)
+            require_timely(books, place, identifier, restated)
 
 
 def _keeps_trade(books: Books, old: InstructionRow, operation: CorrectInstruction) -> bool:
@@ -446,7 +423,7 @@ class CancelRule:
             if (side := require_instruction(books, operation.instruction)).by == operation.by:
                 require_no_conflict(books, operation.instruction, side)
                 end_rejection(books, operation.instruction, side)
-        if row.processing is Processing.CANCELLED and row.rule in (REJECTED_BY_PARTICIPANT, SUPERSEDED):
+        if row.processing is Processing.CANCELLED and row.rule in (REJECTED_BY_PARTICIPANT, SUPERSEDED, CANNOT_TRADE):
             return  # Participants that cancel together succeed in any order.
         require_revocable(row)
         is_unbound = not said.affirmed and _may_reject(books, place, row, operation.by)

@@ -38,11 +38,12 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.trade_keys import (
     BOTH_FIRMS,
-    SIDE,
     KeyedInstruction,
     TradeKey,
+    charge,
     find_listing,
     key_of,
+    list_side,
     list_trade,
     listed,
     unbooked_firms,
@@ -56,12 +57,12 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 
 
-def sides_with(books: Books, place: BlockContext, key: TradeKey, besides: bytes = b"") -> list[bytes]:
+def sides_with(books: Books, place: BlockContext, key: TradeKey, *classes: int, besides: bytes = b"") -> list[bytes]:
     """Return the first sides with a trade key. Some may have retired."""
     list_earlier_trades(books, place, key)
-    sides = [side for side, _ in listed(books, key, SIDE) if side != besides]
-    place.effort.is_unusual |= bool(sides)
-    place.effort.add(len(sides) * SEARCH_STEP_WORK)
+    sides = [side for side, _ in listed(books, key, *classes) if side != besides]
+    if sides:
+        charge(place, len(sides) * SEARCH_STEP_WORK)
     return sides
 
 
@@ -73,23 +74,37 @@ def is_on_party_trade(books: Books, side: bytes) -> bool:
     return trade.origin is Origin.PARTY and is_live(books, identifier, trade)
 
 
-def attach_to_trade(books: Books, place: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey) -> bool:
-    """Link a side to the trade that it names, or write it as conflicting. Return False if there is no such trade."""
-    list_earlier_trades(books, place, key)
+def attach_to_trade(
+    books: Books, place: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey, only: bytes = b""
+) -> bool:
+    """Link a side to the trade that it names, or write it as conflicting. Return False if there is no such trade.
+
+    With ``only``, that trade is the one candidate, and the caller has charged for it.
+    """
+    bit = key.bit_of(books, side.by)
+    if only:
+        is_unbooked = unbooked_firms(books, key, require_instruction(books, only)) & bit
+        candidates = [(only, KeyedInstruction())] if is_unbooked else []
+    else:
+        list_earlier_trades(books, place, key)
+        candidates = listed(books, key, bit, BOTH_FIRMS)
     conflict, has_retired = b"", False
-    for candidate, listing in listed(books, key, key.bit_of(books, side.by), BOTH_FIRMS):
+    for candidate, listing in candidates:
         place.effort.is_unusual = True
         if (trade := books.row(InstructionRow, candidate)) is None or trade.trade_day != key.trade_day:
             has_retired = True
         elif is_live(books, candidate, trade):
             agreed = listing.legs or legs_of(books, candidate)
-            place.effort.add(len(agreed) * SEARCH_STEP_WORK)
+            charge(place, 0 if only else len(agreed) * SEARCH_STEP_WORK)
             if side.settle_day == trade.settle_day and (legs := _stated_legs(books, key, identifier, side, agreed)):
-                _link(books, place, key, identifier, side, candidate, legs)
+                _link(books, place, key, identifier, side, candidate, legs, agreed)
+                list_side(books, key, identifier, trade.origin)
                 return True
             conflict = conflict or candidate
     if conflict:
         pass_holds(books, place, identifier, side.by, conflict)
+        _pass_consents(books, key, identifier, side, conflict)
+        list_side(books, key, identifier)
         put_instruction(books, identifier, replace(side, conflict=conflict, reason=IsoReason.NMAT))
     elif has_retired:
         raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
@@ -134,8 +149,11 @@ def _link(
     side: InstructionRow,
     principal: bytes,
     legs: Sequence[LegRow],
+    agreed: Sequence[LegRow],
 ) -> None:
+    """Make a side follow its trade. ``legs`` are those that it states, of the trade's ``agreed`` ones."""
     pass_holds(books, place, identifier, side.by, principal)
+    _pass_consents(books, key, identifier, side, principal)
     trade = require_instruction(books, principal)
     own_bit = key.bit_of(books, side.by)
     names_own_accounts = all(
@@ -146,8 +164,7 @@ def _link(
     participants = participants_of(books, identifier)
     accounts = [account for account, said in participants if said.affirmed and key.bit_of(books, account) == own_bit]
     for account in accounts if trade.is_open else ():
-        pass_consent(books, identifier, side, account, principal, account)
-        if names_own_accounts and states_all_deliveries(books, principal, account, legs):
+        if names_own_accounts and states_all_deliveries(agreed, account, legs):
             trade = _with_affirmation(books, place, principal, trade, account)
     side = with_due(books, identifier, side, None, 0)
     side = replace(side, calendar=trade.calendar, pair=principal, is_principal=False)
@@ -159,9 +176,17 @@ def _link(
         list_trade(books, key, principal, trade, listing[1].legs)
 
 
-def states_all_deliveries(books: Books, trade: bytes, account: bytes, legs: Sequence[LegRow]) -> bool:
+def _pass_consents(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:
+    """Copy the choices of a side's firm about partial settlement to its open trade."""
+    accounts = {account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)}
+    for account in sorted(accounts) if require_instruction(books, trade).is_open else ():
+        if key.bit_of(books, account) == key.bit_of(books, side.by):
+            pass_consent(books, identifier, side, account, trade, account)
+
+
+def states_all_deliveries(agreed: Sequence[LegRow], account: bytes, legs: Sequence[LegRow]) -> bool:
     """Return whether an account delivers in a trade, and in no legs but these."""
-    owed = Counter(leg for leg in legs_of(books, trade) if leg.giver == account)
+    owed = Counter(leg for leg in agreed if leg.giver == account)
     return bool(owed) and owed <= Counter(legs)
 
 
@@ -185,12 +210,12 @@ def conflicting_trade(books: Books, identifier: bytes, side: InstructionRow) -> 
         return b""
     trade = books.row(InstructionRow, side.conflict)
     if trade is None:
-        return side.conflict if find_listing(books, key, side.conflict) else b""
+        return b""
     is_unbooked = unbooked_firms(books, key, trade) & key.bit_of(books, side.by)
     return side.conflict if is_unbooked and is_live(books, side.conflict, trade) else b""
 
 
 def require_no_conflict(books: Books, identifier: bytes, side: InstructionRow) -> None:
-    """Refuse a hold or a cancellation that would leave the trade with the side's common reference untouched."""
+    """Refuse an operation on a side that would leave the trade with its common reference untouched."""
     if side.is_open and (trade := conflicting_trade(books, identifier, side)):
         raise Refused(Reason.NOT_MATCHED, f"it differs from its trade {trade.hex()[:16]}")

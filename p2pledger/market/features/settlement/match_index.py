@@ -35,6 +35,7 @@ from p2pledger.market.features.settlement.matching import (
     MOST_NEIGHBOURS,
     Statement,
 )
+from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.codec import U64_MAX, encode
@@ -143,10 +144,12 @@ def _groups(mine: Statement) -> tuple[bytes, bytes]:
     return parties + _reference(mine) + terms, parties + (_NO_REFERENCE if mine.reference else _ANY_REFERENCE) + terms
 
 
-def take_counterpart(books: Books, place: BlockContext, identifier: bytes, mine: Statement) -> bytes | None:
+def take_counterpart(
+    books: Books, place: BlockContext, identifier: bytes, mine: Statement, sender: bytes = b""
+) -> bytes | None:
     """Remove the best matching instruction of the counterparty from the index and return it, if one is found.
 
-    Otherwise schedule the rest of the search, if candidates may be left.
+    Otherwise schedule the rest of the search, if candidates may be left. Among equals, ``sender``'s is preferred.
     """
     best, is_unfinished, steps = None, False, _Steps(place.effort)
     place.effort.is_unusual |= mine.tolerance.bit_length() > USUAL_TOLERANCE_BITS
@@ -158,14 +161,28 @@ def take_counterpart(books: Books, place: BlockContext, identifier: bytes, mine:
     except _TooCostlyError:
         best, is_unfinished = None, True
     if best is not None:
-        remove(books, best[1], best[2])
-        return best[1]
+        found = (sender and _sent_by(books, sender, best[2])) or best[1]
+        remove(books, found, best[2])
+        return found
     if is_unfinished:
-        parties = mine.parties_digest()
-        if not any(books.rows(Search, Search.prefix(parties))):
-            schedule_search(books, place, parties)
-        books.put(Search, Search.key(parties, identifier), Search(identifier))
+        continue_search(books, place, identifier, mine)
     return None
+
+
+def _sent_by(books: Books, sender: bytes, statement: Statement) -> bytes | None:
+    """Return an account's instruction among the first that wait with exactly these terms."""
+    for key, other in islice(books.rows(Statement, keys_of(b"", statement)[0]), MAX_SIMILAR):
+        if other == statement and require_instruction(books, key[32:]).by == sender:
+            return key[32:]
+    return None
+
+
+def continue_search(books: Books, place: BlockContext, identifier: bytes, mine: Statement) -> None:
+    """Leave an instruction's search to a scheduled task."""
+    parties = mine.parties_digest()
+    if not any(books.rows(Search, Search.prefix(parties))):
+        schedule_search(books, place, parties)
+    books.put(Search, Search.key(parties, identifier), Search(identifier))
 
 
 def find_counterpart(books: Books, mine: Statement) -> bytes | None:

@@ -19,17 +19,15 @@ from p2pledger.market.features.settlement.agreement import (
     require_able_to_trade,
     statement_of,
     stop_waiting,
-    terminate,
     wait_for_counterpart,
 )
 from p2pledger.market.features.settlement.firms import with_firms
 from p2pledger.market.features.settlement.linking import attach_to_trade
 from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.rejections import can_be_resent, end_rejection
+from p2pledger.market.features.settlement.rejections import can_be_resent, end_rejection, reject
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
-    IsoReason,
     Processing,
     affirmation_key,
     participants_of,
@@ -38,15 +36,16 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.trade_keys import (
     SIDE,
     KeyedInstruction,
+    charge,
     key_of,
     list_side,
 )
 from p2pledger.market.features.settlement.unmatched import with_expiry
-from p2pledger.primitives.chain.work import LEG_WORK
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 
 MAX_BARRED: Final = 4
-"""The limit on the counterparts of one instruction that are dropped because their accounts can no longer trade."""
+"""The limit on the counterparts of one instruction that are rejected because their accounts can no longer trade."""
 
 
 def place_instruction(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
@@ -54,10 +53,9 @@ def place_instruction(books: Books, place: BlockContext, identifier: bytes, row:
     row = with_firms(books, identifier, _with_own_affirmations(books, identifier, row))
     key = key_of(books, identifier, row) if row.is_side else None
     if key and attach_to_trade(books, place, identifier, row, key):
-        list_side(books, key, identifier)
         return
     statement = statement_of(books, identifier, row)
-    if other := _take_counterpart(books, place, identifier, statement):
+    if other := _take_counterpart(books, place, identifier, row, statement):
         join(books, place, identifier, row, other)
     else:
         match_index.add(books, identifier, statement)
@@ -78,39 +76,41 @@ def _with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow)
     return row
 
 
-def _take_counterpart(books: Books, place: BlockContext, identifier: bytes, statement: Statement) -> bytes | None:
-    """Take a matching instruction from the index. One that can no longer trade is ended, or it would hide others."""
+def _take_counterpart(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
+) -> bytes | None:
+    """Take a matching instruction from the index. One that can no longer trade is rejected, as it hides others."""
+    named = row.counterparty if row.counterparty != statement.counterparty else b""
     for _ in range(MAX_BARRED):
-        if (other := match_index.take_counterpart(books, place, identifier, statement)) is None:
-            break
+        if (other := match_index.take_counterpart(books, place, identifier, statement, named)) is None:
+            return None
         other_row = require_instruction(books, other)
         try:
             require_able_to_trade(books, place, other, other_row)
         except Refused:
             place.effort.is_unusual = True
-            rule = "one of its accounts can no longer trade"
-            terminate(books, place, other, other_row, Processing.REJECTED, IsoReason.NARR, rule)
+            reject(books, place, other, other_row, b"")
         else:
             return other
+    match_index.continue_search(books, place, identifier, statement)
     return None
 
 
-def place_again(books: Books, place: BlockContext, identifier: bytes) -> None:
+def place_again(books: Books, place: BlockContext, identifier: bytes, trade: bytes) -> None:
     """Offer a new trade to a waiting, conflicting or rejected side with its key. Otherwise the side stays as it is."""
     row = require_instruction(books, identifier)
     if not (row.is_unmatched or can_be_resent(books, identifier, row)):
         return
     if (key := key_of(books, identifier, row)) is None:
         return
+    charge(place, row.leg_count * SEARCH_STEP_WORK)
     mark = books.savepoint()
-    place.effort.add(row.leg_count * LEG_WORK)
     if row.is_unmatched:
         stop_waiting(books, identifier, row)
     else:
         row = _reopen(books, place, identifier, row)
     with suppress(Refused):
-        if attach_to_trade(books, place, identifier, replace(row, conflict=b""), key):
-            list_side(books, key, identifier)
+        if attach_to_trade(books, place, identifier, replace(row, conflict=b""), key, trade):
             return
     books.roll_back_to(mark)
 

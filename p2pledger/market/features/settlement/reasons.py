@@ -270,7 +270,7 @@ class Standing:
         if trade := conflicting_trade(books, self._identifier, row):
             return _Reason("OTHR", f"its terms differ from trade {trade.hex()[:16]}, which its common reference names")
         if row.conflict:
-            return _Reason("OTHR", "the trade that it named is cancelled or booked; a correction sends it again")
+            return _Reason("OTHR", "the trade that it named is cancelled, booked or retired; correct or cancel it")
         mine = statement_of(books, self._identifier, row)
         found = match_index.nearest(books, mine) or nearest(books, mine)
         if found is None:

@@ -15,8 +15,10 @@ from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.settlement.agreement import (
     terminate,
 )
+from p2pledger.market.features.settlement.fails.outages import extended
 from p2pledger.market.features.settlement.holds import holders_of_firm
 from p2pledger.market.features.settlement.rows import (
+    CANNOT_TRADE,
     MAX_UNMATCHED_DAYS,
     REJECTED_BY_PARTICIPANT,
     AffirmationRow,
@@ -52,7 +54,7 @@ class Rejection(PartRow):
 
 
 def rejection_of(books: Books, identifier: bytes, row: InstructionRow) -> Rejection | None:
-    is_rejected = row.rule == REJECTED_BY_PARTICIPANT
+    is_rejected = row.rule in (REJECTED_BY_PARTICIPANT, CANNOT_TRADE)
     return books.row(Rejection, Rejection.key(row.by, identifier)) if is_rejected else None
 
 
@@ -62,21 +64,26 @@ def can_be_resent(books: Books, identifier: bytes, row: InstructionRow) -> bool:
 
 
 def reject(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
-    """Cancel an instruction at the request of one participant. The sides of the others become rejected."""
+    """Cancel an instruction for one participant, or without one for the ledger. The others' sides become rejected."""
     sides = {each: require_instruction(books, each) for each in (identifier, *row.followers)}
-    terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, REJECTED_BY_PARTICIPANT)
+    reason, rule = (IsoReason.CANI, REJECTED_BY_PARTICIPANT) if account else (IsoReason.CANS, CANNOT_TRADE)
+    terminate(books, place, identifier, row, Processing.CANCELLED, reason, rule)
     if not place.has(Gate.FIRMS_MATCH):
         return
     for each, side in sides.items():
-        if not side.is_side or holder_of(books, side.by) == holder_of(books, account):
+        if not side.is_side or (account and holder_of(books, side.by) == holder_of(books, account)):
             continue
         deadline_ms = min(side.deadline_ms, place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS)
-        books.put(Rejection, Rejection.key(side.by, each), Rejection(deadline_ms))
-        schedule(books, deadline_ms + 1, DueKind.REJECTION_EXPIRY, each)
+        _keep_until(books, each, side, deadline_ms)
         if each not in (identifier, row.pair):
             side = _unlink(books, place, each, identifier)
         if side.matched is Matched.UNMATCHED and (key := key_of(books, each, side)):
             list_side(books, key, each)
+
+
+def _keep_until(books: Books, identifier: bytes, side: InstructionRow, deadline_ms: int) -> None:
+    books.put(Rejection, Rejection.key(side.by, identifier), Rejection(deadline_ms))
+    schedule(books, deadline_ms + 1, DueKind.REJECTION_EXPIRY, identifier)
 
 
 def _unlink(books: Books, place: BlockContext, identifier: bytes, principal: bytes) -> InstructionRow:
@@ -105,7 +112,13 @@ def end_rejection(books: Books, identifier: bytes, row: InstructionRow) -> None:
 
 
 def expire_rejection(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: lets a rejected side retire at its deadline."""
-    if (row := books.row(InstructionRow, reference)) is not None:
+    """Scheduled task: lets a rejected side retire at its deadline. Outages extend that, as for a waiting side."""
+    row = books.row(InstructionRow, reference)
+    if row is None or (rejection := rejection_of(books, reference, row)) is None:
+        return 1
+    expires_ms = extended(books, row).expires_ms
+    if rejection.deadline_ms >= row.expires_ms and expires_ms >= place.time_ms:
+        _keep_until(books, reference, row, expires_ms)
+    else:
         end_rejection(books, reference, row)
     return 1

@@ -88,6 +88,8 @@ MAX_UNMATCHED_DAYS: Final = 90
 """The number of days for which an instruction waits for agreement (``unmatched.py``)."""
 REJECTED_BY_PARTICIPANT: Final = "rejected by a participant"
 """The ``rule`` of an instruction that was cancelled by a participant that had not agreed to it."""
+CANNOT_TRADE: Final = "one of its accounts cannot trade"
+"""The ``rule`` of a waiting instruction whose account was frozen, expelled or in default when its counterpart came."""
 REPEATS_TRADE: Final = "its firms have already matched a trade with this reference"
 """The ``rule`` of a venue's instruction that arrived after the sides of its trade."""
 

@@ -10,6 +10,7 @@ from p2pledger.market.features.settlement.bare_affirmation import booked_trade
 from p2pledger.market.features.settlement.linking import conflicting_trade
 from p2pledger.market.features.settlement.rejections import Rejection, can_be_resent
 from p2pledger.market.features.settlement.rows import (
+    CANNOT_TRADE,
     InstructionRow,
     Matched,
     Processing,
@@ -19,7 +20,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     split_identifiers,
 )
-from p2pledger.market.features.settlement.trade_keys import SIDE, key_of_legs, listed, unbooked_trades
+from p2pledger.market.features.settlement.trade_keys import ON_VENUE_TRADE, SIDE, key_of_legs, listed, unbooked_trades
 from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
@@ -80,7 +81,8 @@ def rejection_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for identifier, row, deadline_ms in rejected_sides(read.books, accounts):
         participants = participants_of(read.books, principal_of(read.books, identifier)[0])
         names = [read.called(account) for account, said in participants if said.cancels and account != row.by]
-        what = f"instruction {row.own_reference} was rejected by {names[0] if names else 'a participant of its trade'}"
+        why = f" by {names[0]}" if names else f": {CANNOT_TRADE}" if row.rule == CANNOT_TRADE else " with its trade"
+        what = f"instruction {row.own_reference} was rejected{why}"
         if row.matched is Matched.MATCHED:
             what += " after it matched; cancel it, and give the trade a new reference if it stands"
             yield TaskLine("cancel", identifier, row.by, deadline_ms, what)
@@ -100,7 +102,9 @@ def repeated_trade(books: Books, identifier: bytes, row: InstructionRow) -> byte
     key = key_of_legs(books, legs, row.trade_day, row.reference)
     if key is None or {key.bit_of(books, row.by), key.bit_of(books, row.counterparty)} != {1, 2}:
         return b""
-    if trade := booked_trade(books, key, row.counterparty, (side for side, _ in listed(books, key, SIDE))):
+    if trade := booked_trade(
+        books, key, row.counterparty, (side for side, _ in listed(books, key, SIDE, ON_VENUE_TRADE))
+    ):
         return trade
     quantities = {leg.amount for leg in legs if leg.asset == key.security}
     for trade in unbooked_trades(books, key, key.bit_of(books, row.by)):

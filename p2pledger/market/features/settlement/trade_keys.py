@@ -4,6 +4,7 @@
 
 ``unbooked`` has a bit for each of the two firms that has no booking on a trade. A new side reads only the rows with its
 firm's bit, so any number of trades may share a reference. With 0 the row lists a side, for a venue's later instruction.
+With 4 it lists one that is linked to a venue's trade, which concerns only affirmations without a reference.
 
 A row is deleted when its instruction is cancelled. Otherwise it outlives the instruction, until the duplicate window
 has passed its trade date.
@@ -19,7 +20,7 @@ from typing import ClassVar, Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
@@ -37,9 +38,11 @@ from p2pledger.primitives.market.instructions import (
     Origin,
 )
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
 
 SIDE: Final = 0
 BOTH_FIRMS: Final = 3
+ON_VENUE_TRADE: Final = 4
 MAX_CANDIDATES: Final = 64
 """The limit on the instructions with one trade key that an operation reads."""
 
@@ -58,8 +61,8 @@ class KeyedInstruction(PartRow):
 class MatchingUpgrade(PartRow):
     """Marks the start of matching by firm. All fields are empty if the state had no instructions then.
 
-    Instructions from before ``height`` lack trade keys, and are sought for trade dates before ``day``. ``after`` is the
-    key in MATCHING up to which the waiting ones have been placed again.
+    Instructions from before ``height`` lack trade keys until a pass has listed them (``rekeying.py``). Meanwhile they
+    are sought for trade dates before ``day``.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -67,7 +70,7 @@ class MatchingUpgrade(PartRow):
 
     day: int = 0
     height: int = 0
-    after: bytes = b""
+    time_ms: int = 0
 
 
 class TradeKey(NamedTuple):
@@ -138,8 +141,22 @@ def unbooked_firms(books: Books, key: TradeKey, trade: InstructionRow) -> int:
     return 0 if senders else BOTH_FIRMS
 
 
-def list_side(books: Books, key: TradeKey, identifier: bytes) -> None:
-    books.put(KeyedInstruction, key.row_key(SIDE, identifier), KeyedInstruction())
+def list_side(books: Books, key: TradeKey, identifier: bytes, origin: Origin = Origin.PARTY) -> None:
+    """List a side. ``origin`` is that of its trade."""
+    books.put(KeyedInstruction, key.row_key(SIDE, identifier), None)
+    books.put(
+        KeyedInstruction,
+        key.row_key(ON_VENUE_TRADE if origin is Origin.VENUE else SIDE, identifier),
+        KeyedInstruction(),
+    )
+
+
+def charge(place: BlockContext, work: int) -> None:
+    """Charge for reading listed instructions, which the core leaves to Python."""
+    place.effort.is_unusual = True
+    if not place.effort.has_room(work):
+        raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
+    place.effort.add(work)
 
 
 def find_listing(books: Books, key: TradeKey, identifier: bytes) -> tuple[bytes, KeyedInstruction] | None:
@@ -174,7 +191,7 @@ def unlist(books: Books, identifier: bytes, row: InstructionRow) -> None:
     if found := find_listing(books, key, identifier):
         books.put(KeyedInstruction, found[0], None)
     for side in (identifier, *row.followers):
-        books.put(KeyedInstruction, key.row_key(SIDE, side), None)
+        books.put(KeyedInstruction, key.row_key(ON_VENUE_TRADE if row.origin is Origin.VENUE else SIDE, side), None)
 
 
 def forget_trade_keys(branch: core.Branch, limit: int) -> None:

@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.fails.parts import (
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
+from p2pledger.market.features.settlement.linking import require_no_conflict
 from p2pledger.market.features.settlement.real_time import retry_in_real_time
 from p2pledger.market.features.settlement.rows import (
     ALLOCATED,
@@ -143,7 +144,7 @@ class AllowPartialRule:
                 delivery, which the account delivers or receives
     changes     the account's consent, also for trades that are open
     refuses     not_permitted, unknown_asset, bad_part, unknown_instruction, retired, instruction_closed, irrevocable,
-                not_a_participant
+                not_a_participant, not_matched
     """
 
     def must_sign(self, books: Books, operation: AllowPartial) -> Iterator[bytes]:
@@ -161,6 +162,7 @@ class AllowPartialRule:
             require_revocable(row)
             if operation.account not in trade_of(books, scope, row, operation.asset).sides:
                 raise Refused(Reason.NOT_A_PARTICIPANT)
+            require_no_conflict(books, scope, row)
             retry_in_real_time(books, place, scope, row)
         consent = PartialConsent(operation.on, operation.least)
         books.put(PartialConsent, PartialConsent.key(operation.account, scope), consent)

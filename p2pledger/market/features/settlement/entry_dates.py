@@ -1,0 +1,83 @@
+"""When an instruction may enter after its settlement date, a cut-off, a reorganisation or the duplicate window."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.retired import horizon_day, require_in_window
+from p2pledger.market.features.settlement.late_sides import first_missed, require_present_units
+from p2pledger.market.features.settlement.rows import (
+    day_refused,
+    expiry_ms,
+    leg_rule,
+    principal_of,
+    require_instruction,
+)
+from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.market.calendars import Lateness
+from p2pledger.primitives.market.instructions import (
+    Instruct,
+    Origin,
+)
+from p2pledger.primitives.reasons import Reason
+
+
+def may_be_late(place: BlockContext, operation: Instruct) -> bool:
+    is_bilateral = operation.origin is Origin.PARTY and bool(operation.counterparty)
+    is_small = len(operation.legs) == operation.leg_count <= LEGS_IN_BASE_COST
+    return place.has(Gate.LATE_SIDES) and is_bilateral and is_small
+
+
+def require_timely(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> None:
+    """Refuse a late instruction, unless it has matched. Its counterpart then shows that the trade is still open."""
+    if not may_be_late(place, operation):
+        return
+    assets, day = [leg.asset for leg in operation.legs], operation.trade_day
+    missed = first_missed(books, assets, day)
+    if day >= horizon_day(books) and not missed:
+        return
+    place.effort.is_unusual = True
+    row = require_instruction(books, identifier)
+    # The trade keys of its date may be gone, so only an equal common reference shows that no other trade has it.
+    if not row.pair or (row.is_side and row.reference not in ("", require_instruction(books, row.pair).reference)):
+        require_in_window(books, day)
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
+    is_from_before_upgrade = upgrade and missed and missed[0] < upgrade.time_ms  # Its trade may lack a key.
+    if not row.pair and (is_from_before_upgrade or not row.is_side):
+        for index, asset in enumerate(assets):
+            try:
+                require_present_units(books, [asset], day)
+            except Refused as refusal:
+                raise Refused(refusal.reason, leg_rule(index, refusal)) from None
+
+
+def is_too_late_to_match(calendar: CalendarRow, place: BlockContext, operation: Instruct) -> bool:
+    """Return whether a side has missed a strict cut-off, but may still name an existing trade."""
+    if not (may_be_late(place, operation) and operation.own_reference and operation.reference):
+        return False
+    today = calendar.day_of(place.time_ms)
+    is_closed = calendar.is_business_day(today) and place.time_ms > calendar.cut_off_ms(today)
+    return calendar.late is Lateness.REFUSE and operation.settle_day <= today and is_closed
+
+
+def require_before_cut_off(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> None:
+    """Refuse a side that is too late to match, unless it has found an existing trade."""
+    calendar = require_calendar(books, operation.calendar)
+    if is_too_late_to_match(calendar, place, operation):
+        _, trade = principal_of(books, identifier)
+        if not (trade.conflict or trade.links):
+            raise day_refused(Reason.LATE, calendar, calendar.day_of(place.time_ms), place.time_ms, place.rules_version)
+
+
+def may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockContext) -> bool:
+    """Return whether an instruction may enter after its settlement date, which it keeps for matching and market claims.
+
+    A venue may not: its instructions need no agreement, and the date decides who is entitled to income.
+    """
+    if not place.has(Gate.PAST_SETTLEMENT_DATES) or operation.origin is not Origin.PARTY or not operation.counterparty:
+        return False
+    day = calendar.moved_on(operation.settle_day)[0]
+    return calendar.is_business_day(day) and place.time_ms <= expiry_ms(calendar, day)

@@ -1,0 +1,118 @@
+"""Indexes existing instructions by their present firms: all when rules version 8 begins, and those of an account
+that is registered to a firm.
+
+A pass places the waiting instructions again, and gives the trades their keys.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.features.settlement.agreement import (
+    is_live,
+    stop_waiting,
+)
+from p2pledger.market.features.settlement.earlier_trades import list_existing_trade
+from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
+from p2pledger.market.features.settlement.matching import Statement
+from p2pledger.market.features.settlement.placing import place_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    require_instruction,
+)
+from p2pledger.market.features.settlement.trade_keys import (
+    MatchingUpgrade,
+    key_of,
+)
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.reading.indexes import key_parts
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.text.dates import DAY_MS
+
+PAGE_ROWS: Final = 128
+_ALL: Final = bytes(32)
+
+
+@dataclass(frozen=True, slots=True)
+class Rekeying(PartRow):
+    """The position of a pass, keyed by its account, or by zeros for all instructions.
+
+    That pass reads MATCHING first, ahead of other tasks, and then a page of INSTRUCTIONS in each block.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 175
+
+    after: bytes = b""
+    is_in_matching: bool = False
+
+
+def begin_matching_upgrade(books: Books, place: BlockContext) -> bool:
+    """Begin the pass if the state has instructions of an earlier rules version. Return whether it did."""
+    if not place.has(Gate.FIRMS_MATCH) or books.is_empty(Table.INSTRUCTIONS):
+        return False
+    if books.row(MatchingUpgrade, MatchingUpgrade.key()) is not None:
+        return False
+    day = place.time_ms // DAY_MS + 2  # A market's date can be ahead of UTC.
+    books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(day, place.height, place.time_ms))
+    _continue(books, _ALL, Rekeying(is_in_matching=True), 0)
+    return True
+
+
+def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) -> None:
+    books.put(Rekeying, Rekeying.key(reference), position)
+    schedule(books, time_ms, DueKind.REKEY_INSTRUCTIONS, reference)
+
+
+def rekey_instructions(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: takes the next step of a pass. Each instruction costs 1, or its legs if it is placed again."""
+    position = books.row(Rekeying, Rekeying.key(reference)) or Rekeying()
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
+    before_height = upgrade.height if reference == _ALL else place.height
+    if position.is_in_matching:
+        key = next((key for key, _ in books.rows(Statement, after=position.after or None)), b"")
+        _continue(books, reference, Rekeying(key, is_in_matching=bool(key)), 0)
+        return _rekey(books, place, key[32:], before_height) if key else 1
+    page = _next_page(books, reference, position.after)
+    cost = 1 + sum(_rekey(books, place, identifier, before_height) for identifier in page)
+    if len(page) == PAGE_ROWS:
+        _continue(books, reference, Rekeying(page[-1]), place.time_ms + 1)
+        return cost
+    books.put(Rekeying, Rekeying.key(reference), None)
+    if reference == _ALL:
+        books.put(MatchingUpgrade, MatchingUpgrade.key(), replace(upgrade, day=0))
+    return cost
+
+
+def _next_page(books: Books, account: bytes, after: bytes) -> list[bytes]:
+    if account == _ALL:
+        keys = (key for key, _ in books.rows(InstructionRow, after=after or None))
+    else:
+        parts = key_parts(books.state, PARTICIPATIONS, account, after[: PARTICIPATIONS.width])
+        keys = (key for part in parts for key, _ in books.rows(InstructionRow, part) if key > after)
+    return list(islice(keys, PAGE_ROWS))
+
+
+def _rekey(books: Books, place: BlockContext, identifier: bytes, before_height: int) -> int:
+    """Place or list an instruction that entered before a height. Return the cost."""
+    row = require_instruction(books, identifier)
+    if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
+        return 1
+    if row.is_unmatched and row.is_bilateral and not row.conflict:
+        mark = books.savepoint()
+        try:
+            stop_waiting(books, identifier, row)
+            place_instruction(books, place, identifier, row)
+        except Refused:  # It waits as before, and a correction shows its sender the reason.
+            books.roll_back_to(mark)
+        return row.leg_count
+    if is_live(books, identifier, row) and (key := key_of(books, identifier, row)):
+        list_existing_trade(books, key, identifier, row)
+    return 1
