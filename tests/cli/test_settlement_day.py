@@ -7,10 +7,12 @@ import re
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from p2pledger import sync
 from tests.cluster.institutions.market import market_in
 from tests.documented_commands import commands, run_all
 from tests.polling import wait_until
@@ -22,6 +24,9 @@ TUTORIAL = Path(__file__).parents[2] / "docs/start/settlement-day.md"
 BOND, SHARE, SCARCE = "DE0001102580", "DE0007164600", "DE0007236101"
 TRADES = sized(50, full=1_000)
 OPENING = {BOND: 10**6, SHARE: 10**6, "EUR": 10**8}
+HOMES = {"Alder": "ann", "Birch": "Birch"}
+CUSTOMERS = {"Alder": "Alder/Carla", "Birch": "Birch/Dora"}
+BIRCH_MAPPING = 'price_type = "unit"\ndates = "dmy"\ndefaults.currency = "EUR"\nvalues.party.4711 = "Alder"'
 
 
 def assert_keys_are_private(folder, owners):
@@ -57,10 +62,23 @@ def open_market(market):
     market.healthy("CSD")
     hours = "--zone UTC --opening-minute 00:00 --settlement-minute 16:00 --cut-off-minute 24:00 --late move"
     market.at("CSD", *f"market calendar set --by CSD --name CSD --real-time on {hours}".split())
-    holdings = [f"{firm},{asset},{units}" for firm in ("Alder", "Birch") for asset, units in OPENING.items()]
+    holdings = [f"{firm},{asset},{2 * units}" for firm in HOMES for asset, units in OPENING.items()]
+    write("parties.csv", "name,roles,country", "Carla,investor,DE", "Dora,investor,DE")
     write("instruments.csv", "instrument,register,name", *(f"{each},CSD,{each}" for each in (*OPENING, SCARCE)))
     write("holdings.csv", "party,instrument,quantity", *holdings, f"CSD,{SCARCE},500")
-    market.at("CSD", "import", "instruments.csv", "holdings.csv")
+    market.at("CSD", "import", "parties.csv", "instruments.csv", "holdings.csv")
+    Path("customers").mkdir()
+    for key in [*Path("CSD/keys").iterdir()]:
+        if not key.name.startswith("CSD"):
+            key.rename(Path("customers", key.name))
+    with sync.connect("CSD") as depository:
+        for firm, customer in CUSTOMERS.items():
+            with sync.connect(firm) as ledger:
+                terms = {"account": firm, "owner": firm, "custodian": "CSD", "tier": "broker", "kind": "omnibus"}
+                depository.sign_posted(ledger.post(ledger.draft("register_account", **terms), by=firm).id, by="CSD")
+                ledger.market.open_sub_account(account=firm, customer=customer.partition("/")[2]).check()
+                for asset, units in OPENING.items():
+                    ledger.do("transfer", source=firm, target=customer, asset=f"{asset}@CSD", amount=units).check()
     market.at("Alder", "account", "set-policy", "--account", "Alder", "--policy", "2 of ann/card.toml, ben/card.toml")
 
 
@@ -72,6 +90,7 @@ def write_blotters(today, *, wrong, cancelled=()):
     """Trade N is Alder's A-N and Birch's N. ``wrong`` maps a trade to the firm that errs and its term.
 
     Trades 1 to 3 are equal, 4 is a short sale, 5 is due later, and only one firm knows each of 6 and 7.
+    Every third trade is for a customer of one firm, and the other file names only that firm.
     """
     generator, alder, birch = random.Random(1), [], []
     for number in range(1, TRADES + 1):
@@ -86,24 +105,33 @@ def write_blotters(today, *, wrong, cancelled=()):
         for firm in ("Alder", "Birch"):
             quantity, price = (value + (wrong.get(number) == (firm, term)) for term, value in terms.items())
             is_cancelled = number == 5 and firm in cancelled
+            account = CUSTOMERS[firm] if number % 6 == (3 if firm == "Alder" else 0) else firm
             if firm == "Alder" and number != 6:
                 side, action = "Sell" if is_sale else "Buy", "cancel" * is_cancelled
-                alder.append(
-                    f'A-{number},{today},{due},{side},Birch,{isin},{quantity},"{quantity * price:,.2f}",EUR,{action}'
-                )
+                cash = f'"{quantity * price:,.2f}",EUR'
+                alder.append(f"A-{number},{today},{due},{side},Birch,{isin},{quantity},{cash},{action},{account}")
             elif firm == "Birch" and number != 7:
                 side, rate = "Kauf" if is_sale else "Verkauf", f"{price:.2f}".replace(".", ",")
                 dates = f"{due:%d.%m.%Y};{today:%d.%m.%Y}"
-                birch.append(f"{isin};{side};{quantity};{rate};4711;{dates};{number};{'Storno' * is_cancelled}")
+                birch.append(
+                    f"{isin};{side};{quantity};{rate};4711;{dates};{number};{'Storno' * is_cancelled};{account}"
+                )
     generator.shuffle(birch)
-    write("Alder.csv", "Trade ID,Trade Date,Settle Date,B/S,Counterparty,ISIN,Qty,Net Amount,Ccy,Action", *alder)
-    write("Birch.csv", "ISIN;Kauf/Verkauf;Stück;Kurs;Kontrahent;Valuta;Handelstag;Referenz;Status", *birch)
+    write(
+        "Alder.csv", "Trade ID,Trade Date,Settle Date,B/S,Counterparty,ISIN,Qty,Net Amount,Ccy,Action,Account", *alder
+    )
+    write("Birch.csv", "ISIN;Kauf/Verkauf;Stück;Kurs;Kontrahent;Valuta;Handelstag;Referenz;Status;Depot", *birch)
 
 
-def read_blotter(firm):
-    """Return the security, units and cash that the firm receives by each reference of its file that is due."""
+def read_blotter(firm, account=""):
+    """Return the security, units and cash that the firm receives by each reference of its file that is due.
+
+    With ``account``, return only the trades of that one.
+    """
     trades = {}
     for row in csv.DictReader(Path(f"{firm}.csv").read_text("utf-8").splitlines(), delimiter=",;"[firm == "Birch"]):
+        if account not in ("", row.get("Account"), row.get("Depot")):
+            continue
         if firm == "Alder" and row["Settle Date"] == row["Trade Date"]:
             sign = 1 if row["B/S"] == "Buy" else -1
             cash = Decimal(row["Net Amount"].replace(",", ""))
@@ -114,33 +142,46 @@ def read_blotter(firm):
     return trades
 
 
-def assert_statements_follow_files(market, today, *, is_covered):
-    """Each statement has exactly the trades on which the files agree. Return their number."""
-    for firm, other, home in (("Alder", "Birch", "ann"), ("Birch", "Alder", "Birch")):
-        own, theirs = read_blotter(firm), read_blotter(other).values()
-        mirrored = Counter((isin, -units, -cash) for isin, units, cash in theirs if is_covered or isin != SCARCE)
-        agreed, rows = Counter(own.values()) & mirrored, []
+def read_statement(market, firm, account, today):
+    """Return an account's movements by own reference, and its closing balances."""
+    text = market.tried(HOMES[firm], "statement", account, "--from", today, "--csv").data
+    rows = list(csv.DictReader(text.splitlines()))
+    moved = [
+        (row["own_reference"].lstrip("'"), row["asset"][:-4], Decimal(row["amount"]))
+        for row in rows
+        if row["own_reference"] and row["bucket"] == "free"
+    ]
+    balances = [(x["asset"][:-4], Decimal(x["balance"])) for x in rows if x["line"] == "closing"]
+    return sorted(moved), sorted(each for each in balances if each[1])
 
-        def has_all(firm=firm, home=home, rows=rows, agreed=agreed):
-            rows[:] = csv.DictReader(market.tried(home, "statement", firm, "--from", today, "--csv").data.splitlines())
-            rows[:] = [row for row in rows if row["bucket"] == "free" or row["line"] == "closing"]
-            return sum(bool(row["own_reference"]) for row in rows) >= 2 * agreed.total()
+
+def closing_balances(trades, scarce=0):
+    closing = Counter({**OPENING, SCARCE: scarce})
+    for isin, units, cash in trades:
+        closing.update({isin: units, "EUR": cash})
+    return sorted((+closing).items())
+
+
+def assert_statements_follow_files(market, today, *, is_covered):
+    """Each account's statement has exactly its trades on which the files agree. Return their number."""
+    for firm, other in (("Alder", "Birch"), ("Birch", "Alder")):
+        theirs = read_blotter(other).values()
+        mirrored = Counter((isin, -units, -cash) for isin, units, cash in theirs if is_covered or isin != SCARCE)
+        agreed, statements, total = Counter(read_blotter(firm).values()) & mirrored, {}, Counter()
+
+        def has_all(firm=firm, statements=statements, agreed=agreed):
+            statements.update({each: read_statement(market, firm, each, today) for each in (firm, CUSTOMERS[firm])})
+            return sum(len(moved) for moved, _ in statements.values()) >= 2 * agreed.total()
 
         wait_until(has_all)
-        moved = [
-            (row["own_reference"].lstrip("'"), row["asset"][:-4], Decimal(row["amount"]))
-            for row in rows
-            if row["own_reference"]
-        ]
-        settled = {reference: own[reference] for reference, _, _ in moved}
-        assert Counter(settled.values()) == agreed
-        legs = [leg for x, (isin, units, cash) in settled.items() for leg in ((x, isin, units), (x, "EUR", cash))]
-        assert sorted(moved) == sorted(legs)
-        closing = Counter({**OPENING, SCARCE: 500 * (is_covered and firm == "Alder")})
-        for isin, units, cash in agreed.elements():
-            closing.update({isin: units, "EUR": cash})
-        balances = [(x["asset"][:-4], Decimal(x["balance"])) for x in rows if x["line"] == "closing"]
-        assert sorted(each for each in balances if each[1]) == sorted((+closing).items())
+        for account, (moved, balances) in statements.items():
+            own = read_blotter(firm, account)
+            settled = {reference: own[reference] for reference, _, _ in moved}
+            legs = [leg for x, (isin, units, cash) in settled.items() for leg in ((x, isin, units), (x, "EUR", cash))]
+            assert moved == sorted(legs)
+            assert balances == closing_balances(settled.values(), 500 * (is_covered and account == "Alder"))
+            total.update(settled.values())
+        assert total == agreed
     return agreed.total()
 
 
@@ -149,13 +190,12 @@ def test_each_agreed_trade_of_two_blotters_settles_once(tmp_path, monkeypatch):
     today = datetime.now(UTC).date()
     kinds = [(firm, term) for firm in ("Alder", "Birch") for term in ("price", "quantity")]
     wrong = {number: kinds[at % 4] for at, number in enumerate(range(10, TRADES, sized(10, full=25)))}
-    write("Birch.toml", 'own_side = true\nprice_type = "unit"\ndefaults.currency = "EUR"\nvalues.party.4711 = "Alder"')
+    write("Birch.toml", "own_side = true", BIRCH_MAPPING)
 
     def load(*options):
         """Load both files, and return the number of steps that Ben approved and of rows that Birch entered."""
         alder = market.at("ann", "import", "Alder.csv", "--party", "Alder", "--own-side", *options)
-        options += "--mapping", "Birch.toml", "--dates", "dmy"  # Early in a month, the dates do not show their order.
-        birch = market.at("Birch", "import", "Birch.csv", "--party", "Birch", *options)
+        birch = market.at("Birch", "import", "Birch.csv", "--party", "Birch", "--mapping", "Birch.toml", *options)
         assert len(alder["approvals"]) <= 1
         requests = [market.at("ben", "account", "approval", "approve", each) for each in alder["approvals"]]
         return sum(each["executed_count"] for each in requests), birch["tables"]["trades"]["new"]
@@ -184,5 +224,48 @@ def test_each_agreed_trade_of_two_blotters_settles_once(tmp_path, monkeypatch):
         assert assert_statements_follow_files(market, today, is_covered=True) == TRADES - 5
         report = market.at("ann", "import", "Alder.csv", "--party", "Alder", "--own-side")
         assert report["trades"] == {"settled": TRADES - 5, "pending": 3, "cancelled": 1}
+        assert [(x["kind"], x["reference"]) for x in report["discrepancies"]] == [("cancelled", "A-5")]
         market.stop("CSD")
     assert_keys_are_private(tmp_path, ("CSD", "Alder", "Birch", "ann", "ben"))
+
+
+@pytest.mark.full_size
+@pytest.mark.parametrize("forgetful", ["Alder", "Birch", "Alder and Birch"])
+def test_forgetting_own_side_doubles_nothing(tmp_path, monkeypatch, forgetful):
+    monkeypatch.chdir(tmp_path)
+    today = datetime.now(UTC).date()
+    for firm, settings in (("Alder", ""), ("Birch", BIRCH_MAPPING)):
+        write(f"{firm}.toml", "own_side = true" * (firm not in forgetful), 'defaults.calendar = "CSD"', settings)
+
+    def load_until_quiet(*options):
+        """A firm has at most 256 open drafts, so the files may take several rounds."""
+        before = None
+        for _ in range(10):
+            reports = []
+            for firm, home in HOMES.items():
+                words = f"{firm}.csv", "--party", firm, "--mapping", f"{firm}.toml"
+                reports.append(market.at(home, "import", *words, *options))
+                for request in reports[-1]["approvals"]:
+                    market.tried("ben", "account", "approval", "approve", request)
+            counts = [each["tables"]["trades"] for each in reports]
+            if counts == before:
+                return reports
+            before = counts
+        pytest.fail(f"the imports still change: {counts}")
+
+    with market_in(tmp_path) as market:
+        open_market(market)
+        market.at("CSD", "tx", "transfer", "CSD", "Alder", f"{SCARCE}@CSD", 500)
+        write_blotters(today, wrong={10: ("Alder", "price"), 11: ("Birch", "quantity")})
+        load_until_quiet()
+        write_blotters(today, wrong={})
+        for firm, report in zip(HOMES, load_until_quiet("--correct"), strict=True):
+            assert (report["trades"]["settled"], report["discrepancies"]) == (TRADES - 3, [])
+            assert len(report["drafts"]) == (firm in forgetful)  # The trade that only this firm knows.
+        assert len(market.at("Birch", "draft", "list", "Birch")["drafts"]) == sum(x in forgetful for x in HOMES)
+        for firm, unknown in (("Alder", "A-7"), ("Birch", "6")):
+            for account in (firm, CUSTOMERS[firm]):
+                trades = [terms for reference, terms in read_blotter(firm, account).items() if reference != unknown]
+                expected = closing_balances(trades, 500 * (account == "Alder"))
+                wait_until(partial(read_statement, market, firm, account, today), lambda x, y=expected: x[1] == y)
+        market.stop("CSD")

@@ -95,7 +95,7 @@ async def test_every_interface_applies_the_markets_tolerance(cluster, tmp_path, 
     async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
         for tolerance in (1, 2):  # The FIX gateway keeps running.
             (await set_calendar(cluster, cash_tolerances=f"{CASH},{tolerance}.00")).check()
-            for interface in INTERFACES[1:]:
+            for interface in INTERFACES:
                 for firm, price in (seller, 10), (buyer, 10 + tolerance):
                     await firm.state(interface, interface, Side(f"{interface}-{tolerance}".upper(), 1, price))
                 assert not await buyer.tasks(), interface

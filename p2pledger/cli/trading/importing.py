@@ -87,6 +87,14 @@ def import_files(
     own_side: Annotated[
         bool, typer.Option("--own-side", help="Enter only the party's side of each trade, for the ledger to match.")
     ] = False,
+    separate: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--separate",
+            metavar="REFERENCE",
+            help="A further trade with terms that another party has stated; may be repeated.",
+        ),
+    ] = None,
     *,
     sending: PlainSending,
 ) -> None:
@@ -94,7 +102,7 @@ def import_files(
 
     Every row is checked first, and nothing is sent if one is bad (exit code 2). A row enters once: after a crash, run
     the same command again. Rows that others must sign become drafts. At the end the holdings are reconciled with the
-    files (exit code 1 on a break or a refusal).
+    files (exit code 1 on a break or a refusal). Loading a file again lists where it differs from the ledger.
 
     \b
     Examples: p2pledger import --sample market.xlsx
@@ -139,6 +147,7 @@ def import_files(
         on_problem=print if all_problems and not sending.as_json else lambda problem: None,
         correct=correct,
         reverse=reverse,
+        separate=separate or (),
     )
     if sending.as_json:
         values = asdict(report)
@@ -253,6 +262,14 @@ def _print_sheet(sheet: Sheet) -> None:
     _print_unseen(sheet, print, "  ")
 
 
+def _print_discrepancies(report: Report) -> None:
+    lines = [(x.kind, x.reference or x.instruction[:16], str(x.row or ""), x.detail) for x in report.discrepancies]
+    if lines:
+        print(table(("discrepancy", "trade", "row", "on the ledger"), lines))
+    if more := report.discrepancy_count - len(lines):
+        print(f"and {more:,} more")
+
+
 def _print(report: Report) -> None:
     for sheet in report.sheets:
         if report.is_dry_run and sheet.table:
@@ -263,6 +280,7 @@ def _print(report: Report) -> None:
         more = len(values[_MAX_UNKNOWN_SHOWN:])
         shown = "; ".join(values[:_MAX_UNKNOWN_SHOWN]) + f"; {more:,} more in --json" * bool(more)
         print(escape_invisible(f"not known as {kind}: {shown}"))
+    _print_discrepancies(report)
     if not report.is_valid:
         sys.stdout.flush()
         say(f"{counted(report.problem_count, 'problem')}; nothing was sent")
@@ -278,6 +296,11 @@ def _print(report: Report) -> None:
         if any(each.state in ("drafted", "waiting") for each in report.corrections):
             meanwhile = "It can settle meanwhile" if report.approvals else "If it is pending, your side puts it on hold"
             print(f"A trade stands until its correction is signed. {meanwhile}.")
+    if report.paired:
+        pairs = [(each.reference, each.their_reference or each.instruction[:16]) for each in report.paired]
+        print(table(("your side", "of the trade already stated as"), pairs[:_MAX_DRAFTS_SHOWN]))
+        if pairs[_MAX_DRAFTS_SHOWN:]:
+            print("--json lists more")
     if report.drafts:
         drafts = [(draft, "; ".join(names)) for draft, names in report.drafts.items()]
         print(table(("draft", "has yet to sign"), drafts[:_MAX_DRAFTS_SHOWN]))
@@ -294,6 +317,8 @@ def _print(report: Report) -> None:
     elif report.breaks:
         print(f"NOT RECONCILED: {len(report.breaks):,} of {counted(report.reconciled, 'holding')} differ")
         say("Business that is not in the files also changes holdings; 'p2pledger statement' lists each movement.")
+    elif report.discrepancies:
+        print(f"NOT RECONCILED: the files and the ledger differ in {counted(report.discrepancy_count, 'trade')}")
     else:
         hidden = f"; {report.unreadable:,} are hidden in this closed network" if report.unreadable else ""
         compared = f"reconciled: no break in {counted(report.reconciled, 'holding')}"

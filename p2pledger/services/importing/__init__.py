@@ -9,7 +9,17 @@ what is there, sends the rest, and reconciles. See docs/integrating/import.md.
 
 from p2pledger.services.importing.mapping import Format, draft_mapping
 from p2pledger.services.importing.reading import read_rows
-from p2pledger.services.importing.report import Break, Correction, Counts, Problem, ProblemGroup, Report, Sheet
+from p2pledger.services.importing.report import (
+    Break,
+    Correction,
+    Counts,
+    Discrepancy,
+    PairedRow,
+    Problem,
+    ProblemGroup,
+    Report,
+    Sheet,
+)
 from p2pledger.services.importing.run import import_market, import_market_sync
 from p2pledger.services.importing.samples import write_sample, write_template
 
@@ -17,7 +27,9 @@ __all__ = [
     "Break",
     "Correction",
     "Counts",
+    "Discrepancy",
     "Format",
+    "PairedRow",
     "Problem",
     "ProblemGroup",
     "Report",

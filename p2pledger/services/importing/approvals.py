@@ -19,6 +19,7 @@ from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.approvals import MAX_STEPS
 from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct, SetHold, Settle
@@ -40,8 +41,9 @@ class _Pending(NamedTuple):
 
 
 def _business(operations: Iterable[Operation]) -> tuple[Operation, ...]:
-    """Return a step's operations without the posting of a draft, whose deadline differs in each run."""
-    return tuple([each for each in with_drafts_expanded(operations) if not isinstance(each, PostDraft | SignDraft)])
+    """Return a step's operations without what may differ in each run: a draft's posting, and a side's tolerance."""
+    kept = (each for each in with_drafts_expanded(operations) if not isinstance(each, PostDraft | SignDraft))
+    return tuple([replace(each, tolerance=0) if isinstance(each, Instruct) else each for each in kept])
 
 
 class ApprovalSender(Sender):
@@ -84,7 +86,7 @@ class ApprovalSender(Sender):
             has_room = salt in self._steps or len(self._steps) < MAX_STEPS
             if has_room:
                 self._steps[salt] = self._steps.get(salt, ()) + job.operations
-            if job.salt and not isinstance(job.operations[0], DeclineDraft):
+            if job.salt and not isinstance(job.operations[-1], DeclineDraft):
                 self._staging.mark(job.row, State.DRAFTED if has_room else State.WAITING)
             self.queued.add(job.row.id)
 

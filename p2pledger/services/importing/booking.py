@@ -8,13 +8,16 @@ booking is its reversal. None of these salts may ever change: trades that were i
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, own_reference_salt
+from p2pledger.primitives.market.calendars import CashTolerance
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import plain_reference
-from p2pledger.services.importing.market import Position
+from p2pledger.services.importing.market import Market, Position
 from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.vocabulary import CANCEL
 
@@ -63,7 +66,9 @@ class Trade(NamedTuple):
     on the ledger. ``written``: the reference as the file has it, if that is not its plain form. ``doubt``: a column,
     and the cause for which the row cannot enter as a new trade.
 
-    With ``by``, the row is only that party's side, and ``salt`` is its ``side_key``. ``as_both`` then has the salt and
+    ``own`` is the seller or the buyer, if the row is known to be from its firm's books.
+
+    With ``by``, the row is only that sender's side, and ``salt`` is its ``side_key``. ``as_both`` then has the salt and
     the calendar that an import of both sides gives the row, and ``is_daily`` says that references restart each day.
     """
 
@@ -87,6 +92,18 @@ class Trade(NamedTuple):
     common_reference: str = ""
     is_daily: bool = False
     as_both: tuple[bytes, str] = (b"", "")
+    own: bytes = b""
+    tolerance: int | None = None
+
+    @property
+    def other(self) -> bytes:
+        return self.buyer if self.own == self.seller else self.seller
+
+    def own_side(self, market: Market, by: bytes = b"") -> Trade:
+        """Return the row as its firm's side. ``by`` replaces its usual sender."""
+        both, by = self.both_sides(), by or market.sender(self.own, self.other)
+        calendar = both.calendar or market.register_calendar(self.asset).name
+        return both._replace(by=by, salt=side_key(by, both.salt), calendar=calendar, as_both=(both.salt, both.calendar))
 
     def both_sides(self) -> Trade:
         return self._replace(by=b"", salt=self.as_both[0], calendar=self.as_both[1]) if self.by else self
@@ -116,15 +133,32 @@ class Trade(NamedTuple):
         spellings = (plain, self.reference, self.written, *(f'="{plain}"', f"'{plain}") * is_protected)
         return [each for each in dict.fromkeys(spellings) if 0 < len(each.encode()) <= 35]
 
-    def instruct(self) -> Instruct:
-        legs = (Leg(self.seller, self.buyer, self.asset, self.quantity),) + (
-            (Leg(self.buyer, self.seller, self.money, self.amount),) if self.amount else ()
-        )
+    @property
+    def legs(self) -> tuple[Leg, ...]:
+        delivery = Leg(self.seller, self.buyer, self.asset, self.quantity)
+        return (delivery, Leg(self.buyer, self.seller, self.money, self.amount)) if self.amount else (delivery,)
+
+    def side_to_send(self, market: Market) -> Instruct:
+        """Return the side to send: with its market's cash tolerance, unless it has its own."""
+        return self.instruct(market.calendars[self.calendar].cash_tolerances)
+
+    def instruct(self, market_tolerances: Iterable[CashTolerance] = ()) -> Instruct:
+        legs = self.legs
         if self.by:
-            salt = self.salt if self.is_daily else own_reference_salt(self.reference)
-            other = self.buyer if self.by == self.seller else self.seller
-            terms = (self.common_reference, self.trade_day, self.settle_day, self.calendar)
-            return Instruct(self.by, salt, Origin.PARTY, other, *terms, 0, len(legs), legs, self.reference)
+            return build_side(
+                self.by,
+                self.other,
+                legs,
+                own_reference=self.reference,
+                common_reference=self.common_reference,
+                trade_day=self.trade_day,
+                settle_day=self.settle_day,
+                calendar=self.calendar,
+                money=self.money if self.amount else b"",
+                market_tolerances=market_tolerances,
+                tolerance=self.tolerance,
+                salt=self.salt if self.is_daily else b"",
+            )
         salt = version_salt(self.salt, self.version)
         terms = (self.reference, self.trade_day, self.settle_day, self.calendar)
         return Instruct(self.seller, salt, Origin.PARTY, self.buyer, *terms, 0, len(legs), legs)
@@ -140,7 +174,7 @@ class Trade(NamedTuple):
         changes = [((seller, asset), -quantity), ((buyer, asset), quantity)]
         if amount:
             changes += ((buyer, money), -amount), ((seller, money), amount)
-        return [each for each in changes if each[0][0] == self.by] if self.by else changes
+        return [each for each in changes if each[0][0] == self.own] if self.by else changes
 
 
 class Plan(NamedTuple):
@@ -148,7 +182,8 @@ class Plan(NamedTuple):
 
     ``step`` is ``cancel``, ``reverse``, or "" if the trade is undone already. ``was`` is the first term that the row
     changes. ``cancellers`` are the ``participants`` that have yet to cancel. For an own side, ``step`` may be
-    ``CORRECT``, and ``cancellers`` has only the counterparty of a matched trade.
+    ``CORRECT``, and ``cancellers`` has only the counterparty of a matched trade. ``is_held``: it needs no hold.
+    ``counterparty`` is set if a correction changes it, and ``participants`` has only the firm's account.
     """
 
     booked: Trade
@@ -158,6 +193,7 @@ class Plan(NamedTuple):
     participants: tuple[bytes, ...] = ()
     cancellers: tuple[bytes, ...] = ()
     is_held: bool = False
+    counterparty: bytes = b""
 
     @classmethod
     def of(cls, stored: tuple[Any, ...]) -> Plan:

@@ -17,7 +17,7 @@ from p2pledger.client.api.client import Outcome, Refused
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, SetHold, Settle
 from p2pledger.services.importing.booking import CORRECT, Plan, Trade, reference_salt
-from p2pledger.services.importing.instructions import CANCELLED, PENDING
+from p2pledger.services.importing.instructions import CANCELLED, PENDING, Options
 from p2pledger.services.importing.market import Market, Position
 from p2pledger.services.importing.report import MAX_LISTED, Correction
 from p2pledger.services.importing.sending import Job, Sender, refusal
@@ -32,8 +32,8 @@ class Corrections:
     The last row goes first, since a later trade may have resold an earlier one's units.
     """
 
-    def __init__(self, market: Market, staging: Staging) -> None:
-        self._market, self._staging = market, staging
+    def __init__(self, market: Market, staging: Staging, options: Options) -> None:
+        self._market, self._staging, self._options = market, staging, options
 
     def _pages(self, *states: State) -> Iterator[list[tuple[Row, Plan]]]:
         for page in self._staging.plans():
@@ -127,7 +127,8 @@ class Corrections:
             operations += trade.operations()
             signers += trade.seller, trade.buyer
             needs += trade.seller, trade.buyer, trade.asset, trade.money
-        return Job(row, trade.salt, tuple(operations), tuple(dict.fromkeys(signers)), tuple(needs))
+        job = Job(row, trade.salt, tuple(operations), tuple(dict.fromkeys(signers)), tuple(needs))
+        return job._replace(is_separate=self._options.is_separate(trade))
 
     def _hold(self, row: Row, plan: Plan) -> Job | None:
         if plan.step != "cancel" or plan.is_held:
@@ -147,10 +148,13 @@ class Corrections:
 
 
 def _own_correction(trade: Trade, plan: Plan) -> tuple[Operation, ...]:
+    if trade.is_cancellation and plan.is_held:
+        return (Cancel(plan.instruction, trade.by),)
     if trade.is_cancellation:  # The hold stops a matched trade until the counterparty cancels too.
-        return SetHold(plan.instruction, trade.by, True), Cancel(plan.instruction, trade.by)
+        [participant] = plan.participants
+        return SetHold(plan.instruction, participant, True), Cancel(plan.instruction, participant)
     terms = trade.common_reference, trade.trade_day, trade.settle_day, trade.calendar
-    return (CorrectInstruction(plan.instruction, trade.by, *terms, trade.instruct().legs),)
+    return (CorrectInstruction(plan.instruction, trade.by, *terms, trade.legs, plan.counterparty),)
 
 
 def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:

@@ -16,7 +16,7 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, fetch_retention_status, open_history
 from p2pledger.market.features.netting.novation import NOVATED, side_id
-from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow
+from p2pledger.market.features.settlement.rows import REJECTED_BY_PARTICIPANT, REPLACED, InstructionRow
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.names import asset_text, object_id
@@ -44,7 +44,7 @@ RETIRED: Final = "retired"
 """The status of a trade of which the ledger keeps only the identifier. It is assumed settled; its terms are unknown."""
 CANCELLING: Final = "cancelling"
 """The status of a pending trade that must not be settled, because its row cancels it."""
-_NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
+NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
 _NEEDS_INDEX: Final = "Only an index shows how it ended: ask a node with one, or remove the row"
 _SEARCHED: Final = (State.NEW, State.PRESENT, State.ENTERED)
 _PAGE: Final = 1_000
@@ -62,6 +62,12 @@ class Options(NamedTuple):
     references: str = ""
     correct: bool = False
     reverse: bool = False
+    is_own_side: bool = False
+    separate: frozenset[bytes] = frozenset()
+    """The salts of the references that are declared further trades."""
+
+    def is_separate(self, trade: Trade) -> bool:
+        return bool(self.separate) and reference_salt(trade.reference) in self.separate
 
     @property
     def is_daily(self) -> bool:
@@ -72,7 +78,7 @@ class Options(NamedTuple):
         return reference_salt(plain_reference(reference), trade_day if self.is_daily else None)
 
 
-class _Booking(NamedTuple):
+class Booking(NamedTuple):
     """An instruction on the ledger that is a row's trade or a version of it.
 
     ``column`` is the first column that differs from the row, and ``was`` its value on the ledger. ``is_own``: an import
@@ -100,6 +106,8 @@ class Search:
     def __init__(self, market: Market, staging: Staging, progress: Progress, options: Options) -> None:
         self._market, self._staging, self._progress, self._options = market, staging, progress, options
         self._may_plan = True
+        self._needs_exact_cash = any(staging.counts("holdings").values())
+        """Whether holdings are reconciled, for which a side's own amount within its tolerance is not enough."""
         self.positions: set[Position] = set()
         """The holdings that the corrected trades change."""
         self._own = set(market.own)
@@ -193,10 +201,16 @@ class Search:
         status = _status(found.processing.name.lower(), found.settlement.name.lower())
         is_first = not trade.action and not trade.version and identifier == trade.id
         is_first &= not trade.by or found.reference == trade.common_reference
-        if is_first and status != CANCELLED and found.legs_digest == trade.instruct().digest:
+        is_first &= not found.conflict and not (self._needs_exact_cash and found.pair)
+        if is_first and status != CANCELLED and (found.stated_digest or found.legs_digest) == trade.instruct().digest:
+            self._note_seen(trade, identifier, found.pair)
             self._present(row, status)
         else:
             self._staging.note_namesake(row, identifier)
+
+    def _note_seen(self, trade: Trade, *instructions: bytes) -> None:
+        for each in instructions:
+            self._staging.note_seen(self._market.firm(trade.own), each)
 
     async def _follow_scan(self, past: Queries | None) -> None:
         for row in self._staging.with_namesakes():
@@ -215,7 +229,7 @@ class Search:
                     found[identifier] = asked, await _instruction(asked, identifier)
                     break
                 except RequestFailed as error:
-                    if error.code not in _NOT_THERE:
+                    if error.code not in NOT_THERE:
                         raise
                     is_own = identifier in (firsts[0], trade.by and trade.id) or (
                         identifier in firsts and not self._options.is_daily
@@ -257,7 +271,12 @@ class Search:
         """Compare a row with the instructions that have its reference. Return False if none of them is its trade."""
         versions = {each.line.id: _version(trade, each) for _, each in found}
         reversals = {(at - 1, each.line.by) for _, each in found if (at := versions[each.line.id] or 0) % 2}
-        bookings: list[_Booking] = []
+        bookings: list[Booking] = []
+        self._note_seen(trade, *(key for key, version in versions.items() if version))
+        for _, each in found if trade.own else ():
+            await self._market.read_policy(each.line.by)
+        pairs = {each.line.id: each.pair for _, each in found}
+        found = [one for one in found if pairs.get(one[1].pair, one[1].line.id) == one[1].line.id]  # No linked sides.
         for asked, each in sorted(
             found, key=lambda one: (versions[one[1].line.id] or 0, one[1].line.by != trade.seller)
         ):
@@ -267,6 +286,7 @@ class Search:
                 if (booking.trade.version, booking.trade.buyer) in reversals and booking.status == SETTLED:
                     booking = booking._replace(is_own=True, status=CANCELLED, changes=[])
                 bookings.append(booking)
+                self._note_seen(trade, each.line.id, each.pair)
         live = [each for each in bookings if not each.is_undone]
         undone = [each for each in bookings if each.is_undone and (each.is_own or trade.is_cancellation)]
         is_repeated = any(each.is_same for each in undone)
@@ -283,8 +303,10 @@ class Search:
             self._staging.fail(row, "", f"{cause}. Remove the row, or import it with a reference")
         elif not live and (is_repeated or trade.is_cancellation):
             self._present(row, CANCELLED, [])
+            self._note_ending(row, trade, booking)
         elif booking.is_same and not trade.is_cancellation:
             self._present(row, booking.status, booking.changes)
+            self._note_ending(row, trade, booking)
             if trade.version != booking.trade.version:
                 self._staging.set_data(row, tuple(trade._replace(version=booking.trade.version)))
         elif trade.is_cancellation and trade.action != REPLACE and not booking.is_same:
@@ -298,9 +320,25 @@ class Search:
             column, was = (booking.column, booking.was) if reference else ("reference", "")
             there = f"trade {reference or trade.reference} is on the ledger"
             self._staging.fail(row, column, f"{there}{f' with {was}' * bool(was)}. {cause}")
+            self._note_change(row, trade, was, booking)
         else:
             await self._plan(row, trade, booking, (max(each or 0 for each in versions.values()) | 1) + 1)
         return True
+
+    def _note_ending(self, row: Row, trade: Trade, booking: Booking) -> None:
+        """Report a trade that will not settle in full, although its row stands."""
+        line = booking.found.line
+        if booking.status != CANCELLED or trade.is_cancellation:
+            return
+        kind = "rejected" if line.rule == REJECTED_BY_PARTICIPANT or line.processing == "rejected" else CANCELLED
+        detail = "it was reversed" if line.settlement == SETTLED else line.rule or "it will not settle"
+        detail = "only a part has settled" if booking.changes else detail
+        self._staging.note_discrepancy(row, kind, trade.reference, detail, line.id)
+
+    def _note_change(self, row: Row, trade: Trade, was: str, booking: Booking) -> None:
+        if was:
+            detail = f"it is {booking.status} with {was}"
+            self._staging.note_discrepancy(row, "changed", trade.reference, detail, booking.found.line.id)
 
     def _concerns(self, trade: Trade, found: InstructionStatement, version: int | None) -> bool:
         """Return whether an instruction is this trade.
@@ -310,22 +348,21 @@ class Search:
         line = found.line
         if version is not None:
             known = {*self._own, *(trade.seller, trade.buyer) * bool(trade.action)}
-            if version % 2 or line.by == trade.seller or not known.isdisjoint((line.by, line.counterparty)):
+            firms = line.by, self._market.firm(line.by), line.counterparty
+            if version % 2 or line.by == trade.seller or not known.isdisjoint(firms):
                 return not version % 2 and bool(found.legs)
         is_buyers_side = (
             line.by == trade.buyer
             and line.id
             == trade._replace(
-                by=trade.buyer, salt=side_key(trade.buyer, trade.salt), is_daily=self._options.is_daily
+                by=trade.buyer, own=trade.buyer, salt=side_key(trade.buyer, trade.salt), is_daily=self._options.is_daily
             ).id
         )
         return (line.by == trade.seller or line.matching == "matched" or is_buyers_side) and any(
             (leg.giver, leg.taker, leg.asset) == (trade.seller, trade.buyer, trade.asset) for leg in found.legs[:1]
         )
 
-    async def _booking(
-        self, trade: Trade, asked: Queries, found: InstructionStatement, version: int | None
-    ) -> _Booking:
+    async def _booking(self, trade: Trade, asked: Queries, found: InstructionStatement, version: int | None) -> Booking:
         line, delivery, payment = found.line, found.legs[0], found.legs[-1]
         status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
         if not is_same:
@@ -341,9 +378,9 @@ class Search:
         legs = delivery.asset, delivery.amount, payment.asset, payment.amount * (len(found.legs) > 1)
         booked = Trade(trade.salt, line.reference, *days, *sides, *legs, found.calendar, version=version or 0)
         is_own = version is not None and (version > 0 or line.by == trade.seller)
-        return _Booking(found, booked, is_own, is_same, column, was, status, changes, any(pieces))
+        return Booking(found, booked, is_own, is_same, column, was, status, changes, any(pieces))
 
-    def _obstacle(self, trade: Trade, booking: _Booking, live_count: int, *, is_repeated: bool) -> str:
+    def _obstacle(self, trade: Trade, booking: Booking, live_count: int, *, is_repeated: bool) -> str:
         """Return why a row may not undo a booking, or ""."""
         found, options = booking.found, self._options
         if not self._may_plan:
@@ -379,7 +416,7 @@ class Search:
         stale = "This row is an earlier version, so the file may be out of date. " * is_repeated
         return f"{stale}{how}, give {flags}"
 
-    async def _plan(self, row: Row, trade: Trade, booking: _Booking, version: int) -> None:
+    async def _plan(self, row: Row, trade: Trade, booking: Booking, version: int) -> None:
         found, booked = booking.found, booking.trade
         plan = Plan(booked, "reverse" * (booking.status == SETTLED), booking.was * (not trade.is_cancellation))
         if booking.status == PENDING:
@@ -453,7 +490,7 @@ async def _pieces(asked: Queries, found: InstructionStatement) -> _Pieces:
         try:
             pieces.append(await _instruction(asked, identifier, ask_index=ask_index))
         except RequestFailed as error:
-            if error.code not in _NOT_THERE:
+            if error.code not in NOT_THERE:
                 raise
             return error.code == "not_entitled"
         return True

@@ -75,6 +75,7 @@ class Format:
     tolerance: str = ""
     check_amounts: bool = True
     own_side: bool = False
+    cash_tolerance: str = ""
 
     def __post_init__(self) -> None:
         if self.own_side and self.references == BY_CONTENT:
@@ -99,6 +100,8 @@ class Format:
         _require("negative", self.negative, ["charges", "proceeds"])
         if not re.fullmatch(r"([0-9]{1,12}(\.[0-9]{1,8})? ?%?)?", self.tolerance):
             raise InvalidInput(f"tolerance cannot be {self.tolerance!r}", hint='Give "0.5%" or "10.00"', code="usage")
+        if not re.fullmatch(r"([0-9]{1,12}(\.[0-9]{1,8})?)?", self.cash_tolerance):
+            raise InvalidInput(f"cash_tolerance cannot be {self.cash_tolerance!r}", hint='Give "0.05"', code="usage")
         if (self.whole_days or self.source) and self.references != BY_CONTENT:
             raise InvalidInput(f'whole_days and source need references = "{BY_CONTENT}"', code="usage")
         if self.price_per and self.price_type:
@@ -164,6 +167,7 @@ def _require(key: str, given: Iterable[object], known: Collection[object]) -> No
 _SETTINGS: Final = (
     ("table", '"trades"', "or holdings, instruments or parties"),
     ("own_side", "true", "each row is only the party's side, which the counterparty's must match"),
+    ("cash_tolerance", '"0.05"', "by which the counterparty's side may differ, instead of the market's setting"),
     ("decimal", '","', "the decimal separator, where 1.234 is ambiguous"),
     ("dates", '"dmy"', "or mdy or ymd, where 01/02/26 is ambiguous"),
     ("encoding", '"gb18030"', "of CSV files that are not Unicode"),

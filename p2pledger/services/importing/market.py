@@ -16,10 +16,12 @@ from p2pledger.client.api.ledger import fetch_all_names
 from p2pledger.client.api.names import rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.party_cache import fetch_names, fetch_parties
+from p2pledger.client.api.sub_accounts import find_sub_accounts
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow
+from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.conditions.retired import Horizon
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.blocks import Block
@@ -27,6 +29,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.lookalikes import skeleton, skeleton_with_marks
+from p2pledger.primitives.market.parties import AccountKind
 from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name, suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
@@ -70,6 +73,7 @@ class Market:
         self._accounts: dict[str, bytes] = {}
         self.keypairs = {keypair.public_key: keypair for keypair in remote.consortium.member_keys.values()}
         self._signing: dict[bytes, tuple[Keypair, ...]] = {}
+        self._owners: dict[bytes, Owner] = {}
         self._by_code: defaultdict[str, list[bytes]] = defaultdict(list)
         self._is_readable: dict[bytes, bool] = {}
         self._suggestions: dict[str, str] = {}
@@ -157,19 +161,53 @@ class Market:
     def find_party(self, name: str) -> bytes | None:
         return self._accounts.get(match_known_name(name, self._accounts))
 
+    def known_account(self, name: str) -> bytes:
+        return self._accounts.get(name) or self.find_party(name) or b""
+
     async def account(self, column: str, name: str) -> bytes:
-        """Return the account of a party's name, or of 64 hexadecimal digits."""
+        """Return the account of a party's name, of ``BROKER/CUSTOMER``, or of 64 hexadecimal digits."""
         if name in self._accounts:
             known = self._accounts[name]
             return known if known in self._signing else await self.read_policy(known)
         if name in self.bad_names:
             raise BadCell(column, "")
-        if name not in self._suggestions and (account := self.find_party(name) or self._names.find_account(name)):
+        if name not in self._suggestions and (account := await self._find_account(name)):
             with suppress(RequestFailed):
                 self._accounts[name] = await self.read_policy(account)
                 return account
         self.on_unknown("party", name)
         raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, self._accounts)}".strip())
+
+    async def _find_account(self, name: str) -> bytes | None:
+        account = self.find_party(name) or self._names.find_account(name)
+        if account is None and name.count("/") == 1 and len(found := await find_sub_accounts(self.client, name)) == 1:
+            return found[0]
+        return account
+
+    @property
+    def has_bookings(self) -> bool:
+        return Gate.DEALS_BOOKED_ONCE.applies(self.rules_version)
+
+    @property
+    def has_sub_accounts(self) -> bool:
+        """Whether the files may name a sub-account."""
+        return bool(self._owners)
+
+    def firm(self, account: bytes) -> bytes:
+        """Return the party that holds an account, as far as this session may know. Call ``read_policy`` first."""
+        return self._owners[account].owner if account in self._owners else account
+
+    def signer(self, account: bytes) -> bytes:
+        """Return the account itself, or the broker of a sub-account once firms match."""
+        row = self._owners.get(account)
+        if row and row.kind is AccountKind.SEGREGATED and row.owner == row.custodian:
+            if Gate.FIRMS_MATCH.applies(self.rules_version) and self.keys_of(row.owner) == self.keys_of(account):
+                return row.owner
+        return account
+
+    def sender(self, own: bytes, other: bytes) -> bytes:
+        """Return the sender of an account's side. Within one firm, each account stands for itself."""
+        return own if self.firm(own) == self.firm(other) else self.signer(own)
 
     def asset(self, column: str, code: str) -> AssetLine:
         """Return the asset that a code names: ``ISIN@REGISTER``, or an ISIN or currency alone. Raises ``BadCell``.
@@ -215,7 +253,10 @@ class Market:
         return self._suggestions.get(text, "")
 
     def name(self, account: bytes) -> str:
-        return self.parties[account].name if account in self.parties else account.hex()
+        if account in self.parties:
+            return self.parties[account].name
+        names = (name for name, each in self._accounts.items() if each == account and "/" in name)
+        return next(names, account.hex())
 
     def amount(self, asset: bytes, units: int) -> str:
         return f"{amount_text(units, self.assets[asset].decimals)} {asset_text(asset)}"
@@ -234,7 +275,22 @@ class Market:
             policy = Policy.decode((await self.client.party(account)).policy)
             held = [key for key, _ in policy.keys if key in self.keypairs]
             self._signing[account] = tuple(self.keypairs[key] for key in held) if policy.satisfied_by(held) else ()
+            if account not in self.parties:
+                await self._read_owner(account, held)
         return account
+
+    async def _read_owner(self, account: bytes, held: Collection[bytes]) -> None:
+        try:
+            data = (await self.client.row(Owner.table, account)).value
+        except RequestFailed as error:
+            if error.code != "not_entitled":
+                raise
+            return
+        if data:
+            row = self._owners[account] = Owner.decode(data)
+            keys = self.keys_of(await self.read_policy(row.owner))
+            if row.owner == row.custodian and keys and {key.public_key for key in keys} == set(held):
+                self._signing[account] = keys  # A clerk prepares for her firm's sub-accounts too.
 
     def may_read(self, account: bytes, asset: bytes) -> bool:
         """Return whether this session is certain to see a holding. A closed network silently omits hidden ones."""
@@ -333,8 +389,8 @@ class PartialMarket(Market):
         self._accounts = {**self._names.accounts, **self._accounts}
 
     async def account(self, column: str, name: str) -> bytes:
-        is_known = self._is_complete or name in self.bad_names
-        if not (is_known or self.find_party(name) or self._names.find_account(name)):
+        is_known = self._is_complete or name in self.bad_names or name in self._accounts
+        if not (is_known or await self._find_account(name)):
             planned, self._is_complete = self._accounts, True
             await super()._load_parties()  # The error suggests the nearest name.
             self._accounts |= planned

@@ -1,32 +1,67 @@
 """Finds the rows of an own-side import on the ledger, and plans their corrections.
 
 Such a row is one instruction of its party, which the ledger matches with the counterparty's. A row that an import of
-both sides has booked is turned back into a row of that kind, so that it never enters again.
+both sides has booked is turned back into a row of that kind, so that it never enters again. From rules version 8
+on the opposite holds too: a row whose side is on the ledger is that side, with or without ``own_side``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.queries import Queries
 from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.responses.matching import SideStatus
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, reference_salt, side_key
-from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, Search
+from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, NOT_THERE, PENDING, Booking, Search
 from p2pledger.services.importing.staging import Row
 from p2pledger.services.importing.vocabulary import AMEND
 
 
 class OwnSideSearch(Search):
+    has_sides = False
+    """Whether a row has turned out to be a side."""
+
     def _keys(self, found: InstructionRow) -> list[bytes]:
-        keys = [side_key(found.by, salt) for salt in super()._keys(found)]
+        if not self._options.is_own_side:
+            return super()._keys(found)
+        sender = self._market.sender(found.by, found.counterparty)
+        keys = [side_key(sender, salt) for salt in super()._keys(found)]
         if found.reference:
-            keys.append(side_key(found.counterparty, self._options.salt(found.reference, found.trade_day)))
+            keys.append(
+                side_key(
+                    self._market.sender(found.counterparty, found.by),
+                    self._options.salt(found.reference, found.trade_day),
+                )
+            )
         return keys
+
+    async def _look_up(self, row: Row, past: Queries | None, *, by_reference: bool) -> None:
+        trade = Trade(*row.data)
+        if trade.own and self._market.has_bookings:
+            # Under rules version 7, a sub-account sent its own sides.
+            for by in {self._market.sender(trade.own, trade.other), trade.own} - {trade.by}:
+                if await self._exists(side := trade.own_side(self._market, by)):
+                    row, self.has_sides = row._replace(data=tuple(side)), True
+                    self._staging.set_data(row, row.data)
+        await super()._look_up(row, past, by_reference=by_reference)
+
+    async def _exists(self, side: Trade) -> bool:
+        try:
+            await Queries.view(self._market.client, SideStatus, "side_status", side.id)  # No index is asked.
+        except RequestFailed as error:
+            if error.code not in NOT_THERE:
+                raise
+            return error.code == "retired"
+        return True
 
     async def _decide(self, row: Row, trade: Trade, found: Sequence[tuple[Queries, InstructionStatement]]) -> bool:
         if not trade.by:
-            return await super()._decide(row, trade, [each for each in found if each[1].line.reference])
+            named = [each for each in found if each[1].line.reference or not self._options.is_own_side]
+            return await super()._decide(row, trade, [x for x in named if not await self._is_namesake(trade, *x)])
         both, own, agreed = trade.both_sides(), [], []
         for asked, each in found:
             line = each.line
@@ -35,7 +70,9 @@ class OwnSideSearch(Search):
             elif line.by == trade.by and (name := await self._own_reference(asked, line.id)):
                 own += [(asked, each)] * (self._options.salt(name, each.trade_day) == both.salt)
             elif not each.pair or line.by == trade.by:
-                agreed += [(asked, each)] * any(x.account == trade.by and x.affirmed for x in each.participants)
+                agreed += [(asked, each)] * any(
+                    x.account in (trade.by, trade.own) and x.affirmed for x in each.participants
+                )
         digest = trade.instruct().digest
         if own := [each for each in own if _is_imported(trade, each[1]) or await self._may_be(trade, *each)]:
             await self._compare(row, trade, *min(own, key=lambda x: (x[1].line.id != trade.id, x[1].digest != digest)))
@@ -47,8 +84,23 @@ class OwnSideSearch(Search):
             self._staging.set_data(row, tuple(trade))
         return False
 
+    async def _is_namesake(self, trade: Trade, asked: Queries, found: InstructionStatement) -> bool:
+        """Return whether an instruction books nothing for a row of both sides, although its reference led to it.
+
+        The other firm may use the same references, for a side that is unmatched or belongs to another trade.
+        """
+        market, line = self._market, found.line
+        is_other_trade = bool(line.reference) and self._options.salt(line.reference, trade.trade_day) != trade.salt
+        if not (trade.own and market.has_bookings) or (line.matching == "matched" and not is_other_trade):
+            return False
+        if not (name := await self._own_reference(asked, line.id)):
+            return is_other_trade
+        is_theirs = market.firm(await market.read_policy(line.by)) != market.firm(trade.own)
+        return is_theirs or (is_other_trade and self._options.salt(name, trade.trade_day) != trade.salt)
+
     async def _may_be(self, trade: Trade, asked: Queries, found: InstructionStatement) -> bool:
         """Return whether another interface's side may be a row's trade, although it has its own references."""
+        trade = await self._as_matched(trade, found)
         delivers = any((x.giver, x.taker, x.asset) == (trade.seller, trade.buyer, trade.asset) for x in found.legs)
         if trade.action or (delivers and found.trade_day == trade.trade_day):
             return True
@@ -57,51 +109,122 @@ class OwnSideSearch(Search):
     async def _own_reference(self, asked: Queries, identifier: bytes) -> str:
         return (await asked.instruction_terms(identifier)).statement.own_reference
 
+    async def _as_matched(self, trade: Trade, found: InstructionStatement) -> Trade:
+        """Return a row with the terms that it leaves open filled in: the other firm's account, and the calendar."""
+        market = self._market
+        if not Gate.FIRMS_MATCH.applies(market.rules_version) or found.line.matching != "matched":
+            return trade
+        trade = trade._replace(calendar=trade.as_both[1] or found.calendar)
+        if market.firm(await market.read_policy(found.line.counterparty)) != market.firm(trade.other):
+            return trade
+        delivery = found.legs[0]
+        if trade.own == trade.seller:
+            return trade if delivery.taker == trade.own else trade._replace(buyer=delivery.taker)
+        return trade if delivery.giver == trade.own else trade._replace(seller=delivery.giver)
+
+    async def _read_side(self, trade: Trade, asked: Queries, found: InstructionStatement) -> tuple[Booking, SideStatus]:
+        """Compare a row with its side, and read from the side's trade what has settled."""
+        matched = await self._as_matched(trade, found)
+        booking = await self._booking(matched, asked, found, 0)
+        status = SideStatus(found.line.id, "", b"", 0, b"", found.line.by, found.line.by, ())
+        if Gate.FIRMS_MATCH.applies(self._market.rules_version):
+            status = (await asked.view(SideStatus, "side_status", found.line.id)).statement
+        is_same = status.stated_digest == trade.instruct().digest
+        if found.pair and found.pair == status.trade and (status.state == "linked" or status.tolerance):
+            whole = await self._booking(matched, asked, (await asked.instruction(found.pair)).statement, 0)
+            booking = booking._replace(status=whole.status, changes=whole.changes, has_pieces=whole.has_pieces)
+            is_same |= whole.is_same
+        self._note_seen(trade, found.line.id, status.trade)
+        return booking._replace(column="", was="") if is_same else booking, status
+
     async def _compare(self, row: Row, trade: Trade, asked: Queries, found: InstructionStatement) -> None:
-        booking, line = await self._booking(trade, asked, found, 0), found.line
-        column, was, status = booking.column, booking.was, booking.status
-        is_unmatched = status == PENDING and line.matching != "matched"
+        (booking, side), line = await self._read_side(trade, asked, found), found.line
+        is_rejected, is_conflicting = side.state == "rejected", side.state == "conflicting" and bool(side.trade)
+        is_stranded = is_rejected or (side.state == "conflicting" and not side.trade)
+        is_unmatched = is_rejected or (booking.status == PENDING and line.matching != "matched")
+        if is_conflicting and not trade.common_reference:  # An import has paired it, and it keeps its trade.
+            trade = trade._replace(common_reference=line.reference)
+        column, was = booking.column, booking.was
         if not was and is_unmatched and line.reference != trade.common_reference:
             column, was = "common_reference", f"the common reference {line.reference or 'none'}"
         former, digest = b"", trade.instruct().digest
-        if was and not (is_unmatched and self._options.correct and _is_imported(trade, found)):
+        is_correcting = is_unmatched and self._options.correct and _is_imported(trade, found)
+        if was and not is_correcting:
             former = (await asked.instruction_terms(line.id)).statement.former_digests
         is_original, is_transformed = digest in former, digest == former[32:]
         if is_original and (trade.action != AMEND or is_transformed):  # The change on the ledger is newer than the row.
+            if not (is_transformed or trade.is_cancellation):
+                self._note_change(row, trade, was, booking)
             column = was = ""
-        has_cancelled = any(each.account == trade.by and each.wants_to_cancel for each in found.participants)
-        is_done = has_cancelled or booking.is_undone if trade.is_cancellation else not was
-        if is_done and not (trade.is_cancellation and line.rule == SUPERSEDED):
-            return self._present(row, status, booking.changes)
-        if not self._may_plan:
-            cause = "It has changed during this import. Run the import again"
-        elif line.rule == SUPERSEDED:
-            cause = "You affirmed the counterparty's instruction instead. Remove the row, and act on that instruction"
-        elif was and not _is_imported(trade, found):
-            cause = "It came by another interface. Change it there; for another trade, give the row a new reference"
-        elif trade.action != REPLACE and trade.is_cancellation and was:
-            cause = "A cancellation repeats its terms"
-        elif status == CANCELLED:
-            cause = "It is cancelled. Give the row a new reference"
-        elif status != PENDING or booking.has_pieces or found.rules_version:
-            cause = "It has settled, or is locked or divided. To undo it, both sides import an opposite trade"
-        elif trade.is_cancellation:
-            cause = ""
-        elif not is_unmatched or line.counterparty != trade.instruct().counterparty:
-            cause = "It is matched, or has another counterparty. Cancel it, and give the row a new reference"
-        elif not trade.action and trade.trade_day != found.trade_day and self._options.references != "unique":
-            cause = 'If references restart each day, set references = "daily" in a mapping; to correct it, "unique"'
+        if trade.is_cancellation:
+            has_cancelled = any(
+                x.account in (trade.by, side.participant) and x.wants_to_cancel for x in found.participants
+            )
+            is_done = (has_cancelled or booking.is_undone) and not is_rejected and line.rule != SUPERSEDED
         else:
-            is_meant = self._options.correct or (trade.action and not is_original)
-            cause = "" if is_meant else "To correct it, give --correct"
-        if cause:
+            is_done = not was and not (is_stranded and is_correcting and self._may_plan)
+        if is_done:
+            self._note_state(row, trade, booking, side)
+            return self._present(row, booking.status, booking.changes)
+        booking = booking._replace(was=was, status=PENDING if is_rejected else booking.status)
+        if cause := self._side_obstacle(trade, booking, side, is_original=is_original):
+            self._note_change(row, trade, was, booking)
             there = f"trade {trade.reference} is on the ledger{f' with {was}' * bool(was)}"
             return self._staging.fail(row, column, f"{there}. {cause}")
         step, booked = "cancel" if trade.is_cancellation else CORRECT, booking.trade._replace(reference=trade.reference)
-        waits_for = () if is_unmatched else (line.counterparty,)
+        counterparty = trade.instruct().counterparty
+        plan = Plan(
+            *(booked, step, was, line.id),
+            participants=(side.participant or trade.by,),
+            cancellers=() if is_unmatched else (line.counterparty,),
+            is_held=is_stranded,
+            counterparty=b"" if counterparty == line.counterparty else counterparty,
+        )
         self._staging.rewrite(row, tuple(trade), day=row.day)
-        self._staging.set_plan(row, Plan(booked, step, was, line.id, cancellers=waits_for).stored())
+        self._staging.set_plan(row, plan.stored())
         return self._staging.set_status(row, CANCELLING, [])
+
+    def _note_state(self, row: Row, trade: Trade, booking: Booking, side: SideStatus) -> None:
+        """Report a side that cannot settle as it is."""
+        if side.state == "rejected":
+            detail = "the counterparty rejected it. --correct sends it again"
+        elif side.state != "conflicting":
+            return self._note_ending(row, trade, booking)
+        elif side.trade:
+            detail = (
+                f"trade {booking.found.line.reference} has other terms. See 'instruction show {side.trade.hex()[:16]}'"
+            )
+        else:
+            detail = "its trade was cancelled, or has another booking. --correct sends it again"
+        return self._staging.note_discrepancy(row, side.state, trade.reference, detail, side.id)
+
+    def _side_obstacle(self, trade: Trade, booking: Booking, side: SideStatus, *, is_original: bool) -> str:
+        """Return why a row may not correct or cancel its side, or ""."""
+        found, line = booking.found, booking.found.line
+        if not self._may_plan:
+            return "It has changed during this import. Run the import again"
+        if line.rule == SUPERSEDED:
+            return "You affirmed the counterparty's instruction instead. Remove the row, and act on that instruction"
+        if booking.was and not _is_imported(trade, found):
+            return "It came by another interface. Change it there; for another trade, give the row a new reference"
+        if trade.action != REPLACE and trade.is_cancellation and booking.was:
+            return "A cancellation repeats its terms"
+        if booking.status == CANCELLED:
+            return "It is cancelled. Give the row a new reference"
+        if booking.status != PENDING or booking.has_pieces or found.rules_version:
+            return "It has settled, or is locked or divided. To undo it, both sides import an opposite trade"
+        if trade.is_cancellation:
+            is_conflicting = side.state == "conflicting" and side.trade
+            return "It differs from the trade with its common reference. Correct it first" if is_conflicting else ""
+        if line.matching == "matched":
+            return "It is matched. Cancel it, and give the row a new reference"
+        if line.counterparty != trade.instruct().counterparty:
+            if not Gate.FIRMS_MATCH.applies(self._market.rules_version):
+                return "It has another counterparty. Cancel it, and give the row a new reference"
+        if not trade.action and trade.trade_day != found.trade_day and self._options.references != "unique":
+            return 'If references restart each day, set references = "daily" in a mapping; to correct it, "unique"'
+        is_meant = self._options.correct or (trade.action and not is_original)
+        return "" if is_meant else "To correct it, give --correct"
 
 
 def _is_imported(trade: Trade, found: InstructionStatement) -> bool:

@@ -145,6 +145,32 @@ class Correction:
 
 
 @dataclass(frozen=True, slots=True)
+class Discrepancy:
+    """A difference between a firm's file and its trades on the ledger.
+
+    ``kind`` is ``changed``, ``conflicting``, ``rejected`` or ``cancelled`` for a row. It is ``missing`` for a trade of
+    the file's days that has no row, and ``row`` is then 0.
+    """
+
+    kind: str
+    reference: str
+    detail: str
+    instruction: str
+    file: str = ""
+    sheet: str = ""
+    row: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class PairedRow:
+    """A row that entered as its firm's side of ``instruction``, which another party stated as ``their_reference``."""
+
+    reference: str
+    their_reference: str
+    instruction: str
+
+
+@dataclass(frozen=True, slots=True)
 class Report:
     """The report of an import. If ``is_valid`` is false, the files have bad rows and nothing was sent.
 
@@ -155,6 +181,8 @@ class Report:
     ``sheets`` says what was read, and ``corrections`` lists up to 1,000. ``unknown`` has the names and words that were
     not understood, by the table of a mapping's ``values`` that can translate them. ``problem_groups`` has the problems
     by cause, for up to 100 causes. ``approvals`` has the approval requests of a clerk's rows, each with their number.
+    ``discrepancies`` has the first 1,000 of ``discrepancy_count``, which do not affect ``ok``. ``paired`` has up to
+    1,000 rows.
     """
 
     is_valid: bool
@@ -174,6 +202,9 @@ class Report:
     approvals: Mapping[str, int] = field(default_factory=dict)
     warnings: tuple[str, ...] = ()
     rules_version: int = 0
+    discrepancies: tuple[Discrepancy, ...] = ()
+    discrepancy_count: int = 0
+    paired: tuple[PairedRow, ...] = ()
 
     @property
     def ok(self) -> bool:

@@ -306,7 +306,8 @@ class RowReader:
         meant = {"sell": ([seller], [buyer]), "buy": ([buyer], [seller])}.get(values["side"], ([seller, buyer],) * 2)
         for name, allowed in zip(("party", "counterparty"), meant, strict=True):
             if name in self._layout.places and values[name] and values[name] not in allowed:
-                raise BadCell(name, f"it is {values[name]}, but {seller} sells to {buyer}")
+                if not any(each.startswith(f"{values[name]}/") for each in allowed):  # A broker's customer.
+                    raise BadCell(name, f"it is {values[name]}, but {seller} sells to {buyer}")
 
     def _check_signs(self, line: int, side: str, quantity: str, amount: str) -> None:
         """Refuse a negative quantity or amount, since it may mark a reversal.

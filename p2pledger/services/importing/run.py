@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from decimal import Decimal
@@ -22,13 +22,15 @@ from p2pledger.engine.rpc.arguments import copy_signature
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.services.importing.approvals import ApprovalSender
+from p2pledger.services.importing.booking import reference_salt
+from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.holdings import Holdings
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, SETTLED, Options
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, PartialMarket, Position
 from p2pledger.services.importing.reading import Files, stage
-from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Problem, Report, group_problems
+from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Discrepancy, Problem, Report, group_problems
 from p2pledger.services.importing.sending import Sender
 from p2pledger.services.importing.staging import PAGE, Progress, Staging, State
 from p2pledger.services.importing.standing import Standing
@@ -46,6 +48,10 @@ _ATTEMPTS: Final = 3
 _BOTH_SIDES: Final = (
     "each row books both sides, so a trade settles twice if the counterparty states it under another reference. "
     "--own-side prevents that"
+)
+_OTHER_TERMS: Final = (
+    "each row books both sides, so a trade settles twice if the counterparty books it with other terms, and both are "
+    "signed. --own-side shows that as a break"
 )
 _OPEN_DRAFTS: Final = (
     "some rows are in open drafts or requests that book both sides, so they settle twice if the counterparty states "
@@ -68,6 +74,7 @@ async def import_market(
     on_problem: Callable[[Problem], None] = lambda problem: None,
     correct: bool = False,
     reverse: bool = False,
+    separate: Collection[str] = (),
 ) -> Report:
     """Import files into the network of a cluster's or an institution's ``directory``, with the keys there.
 
@@ -77,10 +84,14 @@ async def import_market(
     It waits for other imports with the same directory.
 
     With ``correct``, a row that differs from its trade on the ledger cancels and rebooks that trade. With ``reverse``,
-    a correction may also undo a settled trade, by an opposite one.
+    a correction may also undo a settled trade, by an opposite one. ``separate`` has the references of new rows that
+    are further trades, although another party has stated equal terms.
     """
     format = format or Format()
-    options = Options(format.references, correct, reverse)
+    if isinstance(separate, str):
+        raise InvalidInput("separate needs a list of references", code="usage")
+    salts = frozenset(reference_salt(plain_reference(each)) for each in separate)
+    options = Options(format.references, correct, reverse, format.own_side, salts)
     async with exclusive(Path(directory), progress):
         remote = RemoteNetwork(Path(directory))
         with Staging() as staging:
@@ -94,6 +105,8 @@ async def import_market(
                 async with remote.connect(node=node) as client:
                     client.max_cached_outcomes = 4 * PAGE  # No outcome is asked for after its page.
                     market = await _load_market(remote, client, staging)
+                    if separate and not market.has_bookings:
+                        raise InvalidInput("--separate needs rules version 8", hint="Leave it out", code="usage")
                     is_clerk = not market.own and await market.find_clerks_firm(format.defaults.get("party", ""))
                     sender = (ApprovalSender if is_clerk else Sender)(
                         market, staging, is_dry_run=dry_run, timeout_s=timeout_s
@@ -155,7 +168,8 @@ class _Run:
         self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
         self._standing, self._holdings = Standing(market, staging), Holdings(market, staging)
         self._trades = Trades(market, staging, progress, options, format)
-        self._is_correcting, self._is_own_side = options.correct, format.own_side
+        self._is_correcting = options.correct
+        self._missing: list[Discrepancy] = []
         self._accounts: set[bytes] = set()
         self._warnings: tuple[str, ...] = ()
 
@@ -170,12 +184,18 @@ class _Run:
             await table.check()
         await trades.unreferenced.compare(self._sender.drafted_trades())
         self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
+        are_rows_readable = not self._staging.problem_count
         held = await self._steady(trades.search.all)
+        is_reload = bool(self._staging.statuses()) or any(self._staging.discrepancies())
         opening = Counter({place: sum(units) for place, units in held.items()})
         opening.subtract(await trades.moved())
         await holdings.check_empty(opening)
         has_own_drafts = trades.adopt_drafts(self._sender)
         await trades.check_new(self._sender.has_draft)
+        if are_rows_readable:  # Otherwise the trade of a bad row would count as missing.
+            trades.pairing.needs_all_trades |= is_reload
+            await trades.pairing.plan(self._sender, trades.search.retired_day)
+            self._missing = await trades.pairing.missing() if is_reload else []
         if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
             free = Counter({place: units for place, (units, _) in held.items()})
             free.update(holdings.stated(State.NEW))
@@ -186,7 +206,8 @@ class _Run:
             why = "she alone would hold their keys"
             raise InvalidInput("one clerk cannot import new parties", why=why, code="no_key")
         if has_own_drafts or (trades.has_blotter and self._staging.counts("trades")[State.NEW]):
-            self._warnings = (_OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES,)
+            is_guarded = market.has_bookings and trades.pairing.days
+            self._warnings = (_OTHER_TERMS if is_guarded else _OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES,)
             self._progress(f"warning: {self._warnings[0]}", 0, 0)
 
         for table in (self._standing, holdings, trades):
@@ -233,7 +254,7 @@ class _Run:
 
         places |= {place for place in held if place[1] in assets and starts_from_files(place)}
         places = {place for place in places if market.absent.isdisjoint(place)}
-        if self._is_own_side:  # Counterparties and arriving cover settle the trades of other files at any moment.
+        if self._trades.has_sides:  # Counterparties and arriving cover settle the trades of other files at any moment.
             places = set(filter(starts_from_files, places))
         readable, breaks = [place for place in places if market.may_read(*place)], []
         for place in readable:
@@ -253,19 +274,23 @@ class _Run:
         staging, tables = self._staging, {}
         for table in TABLES:
             rows = staging.counts(table)
-            new, failed = rows[State.NEW] + rows[State.ENTERED], rows[State.FAILED] + rows[State.UNREADABLE]
+            new = sum(rows[state] for state in (State.NEW, State.ENTERED, State.PAIRED, State.DEFERRED))
+            failed = rows[State.FAILED] + rows[State.UNREADABLE]
             present = rows[State.PRESENT] + rows[State.SUPERSEDED]
             tables[table] = Counts(new, present, rows[State.DRAFTED], rows[State.WAITING], failed)
         trades = dict.fromkeys((SETTLED, PENDING, CANCELLED), 0) | staging.statuses()
         trades[PENDING] += trades.pop(CANCELLING, 0)
         problems = tuple(islice(staging.problems(), MAX_LISTED))
-        sender = self._sender
+        sender, discrepancies = self._sender, [*staging.discrepancies(), *self._missing]
         return Report(
             *(is_valid, sender.is_dry_run, tables, trades, problems, staging.problem_count, sender.drafts),
             problem_groups=group_problems(staging.problems()),
             approvals=dict(sender.approvals),
             rules_version=self._market.rules_version,
             warnings=self._warnings,
+            discrepancies=tuple(discrepancies[:MAX_LISTED]),
+            discrepancy_count=len(discrepancies),
+            paired=tuple(self._trades.pairing.paired.values()),
             sheets=tuple(staging.sheets),
             corrections=self._trades.corrections.listed(is_sent=not sender.is_dry_run),
             unknown={kind: tuple(values) for kind, values in staging.unknown.items()},

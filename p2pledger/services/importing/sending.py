@@ -60,6 +60,7 @@ class Job(NamedTuple):
     needs: tuple[bytes, ...] = ()
     missing: tuple[bytes, ...] = ()
     """The parties that have yet to sign, if the operations post a draft."""
+    is_separate: bool = False
 
 
 class Sender:
@@ -128,11 +129,13 @@ class Sender:
         if not market.absent.isdisjoint(job.needs):
             self._staging.mark(job.row, State.WAITING)
             return None
+        if market.has_sub_accounts:
+            job = job._replace(signers=tuple(dict.fromkeys(map(market.signer, job.signers))))
         if job.salt not in self._posted and all(map(market.keys_of, job.signers)):
             return job
         here = [account for account in job.signers if market.keys_of(account)]
         missing = tuple(account for account in job.signers if account not in here)
-        theirs = self._drafted_by_others(job.salt, job.operations)
+        theirs = self.drafted_by_others(job.salt, job.operations)
         if (
             theirs and here and missing and set(missing) <= set(theirs.signed)
         ):  # The counterparty has imported the same row.
@@ -161,7 +164,8 @@ class Sender:
             self._staging.mark(job.row, State.WAITING)
             return None
         self._open[by] += 1
-        post = PostDraft(by, job.salt, encode_operations(job.operations), market.now_ms + DRAFT_DAYS * DAY_MS)
+        expires_ms = market.now_ms + DRAFT_DAYS * DAY_MS
+        post = PostDraft(by, job.salt, encode_operations(job.operations), expires_ms, job.is_separate)
         operations = (post, *(SignDraft(post.id, account) for account in here))
         return job._replace(operations=operations, signers=(by, *here), missing=missing)
 
@@ -197,6 +201,9 @@ class Sender:
                     done(job, outcome)
                 elif outcome.ok:
                     self._note(job, b"" if self.is_dry_run else post.id, job.missing)
+                elif outcome.code == Reason.ALREADY_BOOKED:
+                    self._open[post.by] -= 1
+                    done(job, outcome)
                 else:
                     self._staging.fail(job.row, "", refusal(outcome))
             if not expired:
@@ -228,7 +235,7 @@ class Sender:
             if isinstance(operation, Instruct) and operation.salt.hex() == line.salt and operation.legs:
                 yield operation
 
-    def _drafted_by_others(self, salt: bytes, operations: Sequence[Operation]) -> DraftLine | None:
+    def drafted_by_others(self, salt: bytes, operations: Sequence[Operation]) -> DraftLine | None:
         for line in self._asked.get(salt, ()):
             if tuple(map(bytes.fromhex, line.operations)) == encode_operations(operations):
                 return line
@@ -237,7 +244,7 @@ class Sender:
     def has_open_draft(self, salt: bytes, operations: Sequence[Operation]) -> bool:
         """Return whether an earlier run's draft for a row is open, or another party's with the same operations."""
         is_declined = salt in self._posted and all(line.status != "open" for line in self._posted[salt])
-        return (self.has_draft(salt) and not is_declined) or self._drafted_by_others(salt, operations) is not None
+        return (self.has_draft(salt) and not is_declined) or self.drafted_by_others(salt, operations) is not None
 
     def has_draft(self, salt: bytes) -> bool:
         """Return whether an earlier run has posted a draft for a row, which is open or was declined."""

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import trio
 
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.services.importing.report import MAX_LISTED, Problem, Sheet
+from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, Problem, Sheet
 
 Progress: TypeAlias = Callable[[str, int, int], None]
 """A progress callback. It gets the stage, the number of rows done, and the total (0 if not known yet)."""
@@ -35,6 +35,8 @@ CREATE TABLE spool (id INTEGER PRIMARY KEY, data);
 CREATE TABLE namesakes (id INTEGER, instruction BLOB, PRIMARY KEY (id, instruction)) WITHOUT ROWID;
 CREATE TABLE occurrences (key BLOB PRIMARY KEY, count INTEGER) WITHOUT ROWID;
 CREATE TABLE plans (id INTEGER PRIMARY KEY, plan);
+CREATE TABLE seen (firm BLOB, instruction BLOB, PRIMARY KEY (firm, instruction)) WITHOUT ROWID;
+CREATE TABLE discrepancies (id INTEGER PRIMARY KEY, kind, reference, detail, instruction, file, sheet, line);
 """
 
 
@@ -60,6 +62,10 @@ class State(IntEnum):
     """The row is a new trade that lacks units so far. Another trade may still deliver them."""
     SUPERSEDED = 8
     """The row is a trade that a later row cancels or amends."""
+    PAIRED = 9
+    """The row is a new side of a trade that somebody else has stated (``pairing.py``)."""
+    DEFERRED = 10
+    """The row is a new trade that the other firm books during this run."""
 
 
 class Row(NamedTuple):
@@ -251,6 +257,22 @@ class Staging:
         while found := self._sql.execute(query, (after,)).fetchone():
             yield _row(found)
             after = found[0]
+
+    def note_seen(self, firm: bytes, instruction: bytes) -> None:
+        """Note that an instruction belongs to one of a firm's rows."""
+        if firm and instruction:
+            self._updates.append(("INSERT OR IGNORE INTO seen VALUES (?, ?)", (firm[:16], instruction[:16])))
+
+    def has_seen(self, firm: bytes, instruction: bytes) -> bool:
+        query = "SELECT 1 FROM seen WHERE firm = ? AND instruction = ?"
+        return self._sql.execute(query, (firm[:16], instruction[:16])).fetchone() is not None
+
+    def note_discrepancy(self, row: Row, kind: str, reference: str, detail: str, instruction: bytes) -> None:
+        values = (row.id, kind, reference, detail, instruction.hex(), *self._sources[row.source], row.line)
+        self._sql.execute("INSERT OR REPLACE INTO discrepancies VALUES (?, ?, ?, ?, ?, ?, ?, ?)", values)
+
+    def discrepancies(self) -> Iterator[Discrepancy]:
+        return (Discrepancy(*each[1:]) for each in self._sql.execute("SELECT * FROM discrepancies ORDER BY id"))
 
     def set_plan(self, row: Row, plan: Any) -> None:
         """Note how a row corrects a trade on the ledger; None if it does not."""

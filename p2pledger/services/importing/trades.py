@@ -17,25 +17,29 @@ from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, expiry_ms, settlement_day
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import AssetKind, asset_text, suggest_name
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.importing.arithmetic import StatedAmounts, resolve_legs
-from p2pledger.services.importing.booking import REPLACE, Trade, side_key
+from p2pledger.services.importing.booking import REPLACE, Trade, reference_salt, side_key
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
-from p2pledger.services.importing.instructions import CANCELLED, PENDING, RETIRED, SETTLED, Options, Search
+from p2pledger.services.importing.instructions import CANCELLED, PENDING, RETIRED, SETTLED, Options
 from p2pledger.services.importing.mapping import BY_CONTENT, Format
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.own_sides import OwnSideSearch
+from p2pledger.services.importing.pairing import Pairing
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import BadCell, Changes, Progress, Row, Staging, State
 from p2pledger.services.importing.unreferenced import UnreferencedTrades
 from p2pledger.services.importing.vocabulary import AMEND, CANCEL, UNITS, VOID
 
 _parse_day: Final = lru_cache(1_024)(day_of_text)
+_MAX_ROUNDS: Final = 8
+"""How often a row is compared with the other firm's bookings, if that firm keeps overtaking it."""
 
 
 class Trades:
@@ -54,8 +58,9 @@ class Trades:
         self._are_plain = not options.correct
         """Whether no row has an action or a doubt."""
         self.unreferenced = UnreferencedTrades(market, staging, format, cancels_missing=options.correct)
-        self.search = (OwnSideSearch if format.own_side else Search)(market, staging, progress, options)
-        self.corrections = Corrections(market, staging)
+        self.search = OwnSideSearch(market, staging, progress, options)
+        self.corrections = Corrections(market, staging, options)
+        self.pairing = Pairing(market, staging, options)
         self.has_blotter = False
         """Whether a row books both sides, but may be one firm's record: files of a whole market list its parties."""
         self.positions: set[Position] = set()
@@ -63,6 +68,10 @@ class Trades:
 
     async def check(self) -> None:
         await self._staging.check("trades", self._check)
+        if self._options.separate and not self._staging.problem_count:
+            rows = self._staging.rows("trades", State.NEW)
+            if self._options.separate.difference(reference_salt(Trade(*row.data).reference) for row in rows):
+                raise InvalidInput("--separate names a reference that no row has", code="usage")
 
     async def _check(self, row: Row) -> None:
         if isinstance(row.data, tuple):  # ``_replace`` has added it.
@@ -80,7 +89,7 @@ class Trades:
         salt, earlier = self._options.salt(written, trade_day), None
         if replaces and self._options.salt(replaces, trade_day) == salt:
             action, replaces = AMEND, ""
-        by, both_salt = await self._own_party(party) if self._format.own_side else b"", salt
+        by, both_salt = await self._own_party(row, party) if self._format.own_side else b"", salt
         if by:
             salt = side_key(by, salt)
         try:
@@ -94,17 +103,13 @@ class Trades:
         action, written = CANCEL if action == VOID else action, written * (written != reference)
         trade = await self._read_trade(row, salt, reference, (action, needs_original, written))
         if by:
-            if by not in (trade.seller, trade.buyer):
+            if not (own := self._own_account(trade, await self._market.account("party", party))):
                 raise BadCell("party", "it is neither the seller nor the buyer")
-            trade = trade._replace(
-                by=by,
-                calendar=trade.calendar or self._market.register_calendar(trade.asset).name,
-                common_reference=plain_reference(row.data[15]),
-                is_daily=self._options.is_daily,
-                as_both=(both_salt, trade.calendar),
-            )
+            trade = self._with_owner(row, trade._replace(salt=both_salt), own).own_side(self._market, by)
         elif party or not self._market.listed.issuperset((trade.seller, trade.buyer)):
             self.has_blotter = True
+            if own := self._blotter_account(trade, party):
+                trade = self._with_owner(row, trade, own)
         self.positions.update(dict(trade.changes()))
         self._by_dates[trade.trade_day, trade.settle_day, trade.calendar] = trade
         if action or replaces or trade.doubt:
@@ -115,12 +120,40 @@ class Trades:
             self._replace(row, trade, replaces)
         self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
 
-    async def _own_party(self, party: str) -> bytes:
+    async def _own_party(self, row: Row, party: str) -> bytes:
+        """Return the sender of a row's side."""
         if not Gate.TRADES_SETTLE_ONCE.applies(self._market.rules_version):
             raise BadCell("", "own_side needs rules version 7. Upgrade the network, or remove that setting")
         if not party:
             raise BadCell("party", "own_side needs the party whose side this is. Give --party")
-        return await self._market.account("party", party)
+        market = self._market
+        own = await market.account("party", party)
+        seller, buyer = await market.account("seller", row.data[3]), await market.account("buyer", row.data[4])
+        return market.sender(own, buyer if own == seller else seller)
+
+    def _own_account(self, trade: Trade, party: bytes) -> bytes:
+        """Return the side of a trade that is a party's account or its customer's; empty unless there is just one."""
+        if party in (trade.seller, trade.buyer):
+            return party
+        sides = [each for each in (trade.seller, trade.buyer) if self._market.signer(each) == party]
+        return sides[0] if len(sides) == 1 else b""
+
+    def _blotter_account(self, trade: Trade, party: str) -> bytes:
+        """Return the side from whose books a row of both sides comes: the only local one, or else its party's."""
+        local = list(filter(self._market.keys_of, (trade.seller, trade.buyer)))
+        if len(local) == 2 and party:
+            return self._own_account(trade, self._market.known_account(party))
+        return local[0] if len(local) == 1 else b""
+
+    def _with_owner(self, row: Row, trade: Trade, own: bytes) -> Trade:
+        self.pairing.days[self._market.firm(own)].add(trade.trade_day)
+        tolerance = None
+        if self._format.cash_tolerance and trade.amount:
+            tolerance = units("cash_tolerance", self._format.cash_tolerance, self._market.assets[trade.money])
+        common = plain_reference(row.data[15])
+        if common or self._market.signer(own) != self._market.firm(own):
+            self.pairing.needs_all_trades = True
+        return trade._replace(own=own, common_reference=common, is_daily=self._options.is_daily, tolerance=tolerance)
 
     def adopt_drafts(self, sender: Sender) -> bool:
         """Turn each own side that an open draft would book too into a row of both sides, and refuse the opposite case.
@@ -261,7 +294,8 @@ class Trades:
         market = self._market
         calendar = market.calendars[trade.calendar]
         day, today = calendar.moved_on(trade.settle_day)[0], calendar.day_of(market.now_ms)
-        if trade.trade_day < market.horizon_day:
+        is_late_side = trade.by and trade.settle_day >= today and Gate.LATE_SIDES.applies(market.rules_version)
+        if trade.trade_day < market.horizon_day and not is_late_side:  # The ledger accepts one that matches at once.
             first = day_text(market.horizon_day)
             raise BadCell("trade_date", f"the ledger cannot check for duplicates of trades from before {first}")
         retired_day = self.search.last_retired_day(trade.calendar)
@@ -344,8 +378,27 @@ class Trades:
             yield [row for row, _, _ in page if self._is_due(Trade._make(row.data))]
 
     async def enter(self, sender: Sender) -> None:
-        """Send the trades by settlement date. Those that lack units are sent again, as long as others settle."""
+        """Send the corrections and the new trades. Rows that the other firm books meanwhile are compared again."""
+        staging, pairing = self._staging, self.pairing
+        await pairing.list_trades(sender)
         await self.corrections.enter(sender)
+        for rounds_left in reversed(range(_MAX_ROUNDS)):
+            await pairing.enter(sender)
+            await self._enter_new(sender)
+            await pairing.pair_shared(sender)
+            deferred = list(staging.rows("trades", State.DEFERRED)) if pairing.days else []
+            if sender.is_dry_run or not (deferred and rounds_left):
+                break
+            for row in deferred:
+                staging.mark(row, State.NEW)
+            await self.search.again(row._replace(state=State.NEW) for row in deferred)
+            await pairing.plan(sender, self.search.retired_day)
+            await pairing.list_trades(sender)
+        for row in () if sender.is_dry_run else deferred:
+            pairing.refuse(row, Trade(*row.data), "the counterparty has booked these terms. Run the import again")
+
+    async def _enter_new(self, sender: Sender) -> None:
+        """Send the trades by settlement date. Those that lack units are sent again, as long as others settle."""
         staging, raced, settled_count, sent_count = self._staging, list[Row](), 0, 0
         total = staging.counts("trades")[State.NEW]
 
@@ -362,6 +415,8 @@ class Trades:
                 return
             if outcome.ok:
                 staging.mark(job.row, State.ENTERED)
+            elif outcome.code == Reason.ALREADY_BOOKED and Trade._make(job.row.data).own:
+                staging.mark(job.row, State.DEFERRED)
             elif outcome.code == Reason.IDENTIFIER_USED:  # Another run has sent it since the search.
                 raced.append(job.row)
             else:
@@ -400,12 +455,14 @@ class Trades:
         trade, market = Trade._make(row.data), self._market
         if trade.by:
             needs = trade.seller, trade.buyer, trade.asset, trade.money
-            return Job(row, trade.salt, (trade.instruct(),), (trade.by,), needs)
+            return Job(row, trade.salt, (trade.side_to_send(market),), (trade.by,), needs)
         (instruct, affirm), sides = trade.operations(), (trade.seller, trade.buyer)
         operations: tuple[Operation, ...] = (instruct, affirm)
         if self._is_due(trade) and all(map(market.keys_of, sides)):  # A draft must not depend on the day or on funds.
             operations += (Settle(affirm.instruction, trade.seller),)
-        return Job(row, trade.salt, operations, sides, (*sides, trade.asset, trade.money))
+        return Job(
+            row, trade.salt, operations, sides, (*sides, trade.asset, trade.money), (), self._options.is_separate(trade)
+        )
 
     def _settlements(self, page: list[Row]) -> list[Job]:
         jobs = []
@@ -424,6 +481,15 @@ class Trades:
 
         await self.search.again(rows(), sum(1 for _ in rows()))
 
+    @property
+    def has_sides(self) -> bool:
+        """Whether some rows are only their firm's side."""
+        return self._format.own_side or self.search.has_sides or self.pairing.has_sides
+
+    def _counted_account(self, trade: Trade) -> bytes:
+        """Return the only account whose holdings a row accounts for; empty if the other has no rows of its own."""
+        return trade.own if trade.by or self._market.firm(trade.other) in self.pairing.days else b""
+
     async def moved(self) -> Counter[Position]:
         """Return the net change of each holding by the trades, and parts of trades, that have settled."""
         moved = Counter[Position]()
@@ -431,8 +497,8 @@ class Trades:
             for row, status, changes in page:
                 if changes is None and status in (SETTLED, RETIRED):
                     changes = Trade._make(row.data).changes()
-                by = self._format.own_side and Trade._make(row.data).by
+                own = self._counted_account(Trade._make(row.data)) if self.has_sides else b""
                 for place, change in changes or ():
-                    moved[place] += change * (not by or place[0] == by)
+                    moved[place] += change * (not own or place[0] == own)
             await trio.lowlevel.checkpoint()
         return moved

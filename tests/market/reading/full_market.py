@@ -19,6 +19,7 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.board import PostIndication
+from p2pledger.primitives.market.bookings import ListBookedTrades
 from p2pledger.primitives.market.cap_table import AddRecord, GrantOptions, RecordKind, SetShareClass
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.confidential import EnterPool
@@ -28,6 +29,7 @@ from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.market.repos import OpenRepo, RepoKind
 from p2pledger.primitives.market.restrictions import OfferSale, RestrictTransfers
 from p2pledger.primitives.market.trading import AdmitTrader, Side
 from p2pledger.primitives.names import asset_text
@@ -145,6 +147,8 @@ def market():
         request = requesting(ALICE, [[Transfer(ALICE, BOB, BOND, 1)]] * 2, world.now_ms + 10**9, salt())
         world.do(request, "alice")
         world.do(posting(world, Transfer(ALICE, BOB, BOND, 1), by=other), other)
+        deal = OpenRepo(ALICE, account(other), salt(), RepoKind.TITLE_TRANSFER, BOND, 1, CASH)
+        world.do([posting(world, deal, by=other), ListBookedTrades(account(other), ALICE, 0, 0, salt())], other)
         world.do(PostIndication(ALICE, salt(), Side.SELL, BOND, days, CASH, world.now_ms + 86_400_000), "alice")
         terms = replace(venue.TERMS, symbol=other)
         world.do(
@@ -168,6 +172,7 @@ def market():
     write(world, lambda books: add_ballots(books, vote.id))
     values = {
         **dict.fromkeys(("party", "subject", "member", "who", "owner"), ALICE),
+        **{f"{name}()": {"first_day": 0, "last_day": 99_999} for name in ("firm_trades", "booked_trade_lists")},
         "published_values()": {"publisher": ALICE, "name": ""},
         "reader": account("regulator"), "account": POOL,
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,

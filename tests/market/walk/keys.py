@@ -5,20 +5,45 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
+from p2pledger.market.features.bookings.rules import UnpairedBooking
 from p2pledger.market.features.drafts.rules import DraftRow
 from p2pledger.market.features.recovery.rules import RecoveryRow
 from p2pledger.primitives.chain.transactions import Transfer, decode_operation
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
+from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.market.instructions import Affirm
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.features.approvals.requests import requesting
 from tests.market.market_world import BOND, CASH, DAY_MS, account
 from tests.market.small_market import key
+from tests.market.trading import dvp, instruct
 
 if TYPE_CHECKING:
     from tests.market.walk.room import Room
+
+
+def book_trade(room: Room, firm: str) -> list[Operation]:
+    """Post the draft of a trade whose terms are the same all day."""
+    days = {"trade_day": room.today, "settle_day": room.today + 1}
+    trade = instruct("alice", dvp(quantity=2, price=23), "bob", salted=room.salt(), **days)
+    operations = encode_operations([trade, Affirm(trade.id, trade.counterparty, trade.digest)])
+    post = PostDraft(account(firm), room.salt(), operations, room.now_ms + DAY_MS)
+    return [post, SignDraft(post.id, post.by)]
+
+
+def draw_booking(room: Room, kind: type[Operation]) -> list[Operation]:
+    if kind is ListBookedTrades:
+        return [ListBookedTrades(one := room.person(), room.other(one), room.today, room.today, room.salt())]
+    there = list(room.books.rows(UnpairedBooking))
+    if not there or room.one_in(4):
+        return book_trade(room, room.pick(("alice", "bob")))
+    row_key, row = room.pick(there)
+    if draft := row.draft and room.books.row(DraftRow, DraftRow.key(row.draft)):
+        return [ExecuteDraft(row.draft, row.other), *map(decode_operation, draft.operations)]
+    return [PairBooking(row_key[1:33], row.other)]
 
 
 def draw_draft(room: Room, kind: type[Operation]) -> list[Operation]:

@@ -16,6 +16,7 @@ from p2pledger.primitives.market import (
     approvals,
     ballots,
     board,
+    bookings,
     cap_table,
     channels,
     contracts,
@@ -53,6 +54,7 @@ from tests.market.walk import offerings as offering_draws
 from tests.market.walk import programs as program_draws
 from tests.market.walk import rscoin as rscoin_draws
 from tests.market.walk.idempotency import KeyedWalker
+from tests.market.walk.keys import book_trade
 from tests.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
 from tests.market.walk.stage import SEATS, opened
 from tests.market.walk.tally import Tally
@@ -224,6 +226,11 @@ _DRAWS: dict[str, Draw] = {
         replace(_trade(room), by=BOB, counterparty=ALICE, legs=tuple(dvp(quantity=3))),
         *_affirmed_side(room),
     ],
+    "operation pair_booking": _kinds(bookings.PairBooking),
+    "reason already_booked": lambda room: [*book_trade(room, "alice"), *book_trade(room, "bob")],
+    "reason unknown_booking": lambda room: [bookings.PairBooking(bytes(32), ALICE)],
+    "scheduled task forget_booking": lambda room: book_trade(room, "alice"),
+    "scheduled task forget_trade_list": _kinds(bookings.ListBookedTrades),
     "reason account_exists": lambda room: [opening(LOOSE[0])],
     "reason asset_exists": lambda room: [tx.Define(BOND, AssetKind.SECURITY, 0, account("issuer"), "A bond")],
     "reason unknown_asset": lambda room: [tx.Transfer(ALICE, BOB, UNKNOWN_ASSET, 1)],
@@ -372,6 +379,8 @@ _AFTER_UPGRADE = {
 _WITH_RETENTION = ("reason retired", "reason before_window")
 _OVER_DAYS = (*_OF_VOTES, "reason register_closed", *pool_draws.OVER_DAYS)
 _PAUSE_DAYS = {
+    "scheduled task forget_booking": 2,
+    "scheduled task forget_trade_list": 46,
     "scheduled task forget_refusal": 8,
     "scheduled task unaffirmed_timeout": 91,
     "scheduled task unmatched_timeout": 91,

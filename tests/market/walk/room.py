@@ -61,6 +61,7 @@ from p2pledger.primitives.market import (
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
+from p2pledger.primitives.market.bookings import BOOKING_OPERATIONS
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import (
     CloseDay,
@@ -135,7 +136,7 @@ from tests.market.walk import (
 from tests.market.walk.contract_terms import PRICE, draw_terms
 from tests.market.walk.credit import draw_credit
 from tests.market.walk.governance import VOTERS, draw_governance
-from tests.market.walk.keys import draw_approval, draw_draft, draw_recovery
+from tests.market.walk.keys import draw_approval, draw_booking, draw_draft, draw_recovery
 from tests.market.walk.stage import (
     COINS,
     CUSTODY,
@@ -343,6 +344,8 @@ class Room:
             return [kind(self.person(), bytes(TASK_BYTES))]  # No task is ever parked in a walk.
         if kind in APPROVAL_OPERATIONS:
             return draw_approval(self, kind)
+        if kind in BOOKING_OPERATIONS:
+            return draw_booking(self, kind)
         if kind in DRAFT_OPERATIONS:
             return draw_draft(self, kind)
         if kind in RECOVERY_OPERATIONS:

@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 
+from p2pledger import Refused, sync
 from p2pledger.services.importing import Format, import_market_sync
 from tests.services.importing.imports import TODAY
 from tests.services.venues.files import directory_of
@@ -17,16 +18,43 @@ class Firms:
         self.homes = {name: directory_of(cluster, folder / name, name) for name in (SELLER, BUYER)}
         self.opening = cluster.ledger().holdings(BUYER)[BOND]
 
-    def file(self, party, *rows):
-        sides = f"{SELLER},{BUYER},sell" if party == SELLER else f"{BUYER},{SELLER},buy"
+    def file(self, party, *rows, account="", other=""):
+        usual, side = (BUYER, "sell") if party == SELLER else (SELLER, "buy")
+        sides = f"{account or party},{other or usual},{side}"
         lines = [f"{sides},{TODAY},{self.due},{BOND},CNY@ICBC,{row}{',' * (5 - row.count(','))}" for row in rows]
         (path := self.folder / f"{party}.csv").write_text("\n".join([HEADER, *lines]))
         return path
 
-    def load(self, party, *rows, own_side=True, **options):
+    def load(self, party, *rows, own_side=True, account="", other="", **options):
         return import_market_sync(
-            self.file(party, *rows), self.homes[party], format=Format(own_side=own_side), **options
+            self.file(party, *rows, account=account, other=other),
+            self.homes[party],
+            format=Format(own_side=own_side),
+            **options,
         )
+
+    def sign_tasks(self, party):
+        """Sign every draft that waits for a party, without reading it. Return the codes of the refusals."""
+        refusals = []
+        with sync.connect(self.homes[party]) as ledger:
+            for draft in ledger.drafts(party):
+                try:
+                    ledger.sign_posted(draft.id, by=party)
+                except Refused as refused:
+                    refusals.append(refused.code)
+        return refusals
+
+    def open_sub_account(self, broker, customer):
+        """Give a broker's customer 100 bonds in a sub-account, and return its name."""
+        market = self.cluster.ledger().market
+        market.register_account(account=broker, owner=broker, custodian="CSDC", tier="broker", kind="omnibus").check()
+        market.allocate(account=broker, source="", target=customer, asset=BOND, amount=100).check()
+        market.open_sub_account(account=broker, customer=customer).check()
+        return f"{broker}/{customer}"
+
+    def bonds_of(self, customer):
+        with sync.connect(self.homes[customer.partition("/")[0]]) as ledger:
+            return ledger.holdings(customer)[BOND]
 
     def delivered(self, days=4):
         self.cluster.advance(timedelta(days))
@@ -36,3 +64,7 @@ class Firms:
 
 def entered(report):
     return report.check().tables["trades"].new
+
+
+def discrepancies(report):
+    return {each.reference: each.kind for each in report.discrepancies}

@@ -525,3 +525,14 @@ def test_own_sides_are_corrected_in_a_closed_network(desk: Desk) -> None:
     run(buyer, trade("B", ONE, TWO, amount="51.00", days=2), format=buys).check()
     assert steps(run(buyer, trade("B", ONE, TWO, days=2) + ";amend", format=buys)) == [("B", "correct", "done")]
     settle_all(desk, TWO, 110)
+
+
+@pytest.mark.slow
+def test_default_imports_are_paired_and_reconciled_in_a_closed_network(desk: Desk) -> None:
+    seller, buyer = offices(desk, is_closed=True)
+    run(seller, trade("A", ONE, TWO, days=2), trade("C", ONE, TWO, 1, days=2)).check()
+    assert len(run(buyer, trade("B", ONE, TWO, days=2)).check().paired) == 1
+    sign_everything(desk)
+    settle_all(desk, TWO, 111)
+    [found] = run(buyer, trade("B", ONE, TWO, days=2)).check().discrepancies
+    assert (found.kind, found.reference) == ("missing", "C")

@@ -62,7 +62,7 @@ def test_a_call_needs_only_the_terms_to_match_an_imported_side(firms, monkeypatc
         ledger.market.instruct(by=BUYER, counterparty=SELLER, own_reference="2", legs=legs, **days).check()
     assert firms.delivered() == 7
     [problem] = firms.load(SELLER, "2,3,34", own_side=False).problems
-    assert problem.cause == "trade 2 is on the ledger. It was entered as one side. Give --own-side"
+    assert problem.cause == "trade 2 is on the ledger with the amount 33.00 CNY@ICBC. To correct it, give --correct"
 
 
 @pytest.mark.quick_cases("one by one")

@@ -23,7 +23,10 @@ class BookingViews(Views):
 
     @checks_arguments
     async def firm_trades(
-        self, party: Account, first_day: Day, last_day: Day, *, after: bytes = b""
+        self, party: Account, first_day: Day, last_day: Day, *, after: bytes = b"", all: bool = True
     ) -> Viewed[FirmTrades]:
-        """Return a page of a firm's trades and unmatched instructions within a range of trade dates."""
-        return await self.view(FirmTrades, "firm_trades", party, first_day, last_day, after)
+        """Return a page of a firm's trades and unmatched instructions within a range of trade dates.
+
+        Without ``all``, trades of both sides and the ordinary sides of its main account are omitted.
+        """
+        return await self.view(FirmTrades, "firm_trades", party, first_day, last_day, after, all)

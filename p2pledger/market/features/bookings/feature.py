@@ -9,7 +9,7 @@ from p2pledger.market.features.bookings import rules, trade_lists, views
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
-from p2pledger.primitives.schema.fields import Account, Day, Reference
+from p2pledger.primitives.schema.fields import Account, Day, Reference, Switch
 
 _NO_UNITS: Final = NotApplicable("a booking moves nothing; its draft or deal is reported")
 _PARTY: Final = Account("party")
@@ -27,7 +27,7 @@ BOOKINGS: Final = Feature(
     },
     views=(
         View("unpaired_bookings", views.unpaired_bookings, (_PARTY, _AFTER), Tells.OWN),
-        View("firm_trades", views.firm_trades, _BY_DATES, Tells.OWN),
+        View("firm_trades", views.firm_trades, (*_BY_DATES, Switch("all")), Tells.OWN),
         View("booked_trade_lists", views.booked_trade_lists, _BY_DATES, Tells.OWN),
     ),
     indexes=(views.BOOKINGS_BY_FIRM, views.LISTS_BY_FIRM),

@@ -17,7 +17,8 @@ from p2pledger.market.reading.access import Reading, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Instruct, Origin, own_reference_salt
+from p2pledger.primitives.names import object_id
 from p2pledger.primitives.responses.bookings import (
     BookedTradeList,
     BookedTradeLists,
@@ -65,9 +66,14 @@ def booked_trade_lists(read: Reading, fields: Fields) -> BookedTradeLists:
 
 
 def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
-    """A firm's trades and unmatched instructions of up to 16 legs, within a range of trade dates."""
+    """A firm's trades and unmatched instructions of up to 16 legs, within a range of trade dates.
+
+    Without ``all``, it omits the trades that were entered for both sides, and the sides that the firm's main account
+    can find by their own references.
+    """
     firm, first_day, last_day = fields.binary("party", 32), fields.integer("first_day"), fields.integer("last_day")
     after, pager = optional(fields, "after"), Pager(read)
+    wants_all = fields.boolean("all")
     accounts = read.with_managed(read.accounts_for("the trades of", firm))
     if read.has_indexes:
         rows = read.candidates(PARTICIPATIONS, InstructionRow, accounts, after)
@@ -76,11 +82,18 @@ def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
 
     def lines() -> Iterator[FirmTrade]:
         for key, row in pager.rows(rows):
-            if first_day <= row.trade_day <= last_day and (line := _trade_line(read, accounts, key, row)):
-                yield line
+            if first_day <= row.trade_day <= last_day and (wants_all or not _is_routine(firm, key, row)):
+                if line := _trade_line(read, accounts, key, row):
+                    yield line
 
     page, cursor = page_of(lines(), lambda line: line.id, after)
     return FirmTrades(page, cursor or pager.next)
+
+
+def _is_routine(firm: bytes, key: bytes, row: InstructionRow) -> bool:
+    if row.own_reference:
+        return row.by == firm and key == object_id(Instruct.code, firm, own_reference_salt(row.own_reference))
+    return row.origin is Origin.PARTY and not row.is_unmatched
 
 
 def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: InstructionRow) -> FirmTrade | None:

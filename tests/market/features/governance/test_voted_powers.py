@@ -189,7 +189,7 @@ GRANTS_NO_POWER = """
     change_repo_rate close_cycle close_day close_out_repos commit_units cross declare_default decline_draft
     deliver_repo_part describe drop_reader end_contract end_limit end_link end_repo execute_draft exercise_contract
     fulfil_escrow fund_action instruct issue leave_market lock lock_instruction move_repo_margin novate_repo open
-    open_sub_account
+    open_sub_account list_booked_trades pair_booking
     open_escrow open_repo pair_off_repos pay pay_across pay_obligation place_offer port_holding post_cover post_draft
     publish_value reconcile redeem release release_collateral release_payment release_units remove_operator reopen_day
     reprice_repo reserve_units retry_task return_escrow roll_repo secure_contract service_bond set_bylaw set_calendar

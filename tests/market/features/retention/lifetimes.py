@@ -46,6 +46,7 @@ DELETED_WHEN_FINISHED = {
     "governance": "PendingRow TimerRow HeightRow",
     "recovery": "GuardiansChange",
     "approvals": "ApprovalRow ApprovalStep AccountApproval ApprovalUsage UniqueStep ExecutedUniqueStep",
+    "bookings": "UnpairedBooking TradeList",
     "drafts": "DraftRow AccountDraft OpenDrafts",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"

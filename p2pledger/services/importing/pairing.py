@@ -1,0 +1,358 @@
+"""Compares a firm's new rows with the trades that others have stated, and lists its trades that the files lack.
+
+A row that would book both sides enters as the firm's own side instead, if the ledger has:
+
+    a trade or a side with its common reference         the ledger links or matches them, or reports a break
+    the other firm's booking of equal terms             any draft is signed, and the side is linked to the trade
+    a venue's trade or affirmed side of equal terms     the side is linked to it
+    the other firm's waiting side of equal terms        the ledger matches them
+
+The second line also applies to own sides. Each trade serves one row. If the other firm books in the meantime, the
+ledger refuses the row (``bookings/rules.py``), which is then *deferred* and compared again.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from functools import partial
+from typing import Final, NamedTuple
+
+from p2pledger.client.api.client import Outcome, RequestFailed
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.primitives.chain.transactions import Operation, decode_operation
+from p2pledger.primitives.market.bookings import PairBooking, trade_terms
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft
+from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, side_key
+from p2pledger.services.importing.instructions import PENDING, Options
+from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, PairedRow
+from p2pledger.services.importing.sending import Job, Sender, refusal
+from p2pledger.services.importing.staging import PAGE, Row, Staging, State
+from p2pledger.services.importing.trade_lists import TradeLists
+
+_OTHER_ACCOUNT: Final = "we have entered our own side of this trade. Import your file again"
+_OVERTAKEN: Final = (Reason.UNKNOWN_BOOKING, Reason.DRAFT_ENDED)
+
+
+class _Link(NamedTuple):
+    """A row that enters as ``side``, in one transaction with ``first``. ``signing`` executes a draft before that."""
+
+    row: Row
+    side: Trade
+    first: tuple[Operation, ...] = ()
+    signing: Job | None = None
+
+
+class _Stated:
+    """The trades of one firm that no row is known to be."""
+
+    def __init__(self) -> None:
+        self.trades: dict[bytes, FirmTrade] = {}
+        self.bookings: defaultdict[bytes, list[UnpairedBookingLine]] = defaultdict(list)
+        self.by_terms: defaultdict[bytes, list[FirmTrade]] = defaultdict(list)
+        self.listed: defaultdict[bytes, list[FirmTrade]] = defaultdict(list)
+        self.by_reference: defaultdict[str, list[FirmTrade]] = defaultdict(list)
+        self.own_sides: dict[bytes, FirmTrade] = {}
+        self.separate: set[bytes] = set()
+
+
+class Pairing:
+    """Call ``plan`` after the search, and ``enter`` before the other new rows are sent."""
+
+    def __init__(self, market: Market, staging: Staging, options: Options) -> None:
+        self._market, self._staging, self._options = market, staging, options
+        self.days: defaultdict[bytes, set[int]] = defaultdict(set)
+        """The trade dates in each firm's rows."""
+        self.paired: dict[int, PairedRow] = {}
+        self.has_sides = False
+        self.needs_all_trades = False
+        """Whether the rows must be compared with every trade of their days, which costs more."""
+        self._lists = TradeLists(market, staging)
+        self._stated: dict[bytes, _Stated] = {}
+        self._links: dict[int, _Link] = {}
+        self._named: set[int] = set()
+        """The rows whose common reference names an instruction."""
+        self._shared: list[Job] = []
+
+    async def plan(self, sender: Sender, retired_day: int) -> None:
+        """Decide how each new row enters. The rows that ``enter`` will send are no longer ``NEW``."""
+        self._shared.clear()
+        self._stated = {firm: await self._load(firm, sender) for firm in self.days}
+        has_rivals = len(self.days) > 1 or any(each.trades or each.bookings for each in self._stated.values())
+        has_rivals |= any(min(days) <= retired_day for days in self.days.values())
+        if not (self._market.has_bookings and has_rivals):
+            return
+        for row, trade in self._new_rows():
+            self._pair_by_reference(row, trade, retired_day)
+        unpaired = Counter[tuple[bytes, bytes]]()
+        for row, trade in self._new_rows():
+            firm, other = map(self._market.firm, (trade.own, trade.other))
+            if self._options.is_separate(trade) or trade.both_sides().id in self._stated[firm].separate:
+                continue
+            terms = self._terms(trade)
+            if row.id in self._named or self._is_shared(row, sender) or await self._pair_by_terms(row, trade, terms):
+                continue
+            if other in self._lists.listers[firm] and trade.settle_day <= retired_day:
+                self.refuse(row, trade, "it may repeat a retired trade from the counterparty's file")
+            elif unpaired[other, terms]:  # The files have the blotters of both firms.
+                unpaired[other, terms] -= 1
+                self._staging.mark(row, State.DEFERRED)
+            elif other in self.days and not trade.by:
+                unpaired[firm, terms] += 1
+
+    def _new_rows(self) -> Iterator[tuple[Row, Trade]]:
+        for row in self._staging.rows("trades", State.NEW):
+            trade = Trade._make(row.data)
+            if trade.own and not trade.is_cancellation and not self._staging.has_plan(row):
+                if self._market.firm(trade.own) != self._market.firm(trade.other):
+                    yield row, trade
+
+    def _legs(self, trade: Trade) -> list[Leg]:
+        firm = self._market.firm
+        return [Leg(firm(leg.giver), firm(leg.taker), leg.asset, leg.amount) for leg in trade.legs]
+
+    def _terms(self, trade: Trade) -> bytes:
+        return trade_terms(trade.trade_day, trade.settle_day, self._legs(trade))
+
+    async def _load(self, firm: bytes, sender: Sender) -> _Stated:
+        stated = _Stated()
+        if firm in self._market.absent:
+            return stated
+        try:
+            if self._market.has_bookings:
+                await self._load_bookings(firm, stated, sender)
+                await self._lists.load(firm, min(self.days[firm]), max(self.days[firm]))
+            stated.trades = await self._unseen_trades(firm)
+        except RequestFailed as error:  # The ledger still refuses the other firm's bookings.
+            if error.code not in ("not_entitled", "unknown_view"):
+                raise
+        for line in stated.trades.values():
+            self._classify(firm, line, stated)
+        return stated
+
+    def _classify(self, firm: bytes, line: FirmTrade, stated: _Stated) -> None:
+        if line.source == "own" and line.own_reference:
+            stated.own_sides[self._options.salt(line.own_reference, line.trade_day)] = line
+            return
+        stated.by_reference[line.reference].append(line)
+        is_one_sided = line.source == "counterparty" and (line.own_reference or line.status == "unmatched")
+        lister = self._lists.other_lister(firm, line.id)
+        for other in {each for leg in line.legs for each in (leg.giver, leg.taker)} - {firm}:
+            if is_one_sided or line.source == "venue" or other == lister:
+                legs = (Leg(x.giver, x.taker, x.asset, x.amount) for x in line.legs if other in (x.giver, x.taker))
+                kind = stated.listed if other == lister else stated.by_terms
+                kind[trade_terms(line.trade_day, line.settle_day, legs)].append(line)
+
+    async def _load_bookings(self, firm: bytes, stated: _Stated, sender: Sender) -> None:
+        for line in (await fetch_all_pages(partial(self._market.client.unpaired_bookings, firm))).statement.lines:
+            if line.firm == firm:
+                stated.separate.add(line.deal)
+            elif (row := self._row_of(firm, line)) and self._is_shared(row, sender):
+                by = self._market.signer(Trade._make(row.data).own)
+                self._shared.append(Job(row, b"", (PairBooking(line.id, by),), (by,)))
+            else:
+                stated.bookings[line.terms].append(line)
+
+    def _row_of(self, firm: bytes, line: UnpairedBookingLine) -> Row | None:
+        """Return a firm's row that has the reference and the terms of another firm's booking."""
+        for salt in {self._options.salt(line.reference, day) for day in self.days[firm]}:
+            if row := self._staging.find("trades", salt) or self._staging.find("trades", side_key(firm, salt)):
+                trade = Trade._make(row.data) if row.state != State.FAILED else None
+                if trade and self._market.firm(trade.own) == firm and self._terms(trade) == line.terms:
+                    return row
+        return None
+
+    def _is_shared(self, row: Row, sender: Sender) -> bool:
+        """Return whether a row's reference itself names a trade or draft of both sides, so that it needs no side."""
+        trade = Trade._make(row.data)
+        if trade.by:
+            return False
+        if row.state in (State.PRESENT, State.ENTERED) or self._staging.has_plan(row):
+            return True
+        return sender.has_drafts and sender.drafted_by_others(trade.salt, trade.operations()) is not None
+
+    async def _unseen_trades(self, firm: bytes) -> dict[bytes, FirmTrade]:
+        """Return a firm's trades of its files' days that the search has not found, without their parts."""
+        days, after = self.days[firm], b""
+        lines, pieces = dict[bytes, FirmTrade](), set[bytes]()
+        needs_all = self.needs_all_trades or bool(self._lists.listers[firm])
+        ask = partial(self._market.client.firm_trades, firm, min(days), max(days), all=needs_all)
+        while True:
+            page = (await ask(after=after)).statement
+            for line in page.lines:
+                pieces.update(part_id(x, at + 1) for x in (line.id, line.trade) for at in range(line.piece_count))
+                if line.trade_day in days and not self._staging.has_seen(firm, line.id):
+                    lines[line.id] = line
+            if not (after := page.next):
+                return {key: line for key, line in lines.items() if key not in pieces}
+
+    def _has_key(self, line: FirmTrade, trade: Trade) -> bool:
+        """Return whether an instruction has a row's firms, security and trade date.
+
+        In a venue's trade, a closed network may hide the other account's firm.
+        """
+        firms = {self._market.firm(trade.seller), self._market.firm(trade.buyer)}
+        is_hidden = line.source == "venue" and not self._market.reads_all
+        deliveries = (leg for leg in line.legs if leg.asset == trade.asset)
+        return line.trade_day == trade.trade_day and any(is_hidden or {x.giver, x.taker} == firms for x in deliveries)
+
+    def _pair_by_reference(self, row: Row, trade: Trade, retired_day: int) -> None:
+        stated = self._stated[self._market.firm(trade.own)]
+        own = stated.own_sides.get(trade.both_sides().salt)
+        if own and self._has_key(own, trade) and not self._options.is_separate(trade):
+            where = f"as instruction {own.id.hex()[:16]} of {self._market.name(own.by)}"
+            self.refuse(row, trade, f"your firm has entered it {where}. Correct or cancel that one")
+        elif trade.common_reference or not trade.by:  # A row of both sides gives its trade its own reference.
+            lines = stated.by_reference.get(trade.common_reference or trade.reference, [])
+            lines = [each for each in lines if trade.common_reference or each.status == "unmatched"]
+            if line := next((x for x in lines if x.id in stated.trades and self._has_key(x, trade)), None):
+                booked = stated.bookings.get(self._terms(trade), [])
+                booked[:] = [each for each in booked if each.deal != line.id]
+                self._named.add(row.id)
+                self._take(row, trade, line)
+            elif trade.common_reference and not trade.by and trade.settle_day <= retired_day:
+                # Only the ledger knows a retired trade's key.
+                self._link(_Link(row, trade.own_side(self._market)))
+
+    async def _pair_by_terms(self, row: Row, trade: Trade, terms: bytes) -> bool:
+        stated = self._stated[self._market.firm(trade.own)]
+        if bookings := stated.bookings.get(terms):
+            booking = min(bookings, key=lambda each: (each.reference != trade.common_reference, bool(each.draft)))
+            bookings.remove(booking)
+            stated.trades.pop(booking.deal, None)
+            await self._join(row, trade, booking)
+            return True
+        while listed := stated.listed.get(terms):
+            if (line := listed.pop()).id in stated.trades:
+                self._take(row, trade, line)
+                return True
+        lines = [
+            each
+            for each in stated.by_terms.get(terms, ())
+            if each.id in stated.trades and not (each.reference and trade.common_reference)
+        ]
+        if trade.by or not lines:
+            return False
+        self._take(row, trade, min(lines, key=lambda each: each.status == "unmatched"))
+        return True
+
+    def _take(self, row: Row, trade: Trade, line: FirmTrade) -> None:
+        self._stated[self._market.firm(trade.own)].trades.pop(line.id, None)
+        side = trade.own_side(self._market)._replace(common_reference=line.reference or trade.common_reference)
+        if line.status != "unmatched" and not line.reference:
+            self.refuse(row, trade, f"instruction {line.id.hex()[:16]} has these terms. If it is that, remove the row")
+        elif side != trade:
+            calendar = trade.calendar or line.calendar
+            self._link(_Link(row, side._replace(calendar=calendar)), line.id, line.own_reference or line.reference)
+
+    async def _join(self, row: Row, trade: Trade, booking: UnpairedBookingLine) -> None:
+        """Plan a row as the second booking of a trade."""
+        side = trade.own_side(self._market)
+        link = _Link(row, side._replace(common_reference=booking.reference), (PairBooking(booking.id, side.by),))
+        draft = (await self._market.client.posted_draft(booking.draft)).statement if booking.draft else None
+        if draft and draft.status == "open":
+            operations = tuple(decode_operation(bytes.fromhex(each)) for each in draft.operations)
+            for account in draft.missing:
+                await self._market.read_policy(account)
+            signer = next((each for each in draft.missing if self._market.keys_of(each)), None)
+            if signer is None or len(draft.missing) > 1 or tuple(map(type, operations)) != (Instruct, Affirm):
+                return self.refuse(row, trade, f"draft {draft.id.hex()[:16]} has these terms. Sign or decline it")
+            if _books_only(operations, side):
+                signing = Job(row, draft.id[:16], (ExecuteDraft(draft.id, signer), *operations), (signer,))
+                link = link._replace(signing=signing)
+            else:
+                link = _Link(row, side, (DeclineDraft(draft.id, signer, _OTHER_ACCOUNT),))
+        if not booking.reference:
+            return self.refuse(row, trade, "the counterparty has booked these terms. If it is that, remove the row")
+        return self._link(link, booking.deal, booking.reference)
+
+    def _link(self, link: _Link, instruction: bytes = b"", theirs: str = "") -> None:
+        if DERIVED_REFERENCE.fullmatch(link.side.reference):
+            self.refuse(link.row, link.side, "another party has stated these terms. If it is that, remove the row")
+            return
+        self._links[link.row.id] = link
+        self._staging.mark(link.row, State.PAIRED)
+        if instruction and len(self.paired) < MAX_LISTED:
+            self.paired[link.row.id] = PairedRow(link.side.reference, theirs, instruction.hex())
+
+    def refuse(self, row: Row, trade: Trade, cause: str) -> None:
+        self._staging.fail(row, "", f"{cause}. For a further trade, give --separate {trade.reference}")
+
+    async def list_trades(self, sender: Sender) -> None:
+        if self.days and self._market.has_bookings:
+            await self._lists.enter(sender)
+
+    async def enter(self, sender: Sender) -> None:
+        """Send the rows that ``plan`` has paired."""
+        staging, links = self._staging, self._links
+        self.has_sides |= bool(links)
+
+        def signed(job: Job, outcome: Outcome) -> None:
+            if not outcome.ok and outcome.code not in _OVERTAKEN:
+                entered(job, outcome)
+
+        def entered(job: Job, outcome: Outcome) -> None:
+            link = links.pop(job.row.id)
+            if outcome.ok:
+                staging.rewrite(job.row, tuple(link.side), State.ENTERED, job.row.day)
+                if not sender.is_dry_run:
+                    staging.set_status(job.row, PENDING)
+                return
+            self.paired.pop(job.row.id, None)
+            if outcome.code in (*_OVERTAKEN, Reason.IDENTIFIER_USED):
+                staging.mark(job.row, State.DEFERRED)
+            else:
+                staging.fail(job.row, "", refusal(outcome))
+
+        for link in links.values():
+            await sender.withdraw(link.row, link.side.both_sides().salt)
+        await sender.enter(_pages([link.signing for link in links.values() if link.signing]), signed)
+        jobs = [
+            Job(x.row, x.side.salt, (*x.first, x.side.side_to_send(self._market)), (x.side.by,)) for x in links.values()
+        ]
+        await sender.enter(_pages(jobs), entered)
+        links.clear()
+
+    async def pair_shared(self, sender: Sender) -> None:
+        """Pair the bookings that both firms have under one reference. If one is refused, the next import does it."""
+        await sender.enter(_pages(self._shared), lambda job, outcome: None)
+
+    async def missing(self) -> list[Discrepancy]:
+        """Return the firms' trades and sides of the files' trade dates that no row is."""
+        market, found = self._market, list[Discrepancy]()
+        for stated in self._stated.values():
+            for line in stated.trades.values():
+                if line.source == "own" or line.status != "unmatched":
+                    await market.look_up(account for leg in line.legs for account in (leg.giver, leg.taker))
+                    legs = ", ".join(
+                        f"{market.amount(x.asset, x.amount)} from {market.name(x.giver)} to {market.name(x.taker)}"
+                        for x in line.legs
+                    )
+                    detail = f"{line.status}, traded on {day_text(line.trade_day)}: {legs}"
+                    found.append(Discrepancy("missing", line.own_reference or line.reference, detail, line.id.hex()))
+        return sorted(found, key=lambda each: each.reference)
+
+
+def _pages(jobs: list[Job]) -> Iterator[list[Job]]:
+    return (jobs[at : at + PAGE] for at in range(0, len(jobs), PAGE))
+
+
+def _books_only(operations: tuple[Operation, ...], side: Trade) -> bool:
+    """Return whether a draft enters exactly a row's trade, in the row's own account. The other firm chooses its own."""
+    instruct, affirm = operations
+    assert isinstance(instruct, Instruct)
+    assert isinstance(affirm, Affirm)
+    other = instruct.counterparty if instruct.by == side.own else instruct.by
+    expected = side._replace(buyer=other) if side.own == side.seller else side._replace(seller=other)
+    return (
+        affirm.instruction == instruct.id
+        and (instruct.trade_day, instruct.settle_day) == (side.trade_day, side.settle_day)
+        and instruct.legs == expected.legs
+        and side.as_both[1] in ("", instruct.calendar)
+    )

@@ -1,0 +1,134 @@
+"""Both firms book a deal for both sides, each with only its own key."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.bookings.rules import UnpairedBooking
+from p2pledger.market.features.bookings.trade_lists import TradeList
+from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
+from p2pledger.primitives.market.contracts import AgreeContract
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft
+from p2pledger.primitives.market.instructions import Affirm, Cancel, own_reference_salt
+from p2pledger.primitives.market.repos import OpenRepo
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.bookings import UnpairedBookings
+from p2pledger.primitives.text.dates import day_text
+from tests.market.features.corporate_actions.servicing import told
+from tests.market.features.drafts.drafts import posting
+from tests.market.features.repo.repos import ALICE, BOB, CAROL, TITLE
+from tests.market.features.repo.repos import world as world
+from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.trading import TODAY, dvp, instruct, salt
+
+
+def trade(by, size=10):
+    made = instruct("alice", dvp(quantity=size), "bob", reference=by, settle_day=TODAY + 1)
+    return made, Affirm(made.id, BOB, made.digest)
+
+
+def repo(by, size=10):
+    return (OpenRepo(ALICE, BOB, salt(), TITLE, BOND, size, CASH, start_day=TODAY if by == "bob" else 0),)
+
+
+def contract(by, size=10):
+    terms = {
+        "contractType": "PAM",
+        "contractID": by,
+        "contractRole": "RPA" if by == "bob" else "RPL",
+        "statusDate": day_text(TODAY),
+        "initialExchangeDate": day_text(TODAY + 1),
+        "maturityDate": day_text(TODAY + 9),
+        "currency": asset_text(CASH),
+        "notionalPrincipal": size,
+        "gracePeriod": "P1D",
+    }
+    return (AgreeContract(account(by), ALICE if by == "bob" else BOB, salt(), Terms.read(terms).encode()),)
+
+
+def book(world, deal, by, size=10, **fields):
+    post = replace(posting(world, *deal(by, size), by=by), **fields)
+    world.do([post, SignDraft(post.id, post.by)], by)
+    return post
+
+
+def execution(post, by):
+    return [ExecuteDraft(post.id, account(by)), *map(decode_operation, post.operations)]
+
+
+def assert_refused(world, deal, by):
+    world.refuse("already_booked", posting(world, *deal(by), by=by), by)
+
+
+@pytest.mark.parametrize("deal", [trade, repo, contract])
+def test_the_second_firm_is_refused_before_and_after_the_execution(world, deal):
+    first = book(world, deal, "alice")
+    assert_refused(world, deal, "bob")
+    world.do(execution(first, "bob"), "bob")
+    assert_refused(world, deal, "bob")
+    book(world, deal, "bob", size=11)
+    again, separate = book(world, deal, "alice"), book(world, deal, "bob", separate=True)
+    world.do(execution(again, "bob"), "bob")
+    world.do(execution(separate, "alice"), "alice")
+
+
+@pytest.mark.parametrize("ending", ["declined", "expired", "cancelled", "paired"])
+def test_a_booking_stops_counting(world, ending):
+    post = book(world, trade, "alice")
+    [line] = told(world, UnpairedBookings, "unpaired_bookings", BOB, b"").lines
+    world.refuse("unknown_booking", PairBooking(line.id, BOB), "bob")
+    if ending == "declined":
+        world.do(DeclineDraft(post.id, BOB), "bob")
+    elif ending == "expired":
+        world.wait_until(post.expires_ms + 1)
+    else:
+        world.do(execution(post, "bob"), "bob")
+    if ending == "cancelled":
+        world.do([Cancel(line.deal, ALICE), Cancel(line.deal, BOB)], "alice", "bob")
+    elif ending == "paired":
+        for stranger in ("alice", "carol"):
+            world.refuse("unknown_booking", PairBooking(line.id, account(stranger)), stranger)
+        world.do(PairBooking(line.id, BOB), "bob")
+    assert not told(world, UnpairedBookings, "unpaired_bookings", BOB, b"").lines
+    book(world, trade, "bob")
+
+
+def test_a_stranger_neither_blocks_a_deal_nor_learns_of_it(world):
+    world.do(posting(world, *repo("bob"), by="carol"), "carol")
+    book(world, repo, "alice")
+    world.do(posting(world, *repo("bob"), by="carol"), "carol")
+    assert not told(world, UnpairedBookings, "unpaired_bookings", CAROL, b"").lines
+
+
+@pytest.mark.parametrize(("sender", "other"), [("bob", "alice"), ("alice", "bob")])
+def test_a_side_overtakes_a_draft(world, sender, other):
+    post = book(world, trade, "alice")
+    side = instruct(sender, dvp(), other, settle_day=TODAY + 1, salted=own_reference_salt(sender))
+    world.do(replace(side, own_reference=sender), sender)
+    world.refuse("already_booked", execution(post, "bob"), "bob")
+    assert_refused(world, trade, "alice")
+    world.do(Cancel(side.id, side.by), sender)
+    world.do(execution(post, "bob"), "bob")
+
+
+def test_only_one_of_two_drafts_from_version_7_is_executed():
+    world = founded(rules_version=7)
+    first, second = book(world, trade, "alice"), book(world, trade, "bob")
+    assert not any(world.books.rows(UnpairedBooking))
+    world.rules_version = 8
+    world.do(execution(first, "bob"), "bob")
+    world.refuse("already_booked", execution(second, "alice"), "alice")
+
+
+def test_bookings_and_lists_leave_the_state(world):
+    world.do(execution(book(world, trade, "alice"), "bob"), "bob")
+    listing = ListBookedTrades(ALICE, BOB, TODAY, TODAY, bytes(8))
+    world.refuse("self_trade", replace(listing, other=ALICE), "alice")
+    world.refuse("bad_legs", replace(listing, prefixes=bytes(9)), "alice")
+    world.refuse("bad_value_date", replace(listing, last_day=0), "alice")
+    world.do([listing, listing], "alice")
+    for days, count in ((44, 1), (2, 0)):
+        world.pass_days(days)
+        assert [len([*world.books.rows(kind)]) for kind in (UnpairedBooking, TradeList)] == [count, count]

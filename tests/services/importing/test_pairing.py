@@ -1,0 +1,188 @@
+"""Two firms' blotters settle each trade once, whichever of them forgets ``own_side``."""
+
+from concurrent.futures import ThreadPoolExecutor
+from itertools import product
+
+import pytest
+import trio
+
+from p2pledger import InvalidInput
+from p2pledger.services.importing import import_market_sync
+from p2pledger.services.importing.pairing import Pairing
+from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
+from tests.services.importing.imports import TODAY, started
+
+
+@pytest.fixture
+def firms(tmp_path):
+    with started(tmp_path) as cluster:
+        yield Firms(cluster, tmp_path)
+
+
+def assert_settled_once(firms, blotters, units):
+    for party in blotters:
+        assert firms.sign_tasks(party) == []
+    assert firms.delivered() == units
+    for (party, rows), own_side in product(blotters.items(), (False, True)):
+        report = firms.load(party, *rows, own_side=own_side)
+        assert (entered(report), report.drafts, report.discrepancies) == (0, {}, ())
+        assert report.trades["settled"] == len(rows)
+
+
+def test_two_default_imports_settle_a_trade_once(firms):
+    assert len(firms.load(SELLER, "S-1,7,70", own_side=False).drafts) == 1
+    [paired] = firms.load(BUYER, "B-9,7,70", own_side=False).check().paired
+    assert (paired.reference, paired.their_reference) == ("B-9", "S-1")
+    assert_settled_once(firms, {SELLER: ["S-1,7,70"], BUYER: ["B-9,7,70"]}, 7)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keys", ["own", "both"])
+@pytest.mark.parametrize(("first", "second"), [(SELLER, BUYER), (BUYER, SELLER)])
+def test_equal_trades_in_any_order_and_mode(firms, keys, first, second, monkeypatch):
+    if keys == "both":
+        firms.homes = dict.fromkeys(firms.homes, firms.cluster.directory)
+    if first == BUYER:
+        monkeypatch.setattr("p2pledger.services.importing.instructions._PAGE", 1)
+    blotters, total = {first: [], second: []}, 0
+    modes = (False, False), (False, True), (True, False)
+    for at, (own_sides, signs) in enumerate(product(modes, {False, keys == "own"})):
+        for party, numbers in ((first, "a"), (second, "ab"), (first, "b")):
+            rows = [f"{party}-{at}{number},{4**at},10" for number in numbers]
+            firms.load(party, *rows, own_side=own_sides[party == second]).check()
+            blotters[party] += rows
+            if signs:
+                assert firms.sign_tasks(first) + firms.sign_tasks(second) == []
+        total += 2 * 4**at
+    assert_settled_once(firms, blotters, total)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("own_side", "other_own_side"), [(False, False), (False, True), (True, False)])
+def test_the_other_firm_books_between_the_comparison_and_the_sending(firms, monkeypatch, own_side, other_own_side):
+    blotters = {SELLER: ["S-1,7,70", "S-2,7,70"], BUYER: ["B-1,7,70", "B-2,7,70"]}
+
+    async def overtake(self, sender):
+        monkeypatch.undo()
+        await trio.to_thread.run_sync(lambda: firms.load(BUYER, *blotters[BUYER], own_side=other_own_side).check())
+        await self.enter(sender)
+
+    monkeypatch.setattr(Pairing, "enter", overtake)
+    assert entered(firms.load(SELLER, *blotters[SELLER], own_side=own_side)) == 2
+    if own_side:
+        assert firms.sign_tasks(SELLER) == ["already_booked"] * 2
+        assert entered(firms.load(BUYER, *blotters[BUYER], own_side=False)) == 2
+    assert_settled_once(firms, blotters, 14)
+
+
+@pytest.mark.slow
+def test_concurrent_imports_of_many_equal_trades(firms):
+    blotters = {party: [f"{party}-{at},1,10" for at in range(70)] for party in (SELLER, BUYER)}
+    with ThreadPoolExecutor(2) as pool:
+        for report in pool.map(lambda party: firms.load(party, *blotters[party], own_side=False), blotters):
+            report.check()
+    assert_settled_once(firms, blotters, 70)
+
+
+@pytest.mark.slow
+def test_an_operator_loads_both_blotters_in_one_run(firms):
+    firms.due, units = TODAY, int(firms.cluster.ledger().holdings(SELLER)[BOND])
+    files = firms.file(SELLER, f"A-1,{units},70"), firms.file(BUYER, f"B-9,{units},70")
+    assert entered(import_market_sync(files, firms.cluster.directory, dry_run=True)) == 2
+    assert [entered(import_market_sync(files, firms.cluster.directory)) for _ in range(2)] == [2, 0]
+    assert firms.delivered() == units
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keys", ["own", "both"])
+def test_further_trades_of_equal_terms_are_not_lost(firms, keys):
+    if keys == "both":
+        firms.homes = dict.fromkeys(firms.homes, firms.cluster.directory)
+    firms.load(SELLER, "X,1,10", "S,10,10", own_side=False).check()
+    firms.load(BUYER, "X,1,10", own_side=False).check()
+    with pytest.raises(InvalidInput, match="no row has"):
+        firms.load(BUYER, "B,10,10", own_side=False, separate=["C"])
+    for separate in (["b"], []):
+        assert not firms.load(BUYER, "Y,1,10", "B,10,10", own_side=False, separate=separate).check().paired
+    assert firms.sign_tasks(SELLER) + firms.sign_tasks(BUYER) == []
+    assert firms.delivered() == 22
+
+
+@pytest.mark.slow
+def test_both_firms_count_from_one(firms):
+    blotters = {SELLER: ["1,1,10", "2,4,10"], BUYER: ["1,4,10", "2,1,10"]}
+    for party, rows in blotters.items():
+        firms.load(party, *rows, own_side=False).check()
+    assert_settled_once(firms, blotters, 5)
+
+
+@pytest.mark.slow
+def test_each_firm_cancels_by_its_own_reference(firms):
+    customer = firms.open_sub_account(SELLER, "ICBC")
+    firms.load(SELLER, "S,7,70", own_side=False, account=customer).check()
+    firms.load(BUYER, "B,7,70", own_side=False).check()
+    assert entered(firms.load(BUYER, "B,7,70,cancel", own_side=False)) == 1
+    assert firms.load(SELLER, "S,7,70,cancel", own_side=False, account=customer).check().trades["cancelled"] == 1
+    assert firms.delivered() == 0
+
+
+@pytest.mark.slow
+def test_a_row_meets_a_side_with_the_same_reference(firms):
+    firms.load(BUYER, "T,7,70").check()
+    assert entered(firms.load(SELLER, "T,7,70", own_side=False)) == 1
+    assert_settled_once(firms, {SELLER: ["T,7,70"], BUYER: ["T,7,70"]}, 7)
+
+
+@pytest.mark.slow
+def test_blotters_repeat_the_trades_of_a_venue(firms):
+    (parties := firms.folder / "parties.csv").write_text(
+        "name,roles,country,lei\nVENUE-A,venue,CN,9999000000000VENUE81"
+    )
+    import_market_sync(parties, firms.cluster.directory).check()
+    ledger = firms.cluster.ledger()
+    ledger.do("set_venue", by="CSDC", asset=BOND, venue="VENUE-A", on=True).check()
+    for party in (SELLER, BUYER):
+        ledger.do("authorise_venue", account=party, venue="VENUE-A", on=True).check()
+    for units in (1, 4, 16):
+        legs = f"{SELLER},{BUYER},{BOND},{units}; {BUYER},{SELLER},CNY@ICBC,10; {BUYER},VENUE-A,CNY@ICBC,1"
+        days = {"trade_day": str(TODAY), "settle_day": str(firms.due)}
+        ledger.do("instruct", by="VENUE-A", origin="venue", reference=f"V{units}", legs=legs, **days).check()
+    blotters = {x: [f"{x}a,1,10", f"{x}b,4,10,,,V4", f"{x}c,16,10,,,V16"] for x in (SELLER, BUYER)}
+    for new in (3, 0):
+        report = firms.load(SELLER, *blotters[SELLER][:2], f"{SELLER}c,17,10,,,V16", own_side=False)
+        assert entered(report) == new
+    assert discrepancies(report) == {f"{SELLER}c": "conflicting"}
+    assert entered(firms.load(SELLER, *blotters[SELLER], own_side=False, correct=True)) == 1
+    assert entered(firms.load(BUYER, *blotters[BUYER], own_side=False)) == 3
+    assert_settled_once(firms, blotters, 21)
+
+
+@pytest.mark.slow
+def test_a_customers_trade_settles_in_its_sub_account(firms):
+    customer = firms.open_sub_account(SELLER, "ICBC")
+    firms.load(BUYER, "B-1,1,10", own_side=False).check()  # Its draft names the broker's own account.
+    for _ in range(2):
+        sales = firms.load(SELLER, "S-1,1,10", "S-2,4,10", own_side=False, account=customer).check()
+        purchases = firms.load(BUYER, "B-1,1,10", "B-2,4,10", own_side=False).check()
+    assert (entered(sales), entered(purchases), sales.discrepancies, purchases.discrepancies) == (0, 0, (), ())
+    assert [each.column for each in firms.load(SELLER, "S-1,1,10", "S-2,4,10", own_side=False).problems] == [
+        "seller"
+    ] * 2
+    assert firms.sign_tasks(SELLER) + firms.sign_tasks(BUYER) == []
+    assert (firms.delivered(), firms.bonds_of(customer)) == (5, 95)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keys", ["own", "both"])
+def test_a_retired_trade_is_not_entered_again(tmp_path, keys):
+    with started(tmp_path, index=True, overrides={"retention_days": 1, "duplicate_window_days": 30}) as cluster:
+        firms = Firms(cluster, tmp_path)
+        if keys == "both":
+            firms.homes = dict.fromkeys(firms.homes, cluster.directory)
+        firms.load(SELLER, "S-1,1,10", "S-2,4,10", own_side=False).check()
+        firms.load(BUYER, "B-1,1,10", own_side=False).check()
+        firms.sign_tasks(BUYER)
+        assert [firms.delivered(3) for _ in range(3)] == [5] * 3
+        report = firms.load(BUYER, "B-1,1,10", "B-2,4,10", own_side=False)
+        assert ([each.row for each in report.problems], report.tables["trades"].present) == ([3], 1)
+        assert (report.drafts, firms.delivered()) == ({}, 5)

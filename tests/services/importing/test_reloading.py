@@ -1,0 +1,107 @@
+"""Loading a file again compares each row with what has settled."""
+
+from datetime import timedelta
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.services.importing import Format, import_market_sync
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
+from tests.services.importing.imports import TODAY, started
+
+
+@pytest.fixture
+def firms(tmp_path):
+    with started(tmp_path) as cluster:
+        yield Firms(cluster, tmp_path)
+
+
+def test_changed_rejected_and_missing_trades_are_listed(firms, p2pledger):
+    rows, market = ("B-1,9,90", "B-2,20,1", "B-3,40,2"), firms.cluster.ledger().market
+    firms.load(SELLER, "S-1,7,70", "S-4,100,3", "S-5,200,4").check()
+    firms.load(BUYER, *rows, "B-4,100,3").check()
+    legs = f"{SELLER},{BUYER},{BOND},7; {BUYER},{SELLER},CNY@ICBC,70"
+    market.correct_instruction(instruction="B-1", by=BUYER, legs=legs).check()
+    market.cancel(instruction="B-2", by=SELLER).check()
+    market.cancel(instruction="B-3", by=BUYER).check()
+    assert firms.delivered() == 107
+    words = "import", firms.file(BUYER, *rows), "--own-side", "-d", firms.homes[BUYER]
+    listed = [(x["kind"], x["reference"], x["row"]) for x in p2pledger(*words, "--json").values["discrepancies"]]
+    assert listed == [("changed", "B-1", 2), ("rejected", "B-2", 3), ("cancelled", "B-3", 4), ("missing", "B-4", 0)]
+    done = p2pledger(*words)
+    assert (done.code, "settled with the quantity 7" in done.data, "NOT RECONCILED" in done.data) == (0, True, True)
+
+
+@pytest.mark.slow
+def test_a_rejected_side_is_sent_again_redirected_or_cancelled(firms):
+    firms.load(SELLER, "A,1,10", "C,16,10").check()
+    firms.load(SELLER, "B,4,10", other="ICBC").check()
+    for reference, by in (("A", BUYER), ("B", "ICBC"), ("C", BUYER)):
+        firms.cluster.ledger().market.cancel(instruction=reference, by=by).check()
+    firms.load(BUYER, "1,1,10", "2,4,10", "3,16,10").check()
+    for new in (3, 0):
+        report = firms.load(SELLER, "A,1,10", "B,4,10", "C,16,10,cancel", correct=True)
+        assert (entered(report), report.discrepancies) == (new, ())
+    assert firms.delivered() == 5
+
+
+@pytest.mark.slow
+def test_a_changed_own_account_makes_no_second_side(firms):
+    customer = firms.open_sub_account(SELLER, "ICBC")
+    firms.load(SELLER, "A,7,70").check()
+    assert discrepancies(firms.load(SELLER, "A,7,70", account=customer)) == {"A": "changed"}
+    assert entered(firms.load(SELLER, "A,7,70", account=customer, correct=True)) == 1
+    firms.load(BUYER, "1,7,70", "2,7,70").check()
+    assert (firms.delivered(), firms.bonds_of(customer)) == (7, 93)
+    assert [each.column for each in firms.load(BUYER, "1,8,70", "2,8,70").problems] == ["quantity"] * 2
+
+
+@pytest.mark.slow
+def test_a_sub_accounts_own_side_does_not_enter_again(firms):
+    """Under rules version 7, an import made the sub-account the sender."""
+    customer = firms.open_sub_account(SELLER, "ICBC")
+    legs = f"{customer},{BUYER},{BOND},7; {BUYER},{customer},CNY@ICBC,70"
+    terms = {"trade_day": str(TODAY), "settle_day": str(firms.due), "legs": legs}
+    with sync.connect(firms.homes[SELLER]) as ledger:
+        ledger.market.instruct(by=customer, counterparty=BUYER, own_reference="A", **terms).check()
+    assert entered(firms.load(SELLER, "A,7,70", account=customer)) == 0
+    assert "your firm has entered it" in firms.load(SELLER, "A,7,70").problems[0].cause
+
+
+@pytest.mark.slow
+def test_sides_one_cent_apart_match_and_reload_unchanged(firms, monkeypatch):
+    monkeypatch.setattr("p2pledger.services.importing.instructions._PAGE", 1)
+    format = Format(own_side=True, cash_tolerance="0.01")
+    for new in (2, 0):
+        for party, rows in ((SELLER, ("A,7,70.12", "B,9,90.12")), (BUYER, ("1,7,70.13", "2,9,90.14"))):
+            report = import_market_sync(firms.file(party, *rows), firms.homes[party], format=format)
+            assert (entered(report), report.discrepancies) == (new, ())
+        assert firms.delivered() == 7
+
+
+@pytest.mark.slow
+def test_a_settled_part_is_no_missing_trade(firms):
+    firms.due, market = TODAY, firms.cluster.ledger().market
+    for party in (SELLER, BUYER):
+        market.allow_partial(account=party, on=True).check()
+    firms.load(SELLER, "S,10,70", own_side=False).check()
+    [paired] = firms.load(BUYER, "B,10,70", own_side=False).paired
+    market.settle_part(instruction=paired.instruction, by=SELLER, asset=BOND, quantity=4).check()
+    for party, row in ((SELLER, "S,10,70"), (BUYER, "B,10,70")):
+        assert firms.load(party, row, own_side=False).check().discrepancies == ()
+
+
+@pytest.mark.slow
+def test_a_row_from_before_a_split_states_the_old_units(firms):
+    firms.due = TODAY + timedelta(4)
+    firms.load(SELLER, "A,7,70").check()
+    terms = {"kind": "split", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{BOND},2,1"}
+    firms.cluster.ledger().do("announce_reorganisation", by="CCDC", **terms).check()
+    firms.delivered(2)
+    assert firms.delivered(1) == firms.opening
+    assert entered(firms.load(BUYER, "1,7,70", own_side=False)) == 1
+    assert firms.delivered() == firms.opening + 14
+    for party, row in ((SELLER, "A,7,70"), (BUYER, "1,7,70")):
+        report = firms.load(party, row)
+        assert (entered(report), report.discrepancies) == (0, ())
