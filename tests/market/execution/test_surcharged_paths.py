@@ -13,13 +13,10 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import AccountFlag
-from p2pledger.market.execution import transition
-from p2pledger.market.execution.surcharges import Surcharges
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
-from p2pledger.primitives.chain.work import simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
@@ -31,8 +28,8 @@ from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import register_code
-from tests.market import market_world
 from tests.market.authority import by_authority
+from tests.market.execution.surcharged_paths import watch_paths
 from tests.market.features.corporate_actions.servicing import announced
 from tests.market.features.exchange import venue
 from tests.market.features.exchange.flow import Flow, HugeFlow, TroubledFlow
@@ -47,33 +44,6 @@ from tests.market.trading import TODAY, affirm, dvp, instruct, leg, salt, settle
 from tests.sizes import sized
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core runs more in Python")
-AMPLE_WORK = 10**9
-
-
-def watch_paths(monkeypatch, report):
-    """Count work in each block of a ``World``, and call ``report(is_surcharged, in_python, receipt, operations)``."""
-    charged, charge, terms, limits = {}, Surcharges.charge, transition.capacity_terms, transition.block_limits
-
-    def recording(self, maker, transaction, receipt, size_bytes):
-        before = self.spent
-        charge(self, maker, transaction, receipt, size_bytes)
-        charged[receipt.id, receipt.code] = self.spent > before, transaction.operations
-
-    def execute(parent, batches, *, header, spec):
-        outcome = transition.execute_block(parent, batches, header=header, spec=spec)
-        charged.clear()
-        transition.execute_block_in_python(parent, batches, header=header, spec=spec)
-        marks = [mark for columns in batches for mark in columns.work(simple_flag_tables(header.protocol_version))]
-        for index, (receipt, is_simple) in enumerate(zip(outcome.receipts(), marks, strict=True)):
-            is_surcharged, operations = charged.get((receipt.id, receipt.code), (False, ()))
-            if operations and (is_simple or is_surcharged):
-                report(is_surcharged, index in outcome.told, receipt, operations)
-        return outcome
-
-    monkeypatch.setattr(Surcharges, "charge", recording)
-    monkeypatch.setattr(transition, "capacity_terms", lambda state: replace(terms(state), block_work=AMPLE_WORK))
-    monkeypatch.setattr(transition, "block_limits", lambda state: replace(limits(state), work=AMPLE_WORK))
-    monkeypatch.setattr(market_world, "execute_block", execute)
 
 
 @pytest.fixture
