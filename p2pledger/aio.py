@@ -254,8 +254,8 @@ class LightClient(WrappedLightClient):
     Its methods take an ``aio.Client``, which must be the same one in concurrent calls.
     """
 
-    def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
-        self.inner = sync.LightClient(genesis, path).inner
+    def __init__(self, genesis: Genesis, path: str | Path | None = None, *, trusted_block: str = "") -> None:
+        self.inner = sync.LightClient(genesis, path, trusted_block=trusted_block).inner
 
 
 async def audit_pool(client: Client, asset: bytes) -> PoolAudit:

@@ -65,6 +65,7 @@ def replicate(
     version: int = 0,
     migrations: Mapping[int, Callable[[bytes], bytes]] | None = None,
     share_directory: bool = False,
+    trusted_block: str = "",
 ) -> AbstractAsyncContextManager[Replica[MachineT]]:
     """Run a replica of ``machine``, a new object in its initial state, for an ``async with`` block.
 
@@ -73,6 +74,7 @@ def replicate(
     another replica, used if it is newer. After every ``checkpoint_every`` entries the replica publishes a digest of
     its state. It stops if more than half of the ``witnesses`` agree on another; by default the owner and the writers.
     ``trust_node`` applies entries a block earlier and without certificates, on the word of the ledger's only node.
+    ``trusted_block`` pins a recent block as "HEIGHT:HASH", as for ``LightClient``.
 
     ``version`` is that of the state machine. Only digests of the same version are compared. A snapshot of another
     version is used only if ``migrations`` has a function for that version, which converts it for ``restore``.
@@ -95,6 +97,7 @@ def replicate(
         version,
         migrations,
         share_directory,
+        trusted_block,
     )
     opening = open_replica(*_bridged(ledger), machine, settings)
     return opening if isinstance(ledger, Ledger) else host_in_asyncio(opening, ledger.run_trio)

@@ -373,10 +373,10 @@ class LightClient(WrappedLightClient):
     Its methods take a ``sync.Client``, which must be the same one in concurrent calls.
     """
 
-    def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
+    def __init__(self, genesis: Genesis, path: str | Path | None = None, *, trusted_block: str = "") -> None:
         from p2pledger.client.light import client
 
-        self.inner = client.LightClient(genesis, path)
+        self.inner = client.LightClient(genesis, path, trusted_block=trusted_block)
 
 
 def audit_pool(client: Client, asset: bytes) -> PoolAudit:

@@ -159,7 +159,7 @@ def restore(
             what, hint = "this file is not a backup, or is damaged", "Use another backup"
             raise BadConfiguration(what, where=str(path), why=str(error), hint=hint, code="bad_backup") from None
         institution = Institution.load(directory)
-        institution.network()
+        institution.pin_block(institution.network())
         folder, config = institution.node_folder, load_config(institution.node_folder)
         height = verify_block_log(folder, bool) if (folder / CHAIN_FILE).exists() else 0
         if address or listen:

@@ -23,6 +23,7 @@ from p2pledger.engine.server.health import Health
 from p2pledger.engine.server.journal import last_message
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.validator_queries import state_root_after
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import P2PLedgerError
 
 __all__ = ["PeerLine", "invitation", "status_of"]
@@ -97,7 +98,7 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
 
 
 async def invitation(directory: Path) -> NetworkFile:
-    """Return a network file that lists the current validators, from an institution's node or a running cluster."""
+    """Return a network file with the current validators and the newest block, from an institution or a cluster."""
     remote = RemoteNetwork(directory)
     genesis = remote.consortium.genesis
     if remote.institution is not None:
@@ -111,6 +112,8 @@ async def invitation(directory: Path) -> NetworkFile:
         with suppress(RequestFailed):  # a node of an earlier version
             for values in await client.query("contacts"):
                 contacts.add_if_newer(Contact.decode(values), genesis.network_id)
+        if genesis.engine == "simplex" and (height := await client.final_height()):
+            network = replace(network, trusted_header=Block.decode((await client.block(height)).block).header)
     standing = await rules_standing(remote)
     seated = [one for one in contacts.by_key.values() if standing.validators.signer_index(one.key) is not None]
     return replace(network, nodes=tuple(seated), height=standing.height)

@@ -56,6 +56,7 @@ PLUMBING = {
     "unregister_stream",
 }
 NOT_WRAPPED = {
+    "LightClient": {"accept_headers", "follow_restores", "stop_saving"},
     "Ledger": {"aclose", "client", "events", "executions", "market"},
     "Client": {*PLUMBING, "at", "follow", "settlements"},
     "Earlier": PLUMBING,

@@ -116,6 +116,12 @@ def join(
     ] = None,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
+    trusted_block: Annotated[
+        str,
+        typer.Option(
+            "--trusted-block", metavar="HEIGHT:HASH", help="Refuse a network file that does not pin this block."
+        ),
+    ] = "",
 ) -> None:
     """Install a network's genesis and addresses. For a new member, also write the proposal that admits it.
 
@@ -127,6 +133,7 @@ def join(
     from p2pledger.client.access.network_file import NetworkFile
     from p2pledger.cluster.admitting import write_admission
     from p2pledger.engine.directory.config import GENESIS_FILE, load_config
+    from p2pledger.engine.directory.trusted_header import format_trusted_block, parse_trusted_block
     from p2pledger.engine.storage.tables import CHAIN_FILE
     from p2pledger.primitives.errors import InvalidInput
 
@@ -140,6 +147,11 @@ def join(
             hint="Get the genesis hash from a member over a separate channel, and pass it as --genesis-hash",
             code="usage",
         )
+    header = network.trusted_header
+    pinned = header and format_trusted_block(header)
+    if trusted_block and parse_trusted_block(trusted_block) != (header and (header.height, header.id)):
+        hint = "Ask the member for a new file from 'p2pledger node invite', and for the block that it prints"
+        raise InvalidInput(f"this file pins {pinned or 'no block'}", where=str(file), hint=hint, code="untrusted_chain")
     settings: dict[str, Any] = {"from_snapshot": True} if from_snapshot else {}
     if keep is not None:
         settings["keep_blocks"] = keep
@@ -165,9 +177,18 @@ def join(
     for founder in network.genesis.members:
         if founder.name == card.name and own.isdisjoint(dict(founder.policy.keys)):
             say(f"warning: a founder with another key is called {card.name}; if that is not you, choose another name")
-    _show("join", institution, as_json, genesis_hash=found.hex(), proposal=proposal and str(proposal))
+    _show(
+        "join",
+        institution,
+        as_json,
+        genesis_hash=found.hex(),
+        trusted_block=pinned,
+        proposal=proposal and str(proposal),
+    )
     if not genesis_hash:
         say("compare the genesis hash with a member's, over a separate channel")
+    if pinned and not trusted_block:
+        say("compare the trusted block with the inviting member's, over a separate channel")
     _say_next(institution, proposal)
 
 
@@ -292,15 +313,19 @@ def invite(
     import trio
 
     from p2pledger.cluster.status import invitation
+    from p2pledger.engine.directory.trusted_header import format_trusted_block
 
     network = trio.run(invitation, directory)
     write_new(file, network.encode())
     names, genesis_hash = sorted(one.name for one in network.nodes), network.genesis.hash.hex()
+    pinned = network.trusted_header and format_trusted_block(network.trusted_header)
     if as_json:
         values = {"file": str(file), "genesis_hash": genesis_hash, "height": network.height, "nodes": names}
-        emit("p2pledger.node.invite/1", values)
+        emit("p2pledger.node.invite/1", {**values, "trusted_block": pinned})
     else:
         print(f"genesis hash  {genesis_hash}\nheight        {network.height:,}\nvalidators    {', '.join(names)}")
+        if pinned:
+            print(f"trusted block {pinned}")
 
 
 @app.command()

@@ -37,6 +37,9 @@ NodeOption = Annotated[
 GenesisOption = Annotated[
     Path | None, typer.Option("--genesis", metavar="FILE", help="The network's genesis.bin, instead of a directory.")
 ]
+TrustedBlockOption = Annotated[
+    str, typer.Option("--trusted-block", metavar="HEIGHT:HASH", help="Pin a recent block from a source that you trust.")
+]
 KeyOption = Annotated[Path | None, typer.Option("--key", metavar="FILE", help="A member's key file, with --genesis.")]
 
 
@@ -52,6 +55,7 @@ def header(
     key: KeyOption = None,
     state: StateOption = _STATE,
     as_json: JsonOption = False,
+    trusted_block: TrustedBlockOption = "",
 ) -> None:
     """Verify a header, and all earlier validator changes. Exit code 1 if the node's answer is invalid.
 
@@ -64,7 +68,7 @@ def header(
     async def ask(light: LightClient, client: Client) -> Header:
         return await light.sync(client) if height is None else (await light.header(client, height)).header
 
-    light, found = _run(ask, directory, node, genesis, key, state)
+    light, found = _run(ask, directory, node, genesis, key, state, trusted_block)
     names = [seat.name for seat in validators_of(found, light.validators.genesis, light.validators).members]
     changes = [each.epoch for each in light.validators.changes[1:] if each.epoch <= found.epoch]
     if as_json:
@@ -88,6 +92,7 @@ def holding(
     key: KeyOption = None,
     state: StateOption = _STATE,
     as_json: JsonOption = False,
+    trusted_block: TrustedBlockOption = "",
 ) -> None:
     """Verify an account's holding of an asset. Exit code 1 if the node's answer is invalid.
 
@@ -108,7 +113,7 @@ def holding(
                 error.hint = f"Check the spelling of {who!r}"
             raise
 
-    _, found = _run(prove, directory, node, genesis, key, state)
+    _, found = _run(prove, directory, node, genesis, key, state, trusted_block)
     time_ms = found.finality.header.time_ms
     if as_json:
         emit("p2pledger.light.holding/1", {**holding_values(found), "time_ms": time_ms})
@@ -125,13 +130,14 @@ def _run(
     genesis: Path | None,
     key: Path | None,
     state: Path,
+    trusted_block: str,
 ) -> tuple[LightClient, _T]:
     import trio
 
     from p2pledger.client.light.client import LightClient
 
     known, connecting = _reach(directory, node, genesis, key)
-    light = LightClient(known, state)
+    light = LightClient(known, state, trusted_block=trusted_block)
 
     async def run() -> _T:
         async with connecting as client:

@@ -39,6 +39,7 @@ from p2pledger.engine.directory.config import (
 from p2pledger.engine.directory.config import load_genesis as load_node_genesis
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
+from p2pledger.engine.directory.trusted_header import pin_header
 from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.connection import Endpoint
 from p2pledger.engine.signers.passphrases import passphrase_for_new_key
@@ -229,6 +230,13 @@ class Institution:
         finally:
             lock.release()
 
+    def pin_block(self, network: NetworkFile) -> None:
+        """Pin a network file's block for the institution's programs, and for its node."""
+        if network.trusted_header is not None:
+            pin_header(self.directory, network.genesis, network.trusted_header)
+            if self.card.has_node:
+                pin_header(self.node_folder, network.genesis, network.trusted_header)
+
     def join(self, network: NetworkFile, settings: Mapping[str, Any]) -> None:
         """Store a network file's genesis and addresses. A newer file of the same network updates the addresses."""
         genesis, card = network.genesis, self.card
@@ -258,7 +266,8 @@ class Institution:
             and founders & {card.member_key, card.node_key}
         ):
             # Whoever assembled the file could have added nodes. A founder begins with those that all have signed.
-            network = NetworkFile.from_founding(network.founding, network.signatures)
+            agreed = NetworkFile.from_founding(network.founding, network.signatures)
+            network = replace(agreed, trusted_header=network.trusted_header)
         for register in genesis.registers:
             if is_first and register.code in card.registers and register.depository != card.name:
                 hint = f"Choose another code in {self.directory / CARD_FILE}"
@@ -284,6 +293,7 @@ class Institution:
         for seat in genesis.validators:
             if seat.key.hex() == card.node_key:  # The proposal for a new key asks for the same weight.
                 replace(self, card=replace(card, weight=seat.weight)).save_card()
+        self.pin_block(network)
         write_durably(self.directory / NETWORK_JSON, network.encode())
         write_durably(self.directory / GENESIS_FILE, genesis.encode())  # Last: with it the directory has everything.
 

@@ -17,6 +17,8 @@ from p2pledger.client.access.cards import read_small_file
 from p2pledger.client.access.founding import FoundingFile
 from p2pledger.engine.directory.contacts import Contact
 from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals, require_number_within
+from p2pledger.engine.directory.trusted_header import decode_trusted_header
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
@@ -42,6 +44,8 @@ class NetworkFile:
     degree: int = 0
     founding: FoundingFile | None = None
     signatures: Mapping[bytes, bytes] = field(default_factory=dict)
+    trusted_header: Header | None = None
+    """A recent final block, which the newcomer pins."""
 
     @classmethod
     def from_founding(cls, founding: FoundingFile, signatures: Mapping[bytes, bytes]) -> NetworkFile:
@@ -59,6 +63,8 @@ class NetworkFile:
             "founding": self.founding and self.founding.text,
             "signatures": approvals_text(sorted(self.signatures.items())),
         }
+        if self.trusted_header is not None:
+            values["trusted_header"] = self.trusted_header.encode().hex()
         return (json.dumps(values, indent=2) + "\n").encode()
 
     @classmethod
@@ -69,14 +75,16 @@ class NetworkFile:
         try:
             if not isinstance(values, dict) or values.get("schema") != _SCHEMA:
                 raise ValueError(f"its schema is not {_SCHEMA}")
-            text = values["founding"]
+            text, trusted = values["founding"], values.get("trusted_header")
+            genesis = Genesis.decode(bytes.fromhex(values["genesis"]))
             return cls(
-                Genesis.decode(bytes.fromhex(values["genesis"])),
+                genesis,
                 tuple(map(Contact.from_json, values["nodes"])),
                 require_number_within(values["height"], "height", 0, 2**63),
                 require_number_within(values["degree"], "degree", 0, 64),
                 None if text is None else FoundingFile.parse(require_text(text, "founding"), where),
                 dict(parse_approvals(values["signatures"])),
+                None if trusted is None else decode_trusted_header(bytes.fromhex(trusted), genesis),
             )._validate()
         except (KeyError, TypeError, ValueError, PeerFault, BadConfiguration) as error:
             why = f"{error} is missing" if isinstance(error, KeyError) else str(error)

@@ -26,6 +26,7 @@ from p2pledger.client.api.references import names_with_accounts
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.client.api.wallets import Wallet
 from p2pledger.engine.directory.config import load_config, load_keypair
+from p2pledger.engine.directory.trusted_header import load_trusted_header
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
@@ -182,6 +183,7 @@ class RemoteNetwork:
                 if (await client.readers()).statement.is_closed:
                     refusal.hint = f"{member} is not a member, and the network is closed. Ask as its custodian"
                     raise
+            client.trusted_header = load_trusted_header(self.directory, client.genesis)
             self._chosen_node = node
             follow_rotations(client, self.directory / "keys")
             yield client

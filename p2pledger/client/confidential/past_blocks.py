@@ -134,7 +134,7 @@ class PastBlocks:
         answer = await await_with_timeout(proofs_when_ready(self._client, places))
         header = Block.decode(answer.block).header
         await fetch_validator_proofs(self._client, self._chain, header.epoch, self.validator_proofs.append)
-        self._chain.check_finality([header.encode()], answer.finalisation)
+        self._chain.accept([header.encode()], answer.finalisation)
         rows = [proved_row(header.parent_state_root, *each) for each in zip(answer.proofs, places, strict=True)]
         return StateRows(header.encode(), answer.finalisation, answer.proofs), rows
 

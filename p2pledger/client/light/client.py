@@ -6,13 +6,15 @@
 
     file = body || first 8 bytes of SHA-256(body)
     body = [1, genesis hash, epoch, [[first epoch, bytes(row of VALIDATORS)], ...], header]
+           or [2, the same four, id of the ``trusted_block`` that was verified]
 
 A node can withhold newer blocks, so look at a header's time. It cannot roll back a height that this client has seen.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -20,7 +22,8 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.engine.ledger.finality import Finality
+from p2pledger.engine.directory.trusted_header import parse_trusted_block
+from p2pledger.engine.ledger.finality import Finality, decode_header
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality, fetch_validator_proofs
@@ -31,7 +34,7 @@ from p2pledger.market.proofs.holding_proof import ProvedHolding, holding_under, 
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, decode, encode
-from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.market.lookalikes import name_keys
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
@@ -40,6 +43,7 @@ from p2pledger.primitives.responses.queries import ProofsAnswer
 __all__ = ["LightClient"]
 
 _FORMAT_VERSION: Final = 1
+_PINNED_FORMAT_VERSION: Final = 2
 _MAX_FILE_BYTES: Final = 16 * 1_048_576
 _MAX_ATTEMPTS: Final = 40
 _PAUSE_S: Final = 0.05
@@ -51,43 +55,60 @@ class LightClient:
     Each method queries the node of ``client``. ``path`` is a file that keeps the verified state between runs. PeerFault
     means that the node has lied, and P2PLedgerError ``node_behind`` that it is behind a height verified earlier. Other
     engines raise InvalidInput ``wrong_engine``.
+
+    ``trusted_block`` pins a recent block from a source that you trust, as "HEIGHT:HASH". Validators that had retired by
+    then cannot mislead the client. A connection by an institution's directory also pins the block of its invitation.
     """
 
-    def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
+    def __init__(self, genesis: Genesis, path: str | Path | None = None, *, trusted_block: str = "") -> None:
         self.validators = ValidatorChain(genesis)
-        self.newest: Header = genesis.block.header
+        self._pin = None if trusted_block == "" else parse_trusted_block(trusted_block)
+        self._verified_pin = b""
+        """The id of the last ``trusted_block`` that was found. It is stored, since nodes may prune that block."""
+        self._has_applied_pins = False
+        self._times_restored = 0
         self._path = None if path is None else Path(path)
         self._request_lock = trio.Lock()
         if self._path is not None:
             self._load(self._path)
+        self._saved = self.newest, self._verified_pin
+
+    @property
+    def newest(self) -> Header:
+        """The highest header that was verified or pinned."""
+        return self.validators.newest
+
+    @newest.setter
+    def newest(self, header: Header) -> None:
+        self.validators.newest = header
 
     async def sync(self, client: Client) -> Header:
         """Return the newest header that the node can prove final."""
-        async with self._request_lock:
+        async with self._verifying(client):
             final = await await_with_timeout(client.final_height())
+            self.validators.require_current(final)
             reader = ReadAhead(client, RESPONSE_TIMEOUT_S)
             for height in range(final, max(0, final - _MAX_ATTEMPTS), -1):
                 if (await reader.block(height)).finalisation:
-                    self._update_newest_header((await fetch_finality(client, self.validators, height)).header)
+                    await fetch_finality(client, self.validators, height)
                     break
             else:
                 if final:
                     raise RequestFailed(
                         "the node has no finality certificate for its newest blocks yet", code="not_ready"
                     )
-            self._require_current(final)
             return self.newest
 
     async def header(self, client: Client, height: int) -> Finality:
         """Return the header at a height and its finality signers. Raises RequestFailed ``pruned`` or
         ``unknown_height``.
+
+        If the validators have since changed, all later headers up to the last change are fetched too.
         """
         if height < 1:
             raise InvalidInput(f"height {height} has no certificate: the first block has height 1", code="usage")
-        async with self._request_lock:
-            found = await fetch_finality(client, self.validators, height)
-            self._update_newest_header(found.header)
-            return found
+        async with self._verifying(client):
+            return await fetch_finality(client, self.validators, height)
 
     async def row(self, client: Client, table: int, key: bytes) -> tuple[int, bytes | None]:
         """Return the height of the newest certified state and a row of it. The row is None if it is proved absent."""
@@ -122,44 +143,73 @@ class LightClient:
                 raise
             raise InvalidInput(fault.what, code=fault.code) from None  # The node has proved just that.
 
+    async def accept_headers(self, client: Client, headers: Sequence[bytes], certificate: bytes) -> Header:
+        """Verify a node's newest header, the first of these. It queries and saves only when a new epoch has begun."""
+        epoch = decode_header(headers[-1]).epoch
+        if self._has_applied_pins and max(epoch, self.newest.epoch) <= self.validators.epoch:
+            return self.validators.accept(headers, certificate).header
+        async with self._verifying(client):
+            await fetch_validator_proofs(client, self.validators, epoch)
+            return self.validators.accept(headers, certificate).header
+
+    def follow_restores(self, client: Client) -> None:
+        """Start again from the genesis if this program has restored the client's cluster. No node can cause that."""
+        if self._times_restored != client.times_restored:
+            self._times_restored = client.times_restored
+            self.validators = ValidatorChain(self.validators.genesis)
+            self._verified_pin, self._has_applied_pins = b"", False
+
+    def stop_saving(self) -> None:
+        """Leave the state file to another process."""
+        self._path = None
+
     async def _fetch_verified_rows(
         self, client: Client, rows: Sequence[tuple[int, bytes]]
     ) -> tuple[Finality, tuple[bytes, ...]]:
-        async with self._request_lock:
+        async with self._verifying(client):
             answer = await await_with_timeout(proofs_when_ready(client, rows))
             header = Block.decode(answer.block).header
             await fetch_validator_proofs(client, self.validators, header.epoch)
             finality = self.validators.check_finality([header.encode()], answer.finalisation)
-            self._update_newest_header(header)
-            self._require_current(header.height)
+            self.validators.require_no_conflict(header)
+            self.validators.require_current(header.height)
+            self.validators.advance(header)
             return finality, answer.proofs
 
-    def _require_current(self, height: int) -> None:
-        if height < self.newest.height:
-            what = f"the node answers for height {height}, but height {self.newest.height} is known to be final"
-            raise P2PLedgerError(what, hint="Ask again, or ask another node", code="node_behind")
+    @asynccontextmanager
+    async def _verifying(self, client: Client) -> AsyncIterator[None]:
+        """Run one request at a time. Apply the pinned blocks before it, and store what it has verified."""
+        async with self._request_lock:
+            if client.trusted_header is not None:
+                self.validators.pin(client.trusted_header)
+            if self._pin is not None and self._pin[1] != self._verified_pin:
+                height = self._pin[0]
+                header = Block.decode((await await_with_timeout(client.block(height))).block).header
+                if (header.height, header.id) != self._pin:
+                    what = f"the node's block {height} is not the trusted block"
+                    raise PeerFault(what, why=f"its hash is {header.id.hex()}", code="untrusted_chain")
+                self.validators.pin(header)
+                self._verified_pin = header.id
+            self._has_applied_pins = True
+            yield
+            self._save()
 
-    def _update_newest_header(self, header: Header) -> None:
-        if header.height == self.newest.height and header.id != self.newest.id:
-            raise PeerFault(
-                f"two different blocks are certified at height {header.height}",
-                why=f"{self.newest.id.hex()} was seen earlier, and {header.id.hex()} was received now",
-                code="finality_violated",
-            )
-        if header.height > self.newest.height:
-            self.newest = header
-            if self._path is not None:
-                self._save(self._path)
-
-    def _save(self, path: Path) -> None:
-        chain = self.validators
+    def _save(self) -> None:
+        chain, path, state = self.validators, self._path, (self.newest, self._verified_pin)
+        if path is None or state == self._saved:
+            return
         changes = [(each.epoch, ValidatorsRow(each.members).encode()) for each in chain.changes[1:]]
-        body = encode((_FORMAT_VERSION, chain.genesis.hash, chain.epoch, changes, self.newest.values()))
+        values = chain.genesis.hash, chain.epoch, changes, self.newest.values()
+        if self._verified_pin:
+            body = encode((_PINNED_FORMAT_VERSION, *values, self._verified_pin))
+        else:
+            body = encode((_FORMAT_VERSION, *values))
         try:
             write_durably(path, body + sha256(body).digest()[:8])
         except OSError as error:
             what = "the light client's state cannot be written"
             raise BadConfiguration(what, where=str(path), why=error.strerror or str(error)) from None
+        self._saved = state
 
     def _load(self, path: Path) -> None:
         genesis = self.validators.genesis
@@ -169,7 +219,9 @@ class LightClient:
             if sha256(data[:-8]).digest()[:8] != data[-8:]:
                 raise PeerFault("it is damaged, or another kind of file")
             values = decode(data[:-8], limit_bytes=_MAX_FILE_BYTES, what="light state")
-            fields = Fields(values, what="light state", count=5, version=_FORMAT_VERSION)
+            is_pinned = isinstance(values, tuple) and values[:1] == (_PINNED_FORMAT_VERSION,)
+            version = _PINNED_FORMAT_VERSION if is_pinned else _FORMAT_VERSION
+            fields = Fields(values, what="light state", count=5 + is_pinned, version=version)
             if (saved := fields.binary("genesis", 32)) not in genesis.hashes:
                 is_ours = saved[:8] == genesis.network_id
                 raise PeerFault(
@@ -182,12 +234,14 @@ class LightClient:
                 change = Fields(item, what="change", count=2)
                 since = change.integer("epoch")
                 changes.append(ValidatorsRow.decode(change.binary("seats")).validators(since))
-            self.newest = Header.of(fields.array("header", most=14))
-            if genesis.excludes(self.newest):
-                raise PeerFault(f"it recorded block {self.newest.height} as final, but a restart has abandoned it")
+            newest = Header.of(fields.array("header", most=14))
+            if genesis.excludes(newest):
+                raise PeerFault(f"it recorded block {newest.height} as final, but a restart has abandoned it")
             for restart in genesis.restarts[genesis.hashes.index(saved) :]:  # They void the sets that were scheduled.
                 epoch = max(1, min(epoch, restart.header.epoch - 1))
             self.validators = ValidatorChain(genesis, [each for each in changes if each.epoch <= epoch], epoch)
+            self.newest = newest
+            self._verified_pin = fields.binary("trusted_block", 32) if is_pinned else b""
         except FileNotFoundError:
             pass
         except (OSError, PeerFault) as error:

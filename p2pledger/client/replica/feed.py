@@ -13,14 +13,13 @@ from __future__ import annotations
 
 import time
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
 from math import inf
 from tempfile import SpooledTemporaryFile
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 import trio
 
@@ -29,20 +28,17 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import Client, Endpoint, TimedOut
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor, EntriesPruned, Entry, ReplicaStopped
+from p2pledger.engine.ledger.finality import decode_header
 from p2pledger.engine.network.freshness import MAX_AGE_MS
 from p2pledger.engine.rpc.queries import decode_reply, request_error
 from p2pledger.engine.rpc.read_ahead import fetch_together, next_window
 from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after
 from p2pledger.market.proofs.holding_proof import proved_row
-from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.messages import MarkedAnswer
-from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.market.channels import MAX_NAME_BYTES
 from p2pledger.primitives.responses.queries import LogAnswer
-
-_T = TypeVar("_T")
 
 REQUEST_TIMEOUT_S: Final = 4.0
 """The first time limit for a node. It is longer than a node waits for entries, and doubles if no node meets it."""
@@ -60,25 +56,6 @@ _NO_HEIGHT: Final = 2**62
 _SPOOL_MEMORY_BYTES: Final = 4 * 1_048_576
 """The size up to which the backlog stays in memory. A larger backlog goes to a temporary file."""
 _REFUSAL_CODES: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
-_ROLLBACK_CODES: Final = ("wrong_validators", "node_behind", "finality_violated")
-"""The error codes that a light client raises if the network was restored to before blocks that it has verified."""
-
-
-async def verify_with_light_client(light: LightClient, check: Callable[[LightClient], Awaitable[_T]]) -> _T:
-    """Run ``check`` with the light client.
-
-    If the node contradicts the client's stored state, run it again from the genesis.
-
-    That state is only a cache. The running hash detects whether a replica's entries were undone.
-    """
-    try:
-        return await check(light)
-    except P2PLedgerError as error:
-        if error.code not in _ROLLBACK_CODES:
-            raise
-    result = await check(fresh := LightClient(light.validators.genesis))
-    light.validators, light.newest = fresh.validators, fresh.newest
-    return result
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,16 +246,10 @@ class Feed:
         """
         if not answer.headers:
             raise PeerFault("the proof of the channel has no header", code="broken_chain")
-        last = Header.of(decode(answer.headers[-1], limit_bytes=len(answer.headers[-1]), what="header"))
         if node.node.node_key == self._trusted_node_key:
-            return last.height, ChannelRow.decode(answer.proof)
-
-        async def check(light: LightClient) -> Header:
-            if last.epoch > light.validators.epoch:
-                await light.sync(node)
-            return light.validators.check_finality(answer.headers, answer.finalisation).header
-
-        header = await verify_with_light_client(self._light_client, check)
+            return decode_header(answer.headers[-1]).height, ChannelRow.decode(answer.proof)
+        self._light_client.follow_restores(self._client)
+        header = await self._light_client.accept_headers(node, answer.headers, answer.finalisation)
         data = proved_row(header.parent_state_root, answer.proof, (ChannelRow.table, ChannelRow.key(self._log_key)))
         if data is None:
             raise PeerFault("the proof does not show the channel", code="bad_proof")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -9,19 +10,23 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
+import trio
+
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, RequestFailed
 from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor
-from p2pledger.client.replica.feed import Feed, verify_with_light_client
+from p2pledger.client.replica.feed import MAX_LAG_S, Feed
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.reasons import Reason
 
+_PAUSE_S: Final = 0.05
 _MAX_FEE_AGE_S: Final = 0.25
 """How long a cached fee is used. If a vote raises the fee meanwhile, the entry is refused with ``fee_too_low``."""
 
@@ -40,9 +45,11 @@ async def resolve_verified_account(client: Client, light: LightClient, name: str
 
     Raises InvalidInput ``unknown_account``.
     """
+    until_s = trio.current_time() + MAX_LAG_S
     while True:
         try:
-            account = await verify_with_light_client(light, lambda each: each.account(client, name))
+            light.follow_restores(client)
+            account = await light.account(client, name)
             await client.party(account)
         except ConnectionLost:
             await client.reconnect()
@@ -50,26 +57,42 @@ async def resolve_verified_account(client: Client, light: LightClient, name: str
             if error.code != "unknown_account":
                 raise
             raise InvalidInput(f"there is no party or account {name!r}", code=error.code) from None
+        except P2PLedgerError as error:
+            if error.code != "node_behind" or trio.current_time() > until_s:
+                raise
+            await trio.sleep(_PAUSE_S)  # The stored header may come from a node that is slightly ahead.
         else:
             return account
 
 
-class LedgerLink:
-    """A replica's connection. ``light_file`` stores verified validator sets. Raises InvalidInput ``wrong_engine``."""
+def open_light_client(genesis: Genesis, path: Path | None, trusted_block: str, *, may_write: bool) -> LightClient:
+    """Return a replica's light client, with the trust that ``path`` has stored. Raises InvalidInput."""
+    try:
+        light = LightClient(genesis, path, trusted_block=trusted_block)
+    except BadConfiguration as error:  # Damage or an accepted restart: no node can cause either.
+        assert path is not None
+        logging.getLogger("p2pledger").warning(
+            "%s is not used, so the validators are verified anew: %s", path, error.why
+        )
+        if may_write:
+            with suppress(OSError):
+                path.unlink()
+        light = LightClient(genesis, path if may_write else None, trusted_block=trusted_block)
+    if not may_write:
+        light.stop_saving()
+    return light
 
-    def __init__(self, ledger: Ledger, channel: str, light_file: Path | None, trust_node: bool) -> None:
+
+class LedgerLink:
+    """A replica's connection to one channel."""
+
+    def __init__(self, ledger: Ledger, channel: str, light: LightClient, trust_node: bool) -> None:
         self._ledger, self._client, self._channel = ledger, ledger.client, channel
         if trust_node and len(set(self._client.failover_endpoints())) > 1:
             hint = "Name the node that you trust, as in connect(directory, node=...)"
             raise InvalidInput("trust_node needs a ledger that uses one node", hint=hint, code="usage")
         self._trusted_node_key = self._client.node.node_key if trust_node else b""
-        try:
-            self._light_client = LightClient(self._client.genesis, light_file)
-        except BadConfiguration:  # The file only saves time.
-            assert light_file is not None
-            with suppress(OSError):
-                light_file.unlink()
-            self._light_client = LightClient(self._client.genesis, light_file)
+        self._light_client = light
         self.owner = self.author = b""
         self.witnesses: frozenset[bytes] | None = None
         self._keypairs: list[Keypair] = []

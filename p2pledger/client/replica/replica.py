@@ -33,7 +33,7 @@ from p2pledger.client.replica.directory import SNAPSHOT_FILE as SNAPSHOT_FILE
 from p2pledger.client.replica.directory import ReplicaDirectory
 from p2pledger.client.replica.entries import Diverged, MachineFailed, ReplicaStopped
 from p2pledger.client.replica.feed import Feed
-from p2pledger.client.replica.link import LedgerLink, Payment
+from p2pledger.client.replica.link import LedgerLink, Payment, open_light_client
 from p2pledger.client.replica.state import (
     BARRIER_TAG,
     COMMAND_TAG,
@@ -86,6 +86,7 @@ class Options(TypedDict, total=False):
     version: int
     migrations: Migrations | None
     share_directory: bool
+    trusted_block: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +106,7 @@ class Settings:
     version: int = 0
     migrations: Migrations | None = None
     share_directory: bool = False
+    trusted_block: str = ""
 
     def __post_init__(self) -> None:
         for name in ("owner", "channel", "by"):
@@ -113,6 +115,8 @@ class Settings:
         _require_type("start_from", self.start_from, bytes, "the bytes that export returns")
         for name in ("trust_node", "share_directory"):
             _require_type(name, getattr(self, name), bool, "True or False")
+        if self.trust_node and self.trusted_block:
+            raise InvalidInput("trusted_block has no effect on the entries of trust_node", code="usage")
         migrations: object = {} if self.migrations is None else self.migrations
         if not isinstance(migrations, Mapping) or not all(map(callable, migrations.values())):
             raise InvalidInput("migrations must map versions to functions", code="usage")
@@ -574,8 +578,10 @@ async def open_replica(
             with _translate_disk_errors(path):
                 directory = ReplicaDirectory(path, settings.share_directory)
             opened.callback(directory.unlock)
-            light_file = path / _LIGHT_CLIENT_FILE if directory.has_lock else None
-        link = LedgerLink(ledger, settings.channel, light_file, settings.trust_node)
+            light_file = path / _LIGHT_CLIENT_FILE
+        may_write = directory is not None and directory.has_lock
+        light = open_light_client(ledger.client.genesis, light_file, settings.trusted_block, may_write=may_write)
+        link = LedgerLink(ledger, settings.channel, light, settings.trust_node)
         with anyio.CancelScope(deadline=deadline_s) as resolving:
             await bridge(partial(link.resolve, settings.owner, settings.by, settings.witnesses))
         if resolving.cancelled_caught:

@@ -1,6 +1,9 @@
-"""A proof that a block is final, checked offline from the genesis alone (simplex; docs/reference/protocol/proofs.md).
+"""The finality checker, and the proof file that it verifies offline (simplex; docs/reference/protocol/proofs.md).
 
-Verifying such a file needs only the network's genesis, and no node or block history:
+Nodes, light clients, replicas and links all check finality here. They differ only in where their ``ValidatorSets`` come
+from. Links do it within blocks, so the verdicts and error codes are part of the released rules.
+
+Verifying a proof file needs only the network's genesis, and no node or block history:
 
     finality = [1, bytes(genesis), [turn, ...], [bytes(header), ...], bytes(certificate)]
     turn     = [bytes(proof), [bytes(header), ...], bytes(certificate)]
@@ -29,7 +32,7 @@ for the rest of that epoch and all of the next. ``NO_VALIDATOR_PROOF`` may stand
 Headers that it has abandoned are refused.
 
 The proof cannot show that old validators' keys were not stolen later. More than two thirds of a past epoch's keys can
-forge a different history from that epoch on. After a long time offline, compare one recent block with a trusted source.
+forge a different history from that epoch on. ``validator_chain.py`` protects those who know a later block.
 """
 
 from __future__ import annotations
@@ -252,18 +255,25 @@ def check_finality(data: bytes, genesis_hash: TrustedGenesis = None) -> Finality
 
 def check_validator_proof(turn: ValidatorSetProof, genesis: Chain, sets: ValidatorSets) -> Validators:
     """Verify a validator-set proof, and return the next epoch's validators. Raises as ``check_finality`` does."""
+    return check_handover(turn, genesis, sets)[0]
+
+
+def check_handover(turn: ValidatorSetProof, genesis: Chain, sets: ValidatorSets) -> tuple[Validators, Header | None]:
+    """Like ``check_validator_proof``, but also return the header that the proof shows final, if it has one."""
     epoch = len(sets)
     fixed = [restart.validators for restart in genesis.restarts if epoch in restarted_epochs(restart, genesis)]
     if fixed and turn == NO_VALIDATOR_PROOF:
-        return Validators(epoch, fixed[-1].members)
-    headers = _check_header_chain(turn.headers, genesis, sets)
+        return Validators(epoch, fixed[-1].members), None
+    headers = tuple(map(decode_header, turn.headers))
+    _check_header_chain(headers, genesis, sets)
     if headers[0].epoch != epoch - 1:
         raise PeerFault(
             f"the validator-set proof for epoch {epoch} uses a block of epoch {headers[0].epoch}, not of the epoch "
             "before",
             code="wrong_epoch",
         )
-    certificate = _check_certificate(turn.certificate, headers[-1], genesis, sets)
+    certificate = _decode_certificate(turn.certificate)
+    _check_certificate(certificate, headers[-1], genesis, sets)
     if certificate.epoch != epoch - 1:
         raise PeerFault(
             f"the validator-set proof for epoch {epoch} is signed by the validators of epoch {certificate.epoch}, not "
@@ -277,7 +287,7 @@ def check_validator_proof(turn: ValidatorSetProof, genesis: Chain, sets: Validat
             code="bad_proof",
         )
     members = (validators_of(headers[0], genesis, sets) if row is None else _decode_validators(row, epoch)).members
-    return Validators(epoch, fixed[-1].members if fixed else members)
+    return Validators(epoch, fixed[-1].members if fixed else members), headers[0]
 
 
 def _decode_validators(row: bytes, epoch: int) -> Validators:
@@ -293,16 +303,47 @@ def _decode_validators(row: bytes, epoch: int) -> Validators:
 
 def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Chain, sets: ValidatorSets) -> Finality:
     """Verify that the last header's certificate makes the first header final. Raises as ``check_finality`` does."""
-    headers = _check_header_chain(encoded, genesis, sets)
-    if headers[0].height > _last_height(headers[0].epoch, genesis):
+    headers = tuple(map(decode_header, encoded))
+    _check_header_chain(headers, genesis, sets)
+    if is_closing(headers[0], genesis):
         raise PeerFault(
             "the header is of a closing block, which only ends its epoch and is not part of the chain",
             code="closing_block",
         )
-    certificate = _check_certificate(signed, headers[-1], genesis, sets)
+    certificate = _decode_certificate(signed)
+    _check_certificate(certificate, headers[-1], genesis, sets)
     validators = validators_of(headers[-1], genesis, sets)
     names = tuple(validators.members[signer].name for signer in certificate.signers)
     return Finality(genesis.hash, headers[0], headers[-1], names, validators)
+
+
+def check_segment(headers: Sequence[Header], certificate: Certificate, genesis: Chain, sets: ValidatorSets) -> None:
+    """Verify decoded headers, which may be closing blocks, and the last one's certificate. Raises PeerFault."""
+    _check_header_chain(headers, genesis, sets)
+    _check_certificate(certificate, headers[-1], genesis, sets)
+
+
+def decode_header(data: bytes) -> Header:
+    """Decode a header without verifying it. Raises PeerFault."""
+    return Header.of(decode(data, limit_bytes=_MAX_HEADER_BYTES, what="header"))
+
+
+def is_closing(header: Header, genesis: Chain) -> bool:
+    """Return whether a block only closes its epoch, and so is not part of the chain."""
+    return header.height > _last_height(header.epoch, genesis)
+
+
+def require_child(parent: Header, header: Header) -> None:
+    """Raise PeerFault ``broken_chain`` unless ``header`` directly follows ``parent``."""
+    if header.parent != parent.id or header.height != parent.height + 1:
+        raise PeerFault(
+            f"the header of height {header.height} is not a child of the previous header", code="broken_chain"
+        )
+    if header.view <= parent.view:
+        raise PeerFault(
+            f"the block of height {header.height} has a consensus view that is not later than its parent's",
+            code="broken_chain",
+        )
 
 
 def _last_height(epoch: int, genesis: Chain) -> int:
@@ -317,23 +358,15 @@ def validators_of(header: Header, genesis: Chain, sets: ValidatorSets) -> Valida
     return sets[header.epoch]
 
 
-def _check_header_chain(encoded: tuple[bytes, ...], genesis: Chain, sets: ValidatorSets) -> tuple[Header, ...]:
+def _check_header_chain(headers: Sequence[Header], genesis: Chain, sets: ValidatorSets) -> None:
     """Check that the headers are of this network, are linked, and each names the epoch of its height."""
-    if not encoded:
+    if not headers:
         raise PeerFault("the finality proof contains no block header", code="broken_chain")
-    headers = tuple(Header.of(decode(data, limit_bytes=_MAX_HEADER_BYTES, what="header")) for data in encoded)
     for below, header in zip((None, *headers), headers, strict=False):
         if header.network_id != genesis.network_id:
             raise PeerFault(f"the header of height {header.height} belongs to another network", code="wrong_network")
-        if below is not None and (header.parent != below.id or header.height != below.height + 1):
-            raise PeerFault(
-                f"the header of height {header.height} is not a child of the previous header", code="broken_chain"
-            )
-        if below is not None and header.view <= below.view:
-            raise PeerFault(
-                f"the block of height {header.height} has a consensus view that is not later than its parent's",
-                code="broken_chain",
-            )
+        if below is not None:
+            require_child(below, header)
         if genesis.excludes(header):
             raise PeerFault(
                 f"the block of height {header.height} was abandoned by a network restart", code="abandoned_block"
@@ -354,13 +387,10 @@ def _check_header_chain(encoded: tuple[bytes, ...], genesis: Chain, sets: Valida
                 f"{header.epoch}",
                 code="wrong_validators",
             )
-    return headers
 
 
-def _check_certificate(data: bytes, header: Header, genesis: Chain, sets: ValidatorSets) -> Certificate:
+def _check_certificate(certificate: Certificate, header: Header, genesis: Chain, sets: ValidatorSets) -> None:
     """Verify that a certificate finalises exactly this block, with a quorum of its epoch's validators."""
-    _refuse_repeated_signers(data)
-    certificate = Certificate.decode(data)
     if certificate.kind is not VoteKind.FINALISE:
         raise PeerFault(
             f"the certificate is a {certificate.kind.name.lower()} certificate, not a finalisation", code="not_final"
@@ -388,7 +418,14 @@ def _check_certificate(data: bytes, header: Header, genesis: Chain, sets: Valida
     if bad:
         _refuse_former_validators(bad, message, validators, sets)
         raise PeerFault(f"the signature of validator {bad[0][0]} is not valid", code="bad_signature")
-    return certificate
+
+
+def _decode_certificate(data: bytes) -> Certificate:
+    try:
+        return Certificate.decode(data)
+    except PeerFault:
+        _refuse_repeated_signers(data)
+        raise
 
 
 def _refuse_repeated_signers(data: bytes) -> None:

@@ -1,6 +1,11 @@
 """The validator sets of all epochs, each proved by the one before, from the genesis on (simplex).
 
 Only changes are kept, so the chain stays small however many epochs pass. ``finality.py`` explains the proofs.
+
+**Trust never moves backwards.** Retired keys may be stolen, and can then certify any block of their epochs. So the
+chain remembers ``newest``, the highest header that was verified or pinned. A certificate of an earlier epoch counts
+only if its validator set is the one that ``newest`` names. Any other old block must be tied by parent hashes to such a
+certificate, or to ``newest`` (``rpc/fetch.py``).
 """
 
 from __future__ import annotations
@@ -10,10 +15,19 @@ from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.ledger.finality import Finality, ValidatorSetProof, check_headers, check_validator_proof
+from p2pledger.engine.ledger.finality import (
+    Finality,
+    ValidatorSetProof,
+    check_handover,
+    check_headers,
+    is_closing,
+    validators_of,
+)
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.restarts import VIEWS_PER_RESTART
 from p2pledger.primitives.chain.validators import Validators
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 
 __all__ = ["ValidatorChain"]
 
@@ -31,7 +45,9 @@ class ValidatorChain:
         self.genesis = genesis
         self.changes = [genesis.validator_set, *changes]
         self.epoch = epoch
-        self._cached_set = genesis.validator_set
+        self.newest = genesis.block.header
+        """The highest trusted header. Only a pinned one can be of a later epoch than ``epoch``."""
+        self._cached_set = self.changes[-1]
         """The set that was last asked for. Each certificate needs it several times."""
 
     def __len__(self) -> int:
@@ -48,14 +64,75 @@ class ValidatorChain:
 
     def add_proof(self, turn: ValidatorSetProof) -> None:
         """Add the next epoch's validators. An invalid validator-set proof raises PeerFault and changes nothing."""
-        validators = check_validator_proof(turn, self.genesis, self)
+        validators, header = check_handover(turn, self.genesis, self)
         if validators.members != self.changes[-1].members:
             self.changes.append(validators)
         self.epoch += 1
+        if header is not None:
+            self.advance(header)
+
+    def copy(self) -> ValidatorChain:
+        """Return an independent chain, on which to try proofs that nothing trusted confirms yet."""
+        other = ValidatorChain(self.genesis, self.changes[1:], self.epoch)
+        other.newest = self.newest
+        return other
+
+    def advance(self, header: Header) -> None:
+        """Trust a verified header, if it is the highest so far."""
+        if header.height > self.newest.height and not is_closing(header, self.genesis):
+            self.newest = header
+
+    def pin(self, header: Header) -> None:
+        """Trust a header from a trusted source. Raises PeerFault if the verified chain contradicts it."""
+        if header.epoch <= self.epoch:
+            self.require_validators_of(header)
+        self.require_no_conflict(header)
+        self.advance(header)
+
+    def require_validators_of(self, trusted: Header) -> None:
+        """Raise PeerFault ``untrusted_chain`` unless the proofs have led to the validators that this header names."""
+        if validators_of(trusted, self.genesis, self).hash != trusted.validators_hash:
+            what = f"the validator-set proofs do not lead to the validators of the trusted block {trusted.height}"
+            raise PeerFault(what, code="untrusted_chain")
+
+    def require_no_conflict(self, header: Header) -> None:
+        """Raise PeerFault ``finality_violated`` for a rival of ``newest``."""
+        if header.height == self.newest.height and header.id != self.newest.id:
+            raise PeerFault(
+                f"two different blocks are certified at height {header.height}",
+                why=f"{self.newest.id.hex()} was seen earlier, and {header.id.hex()} was received now",
+                code="finality_violated",
+            )
+
+    def require_current(self, height: int) -> None:
+        """Raise P2PLedgerError ``node_behind`` if a node's height is below ``newest``."""
+        if height < self.newest.height:
+            what = f"the node answers for height {height}, but height {self.newest.height} is known to be final"
+            raise P2PLedgerError(what, hint="Ask again, or ask another node", code="node_behind")
+
+    def trusts_validators_of(self, header: Header) -> bool:
+        """Return whether a verified header's validators are those of ``newest``, or their successors."""
+        return header.validators_hash == self.newest.validators_hash or _term(header) > _term(self.newest)
+
+    def accept(self, headers: Sequence[bytes], certificate: bytes) -> Finality:
+        """Verify a node's newest header, and trust it. Raises PeerFault, or ``node_behind`` for retired signers."""
+        finality = self.check_finality(headers, certificate)
+        if not self.trusts_validators_of(finality.certified):
+            self.require_current(finality.header.height)
+        self.advance(finality.header)
+        return finality
 
     def check_finality(self, headers: Sequence[bytes], certificate: bytes) -> Finality:
-        """Verify that the last header's certificate makes the first of these linked headers final. Raises PeerFault."""
+        """Verify that the last header's certificate makes the first of these linked headers final. Raises PeerFault.
+
+        The signers may have retired, so this alone suits only blocks that the caller has tied to its own chain.
+        """
         return check_headers(tuple(headers), certificate, self.genesis, self)
+
+
+def _term(header: Header) -> tuple[int, int]:
+    """Return a header's epoch and its number of restarts. Validators change only when one of them does."""
+    return header.epoch, header.view // VIEWS_PER_RESTART
 
 
 add_released_names(__name__)

@@ -254,7 +254,7 @@ class Freshness(PeerProtocol):
     def _count_reached_claims(self) -> None:
         final_height = self._node.final_height
         reached = [claims for claims in self._claims.values() if claims[0][0] <= final_height]
-        if not reached:
+        if not reached or final_height < self._node.trusted_height:
             return
         weights, quorum = self._witness_weights()
         for claims in reached:

@@ -4,7 +4,8 @@
   next block are not asked for it again. If all have, the node reports it, and stops with ``blocks_pruned``. Unless the
   node is a new observer, it stops only if more than f of the validators are ahead, so one lying peer cannot stop it.
 * **Validator-set proofs.** A node that has caught up may have passed an epoch without seeing one of its finalisations.
-  It asks its peers for that epoch's proof, one after the other, and verifies the answer.
+  It asks its peers for that epoch's proof, one after the other, and verifies the answer. Its signers may have
+  retired, so it must also agree with the node's own state and blocks.
 
 Both use queries. Older releases answer an unknown query with an error code, and keep the session.
 """
@@ -14,15 +15,18 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.ledger.finality import ValidatorSetProof
+from p2pledger.engine.ledger.finality import ValidatorSetProof, decode_header
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.network.block_exchange import BlockExchange, Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.sync import credible_height
+from p2pledger.engine.node.archive import read_if_intact
 from p2pledger.engine.node.effects import Halt, Log, Persist
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.records import ValidatorProofRecord
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.storage import StorageAnswer, TurnsAnswer
@@ -78,8 +82,24 @@ class HistoryGaps(PeerProtocol):
         node, known = self._node, answer.request - 1
         chain = ValidatorChain(node.genesis, [node.epochs.validators(node.final_version, known)], known)
         for data in turns:
-            chain.add_proof(ValidatorSetProof.decode(data))
+            chain.add_proof(proof := ValidatorSetProof.decode(data))
+            self._require_own_block(proof)
+            self._require_own_validators(chain[chain.epoch])
             self._host.emit(Persist((ValidatorProofRecord(chain.epoch, data),)))
+
+    def _require_own_block(self, proof: ValidatorSetProof) -> None:
+        if proof.headers and (header := decode_header(proof.headers[0])).height <= self._node.final_height:
+            own = read_if_intact(self._node.archive.final_block, header.height)
+            if own is not None and Block.decode(own).id != header.id:
+                raise PeerFault(f"a validator-set proof has a rival of block {header.height}", code="untrusted_chain")
+
+    def _require_own_validators(self, proved: Validators) -> None:
+        if any(0 <= proved.epoch - restart.header.epoch <= 1 for restart in self._node.genesis.restarts):
+            return  # A restart overwrites these sets in the state.
+        own = self._node.validators_of(proved.epoch)
+        if own is not None and own.members != proved.members:
+            what = f"the validator-set proof for epoch {proved.epoch} contradicts this node's state"
+            raise PeerFault(what, code="untrusted_chain")
 
     def _send_query(self, session: PeerSession, query: Query) -> None:
         if query.request not in session.questions:

@@ -170,6 +170,8 @@ class ReadIndex(PeerProtocol):
         node = self._node
         if node.pending_restart is not None or node.validators.epoch != node.epochs.epoch_after(node.final_height):
             return "behind"  # These are not the validators of the next block.
+        if node.final_height < node.trusted_height:
+            return "behind"
         if self._is_quorum({key for key, claim in self._claims.items() if claim <= node.final_height}):
             return ""
         return "behind" if self._is_quorum(self._claims) else "cut_off"

@@ -19,6 +19,7 @@ from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.ledger.finality import check_segment, is_closing, require_child
 from p2pledger.engine.network.block_exchange import BlockExchange, Host
 from p2pledger.engine.network.fetch import Fetcher
 from p2pledger.engine.network.routes import Routes
@@ -33,6 +34,7 @@ from p2pledger.engine.network.sync import (
 )
 from p2pledger.engine.node.archive import read_if_intact
 from p2pledger.engine.node.effects import Effect, Stage, TraceMark
+from p2pledger.engine.node.epochs import StateValidators
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (
     CertificateMessage,
@@ -59,6 +61,7 @@ _MAX_BACKLOG_BLOCKS: Final = 2 * MAX_SYNC_BLOCKS
 """The number of unexecuted final blocks above which no further piece is requested."""
 _MAX_SINGLE_FETCHES: Final = 8
 """The longest gap that is filled block by block, at one round trip each."""
+_SIGNATURE_FAULTS: Final = ("unknown_signer", "too_few_signers", "bad_signature")
 _NO_HEIGHT: Final = 2**62
 """A request for the chain from this height is answered only with the peer's status."""
 
@@ -194,33 +197,31 @@ class SimplexExchange(BlockExchange):
     def _receive_chain(self, session: PeerSession, datas: tuple[bytes, ...], data: bytes) -> None:
         """Handle a piece of the chain. Its last block must be proved final, or be the base of a restart."""
         blocks = [Block.decode(block) for block in datas]
-        certificate = self._decode_certificate(data) if data else None
-        require_linked(blocks)
-        restart = self._node.pending_restart
-        if certificate is None:
-            if not any(blocks[-1].id == each.blocks[0].header.parent for each in self._host.genesis.restarts):
+        node, genesis, restart = self._node, self._host.genesis, self._node.pending_restart
+        if not data:
+            require_linked(blocks)
+            if not any(blocks[-1].id == each.blocks[0].header.parent for each in genesis.restarts):
                 raise PeerFault("a chain segment has no certificate", code="bad_chain")
             if restart is not None and blocks[-1].height == restart.base_height:
                 self._accept_chain_piece(session, blocks, None)
             return
-        if certificate.kind is not VoteKind.FINALISE or certificate.block != blocks[-1].id:
-            raise PeerFault("a chain segment is not proved by its certificate", code="bad_chain")
-        # Validators that an epoch change or a restart has replaced must prove nothing new.
-        if any(block.header.epoch > certificate.epoch or block.header.view > certificate.view for block in blocks):
-            raise PeerFault("a chain segment has a block that is later than its certificate", code="bad_chain")
-        if any(self._host.genesis.excludes(block.header) for block in blocks):
+        certificate = Certificate.decode(data)
+        sets = StateValidators(node.epochs, node.final_version, node.epochs.epoch_after(node.final_height) + 1)
+        is_across_restart = certificate.view // VIEWS_PER_RESTART != node.final_block.header.view // VIEWS_PER_RESTART
+        if genesis.restarts and any(genesis.excludes(block.header) for block in blocks):
             raise PeerFault(
                 "the peer sent a chain segment that a network restart has abandoned", code="abandoned_block"
             )
-        if certificate.view // VIEWS_PER_RESTART != self._node.final_block.header.view // VIEWS_PER_RESTART:
-            return  # A restart lies between, so the validators known here cannot verify it.
-        validators = self._node.validators_of(certificate.epoch)
-        if validators is None:
-            return  # Of an epoch whose validators are not known here yet: it may be right.
-        if not certificate.is_valid(self._host.genesis.network_id, validators):
-            raise PeerFault("the certificate of a chain segment is not valid", code="bad_certificate")
-        # Blocks that close an epoch prove the one below them final, and are no part of the chain themselves.
-        blocks = [block for block in blocks if not self._is_past_epoch_end(block)]
+        if is_across_restart or certificate.epoch >= len(sets):
+            return  # Its validators are not known here: it may be right.
+        try:
+            check_segment([block.header for block in blocks], certificate, genesis, sets)
+            if (parent := node.chain.get(blocks[0].header.parent)) is not None:
+                require_child(parent.block.header, blocks[0].header)
+        except PeerFault as fault:
+            code = "bad_certificate" if fault.code in _SIGNATURE_FAULTS else "bad_chain"
+            raise PeerFault("a chain segment is not proved by its certificate", why=fault.what, code=code) from None
+        blocks = [block for block in blocks if not is_closing(block.header, genesis)]
         if blocks:
             self._accept_chain_piece(session, blocks, certificate)
 
@@ -232,10 +233,6 @@ class SimplexExchange(BlockExchange):
         if blocks[0].height == self._requested_height:  # A late answer must not start a second series of requests.
             self._sync.on_piece(session.key, newest.id, newest.height, now_ms, is_news=is_long or ends_epoch)
         self._host.apply_effects(self._node.receive_final_blocks(blocks, certificate, session.key, now_ms))
-
-    def _is_past_epoch_end(self, block: Block) -> bool:
-        last_height = self._node.epochs.last_height(block.header.epoch)
-        return last_height is not None and block.height > last_height
 
     # --- what to ask for next -------------------------------------------------------------------------------------
 

@@ -8,6 +8,7 @@ from typing import Protocol, TypeVar
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import NodeStopped
 
 __all__ = ["Archive", "Damaged", "EmptyArchive", "Recovery", "has_batch"]
@@ -102,6 +103,8 @@ class Recovery:
     may_vote: bool = True
     state: core.Version | None = None
     state_height: int = 0
+    trusted_header: Header | None = None
+    """The pinned block, which the chain must contain."""
 
 
 add_released_names(__name__)

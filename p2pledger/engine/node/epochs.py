@@ -8,6 +8,7 @@ state. Only a restart replaces the set within an epoch (``primitives/chain/resta
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from p2pledger import core
@@ -68,6 +69,25 @@ class Epochs:
     @staticmethod
     def _validator_rows(version: core.Version) -> list[tuple[bytes, bytes]]:
         return list(queries.rows(version, Table.VALIDATORS))
+
+
+class StateValidators:
+    """The validator sets up to ``last_epoch`` according to a state, as ``finality.ValidatorSets``."""
+
+    def __init__(self, epochs: Epochs, version: core.Version, last_epoch: int) -> None:
+        self._epochs, self._version, self._last_epoch = epochs, version, last_epoch
+        self._sets: dict[int, Validators] = {}
+
+    def __len__(self) -> int:
+        return self._last_epoch + 1
+
+    def __getitem__(self, epoch: int) -> Validators:
+        if epoch not in self._sets:
+            self._sets[epoch] = self._epochs.validators(self._version, epoch)
+        return self._sets[epoch]
+
+    def __iter__(self) -> Iterator[Validators]:
+        return iter(())  # Naming a former validator would let a peer cause further signature checks.
 
 
 add_released_names(__name__)

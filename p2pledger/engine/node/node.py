@@ -37,7 +37,7 @@ from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
-from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.archive import Archive, Recovery, read_if_intact
 from p2pledger.engine.node.attester import Attester
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Halt, Persist, ReportAdmission, Stage
@@ -105,6 +105,9 @@ class Node:
         self.archive = archive
         self.retention = retention_of(archive)
         recovery = recovery or Recovery()
+        self._trusted_header = recovery.trusted_header
+        self._synced_epoch = 0
+        """The epoch of the highest final block after the last chain segment. The engine follows as blocks execute."""
         self.chain, self.certified = replay(genesis, archive, recovery, self.application)
         """The replayed chain.
 
@@ -176,6 +179,11 @@ class Node:
     @property
     def final_height(self) -> int:
         return self.chain.root.block.height
+
+    @property
+    def trusted_height(self) -> int:
+        """The height of the pinned block, or 0. Below it, retired validators may have forged the node's chain."""
+        return 0 if self._trusted_header is None else self._trusted_header.height
 
     @property
     def final_block(self) -> Block:
@@ -360,6 +368,10 @@ class Node:
         self.proposal_counts.since_ms = now_ms + self.clock.offset_ms
         if isinstance(self._family, SimplexFamily):
             self.clock.follow_block_times(now_ms)
+        if 0 < self.trusted_height <= self.final_height:
+            stored = read_if_intact(self.archive.final_block, self.trusted_height)
+            if stored is not None and self._halt_if_untrusted(Block.decode(stored)):
+                return self.out.drain()
         if not self.rules.halt_if_next_unsupported(self.chain.root):
             self._intake.start()
             self._apply_engine_effects(self._family.engine.start(now_ms))
@@ -418,6 +430,8 @@ class Node:
         self.out.now_ms = now_ms
         if self._family.pending_restart is not None:
             return []
+        if self._family.validators.epoch < self._synced_epoch and _epoch_of(event) == self._family.validators.epoch:
+            return []  # That epoch is over, and its validators may have retired.
         match event:
             case consensus.BlockArrived(block, sender):
                 self._family.on_blocks_received((block,), sender)
@@ -437,6 +451,8 @@ class Node:
         They are final at once. The engine is notified afterwards, and may already know a much later finalisation.
         """
         self._begin_step(now_ms)
+        if certificate is not None and self._is_superseded(blocks[-1], certificate):
+            return self.out.drain()
         if certificate is not None and self._leaves_out_final_block(blocks, certificate):
             own = consensus.BlockRef.of(self.chain.highest_final().block.header)
             self._halt_on_fork(consensus.Contradiction(own, certificate))
@@ -444,9 +460,17 @@ class Node:
         if certificate is not None and blocks[-1].height > self.final_height:
             self._validator_proofs.pending_finalisations[blocks[-1].height] = certificate
         self._accept_as_final(blocks)
+        self._synced_epoch = self.chain.highest_final().block.header.epoch
         if certificate is not None:  # Else the blocks end with the base of a restart.
             self.step_engine(consensus.CertificateArrived(sender, certificate))
         return self.out.drain()
+
+    def _is_superseded(self, block: Block, certificate: Certificate) -> bool:
+        """Return whether only a past epoch's validators vouch for a block. All its true blocks are already final."""
+        if certificate.epoch >= self.epochs.epoch_after(self.chain.highest_final().block.height):
+            return False
+        entry = self.chain.get(block.id)
+        return entry is None or not (entry.final or entry is self.chain.root)
 
     def _leaves_out_final_block(self, blocks: Sequence[Block], certificate: Certificate) -> bool:
         """Return whether finalised blocks pass the newest final one by. The validators of past epochs prove nothing."""
@@ -696,9 +720,18 @@ class Node:
 
     def _try_finalise(self) -> bool:
         entry = self.chain.next_final()
-        if entry is None:
+        if entry is None or self._halt_if_untrusted(entry.block):
             return False
         self._finalise(entry)
+        return True
+
+    def _halt_if_untrusted(self, block: Block) -> bool:
+        """Stop the node if a final block is a rival of the pinned one, and return whether it is."""
+        trusted = self._trusted_header
+        if trusted is None or block.height != trusted.height or block.id == trusted.id:
+            return False
+        found = f"block {block.height} is {block.id.hex()} here, but {trusted.id.hex()} is pinned"
+        self.out.put(Halt("untrusted_chain", f"{found}. See 'p2pledger docs trust'"))
         return True
 
     def _finalise(self, entry: Entry) -> None:
@@ -886,6 +919,19 @@ class Node:
         self._has_work = has_work
         self.step_engine(consensus.WorkChanged(has_work))
         return True
+
+
+def _epoch_of(event: consensus.Input) -> int | None:
+    """Return the epoch of a peer's signed message; None for other inputs."""
+    match event:
+        case consensus.VoteArrived(_, vote):
+            return vote.epoch
+        case consensus.ProposalArrived(_, proposal):
+            return proposal.vote.epoch
+        case consensus.CertificateArrived(_, certificate):
+            return certificate.epoch
+        case _:
+            return None
 
 
 def _describe_conflict_side(side: Certificate | consensus.BlockRef | None) -> str:

@@ -26,6 +26,7 @@ from p2pledger.engine.network.transport import (
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.engine.rpc.client_keys import KeyReplacements
 from p2pledger.primitives.backoff import Backoff
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Message, Query, Submit, Submitted, decode_message
 from p2pledger.primitives.deferred import dataclass
@@ -122,6 +123,8 @@ class Connection:
 
         Only the node of that session reports their outcomes.
         """
+        self.trusted_header: Header | None = None
+        """The block that the institution's invitation has pinned, for light clients and replicas."""
         self.times_restored = 0
         """How often the network was restored to an earlier state. Each time invalidates cached data."""
         self.times_lost = 0
@@ -334,6 +337,7 @@ class Connection:
         other = kind(session, self._genesis)
         self._secondary_connections = [one for one in self._secondary_connections if not one._is_lost] + [other]
         other.seen_height = self.seen_height
+        other.trusted_header = self.trusted_header
         self._nursery.start_soon(other._run)
         return other
 

@@ -8,12 +8,12 @@ from typing import Final, TypeVar
 import trio
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.ledger.finality import Finality, ValidatorSetProof
+from p2pledger.engine.ledger.finality import Finality, ValidatorSetProof, require_child
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.connection import RequestFailed, TimedOut
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.rpc.read_ahead import ReadAhead
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import PeerFault
 
 __all__ = ["fetch_finality"]
@@ -44,7 +44,23 @@ async def fetch_validator_proofs(
     epoch: int,
     keep: Callable[[ValidatorSetProof], None] = lambda turn: None,
 ) -> None:
-    """Fetch and verify validator-set proofs until ``chain`` reaches ``epoch``. ``keep`` gets each verified proof."""
+    """Fetch and verify validator-set proofs until ``chain`` reaches ``epoch``. ``keep`` gets each verified proof.
+
+    The proofs up to a pinned header count only together, once they have led to its validators.
+    """
+    if chain.epoch < chain.newest.epoch:
+        trial, turns = chain.copy(), list[ValidatorSetProof]()
+        await _extend(client, trial, chain.newest.epoch, turns.append)
+        trial.require_validators_of(chain.newest)
+        chain.changes, chain.epoch = trial.changes, trial.epoch
+        for turn in turns:
+            keep(turn)
+    await _extend(client, chain, epoch, keep)
+
+
+async def _extend(
+    client: NodeQueries, chain: ValidatorChain, epoch: int, keep: Callable[[ValidatorSetProof], None]
+) -> None:
     until_s = trio.current_time() + _VALIDATOR_PROOFS_TIMEOUT_S
     while chain.epoch < epoch:
         try:
@@ -69,7 +85,27 @@ async def fetch_finality(
     """Fetch and verify the header at a height. Raises RequestFailed ``pruned``, ``unknown_height`` or ``no_turns``."""
     headers, certificate, epoch = await fetch_certified_headers(client, height)
     await fetch_validator_proofs(client, chain, epoch, keep)
-    return chain.check_finality(headers, certificate)
+    finality = chain.check_finality(headers, certificate)
+    chain.require_no_conflict(finality.header)
+    if not chain.trusts_validators_of(finality.certified):
+        await _tie_to_trusted(client, chain, finality.header)
+    chain.advance(finality.header)
+    return finality
+
+
+async def _tie_to_trusted(client: NodeQueries, chain: ValidatorChain, old: Header) -> None:
+    """Follow an old header's descendants to the newest trusted header, or to a certificate of its validators."""
+    reader, header, trusted = ReadAhead(client, RESPONSE_TIMEOUT_S), old, chain.newest
+    while header.height < trusted.height:
+        answer = await reader.block(header.height + 1)
+        parent, header = header, Block.decode(answer.block).header
+        require_child(parent, header)
+        if answer.finalisation and header.validators_hash == trusted.validators_hash:
+            chain.check_finality([header.encode()], answer.finalisation)
+            return
+    if header.id != trusted.id:
+        what = f"block {old.height} is not an ancestor of the trusted block {trusted.height}"
+        raise PeerFault(what, code="untrusted_chain")
 
 
 async def fetch_certified_headers(client: NodeQueries, height: int) -> tuple[tuple[bytes, ...], bytes, int]:

@@ -178,6 +178,8 @@ class Monitor:
                 "connecting",
                 f"it hears from too few validators; missing: {', '.join(unheard) or 'recent producers'}",
             )
+        if height < node.trusted_height:
+            return "catching_up", f"height {height:,} is below the pinned block {node.trusted_height:,}"
         self._has_caught_up = True
         parameters = node.parameters
         usual_ms = parameters.view_timeout_cap_ms

@@ -27,6 +27,7 @@ from p2pledger.engine.directory.restore_detection import (
     require_newest_votes,
     require_original,
 )
+from p2pledger.engine.directory.trusted_header import load_trusted_header
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server.addresses import AddressBookFile
@@ -108,6 +109,7 @@ async def _open_once(
     require_no_stop(config.directory)
     remove_abandoned_scratch(config.directory)
     genesis = load_genesis(config.directory)
+    trusted_header = load_trusted_header(config.directory, genesis)
     keypair = _load_node_key(config, genesis)
     if genesis.engine == "simplex":
         clock.stop_following_wall_clock()
@@ -145,6 +147,7 @@ async def _open_once(
         addresses = None if config.seeds is None else AddressBookFile(config, journal, bans=genesis.profile == "public")
 
         def restore_peer(recovery: Recovery) -> PeerInterface:
+            recovery = replace(recovery, trusted_header=trusted_header)
             if config.read_only:
                 recovery = replace(recovery, may_vote=False)
             if make_peer is not None:

@@ -5,7 +5,7 @@
     batch                   its digest in the block, and its maker's signature
     receipts, snapshot      their roots in the header above
     finalisation            the validators of its epoch
-    validator-set proof     the validators of the epoch before
+    validator-set proof     the validators of the epoch before, who may have retired; so also a stored block or proof
 
 The functions here are synchronous, and read no clock. They use only queries that earlier releases answer too, except
 ``block_parts``, which goes to a peer that reports its own copy as damaged.
@@ -20,7 +20,7 @@ from typing import Final, Protocol, TypeAlias, TypeVar
 
 from p2pledger import core
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
-from p2pledger.engine.ledger.finality import ValidatorSetProof
+from p2pledger.engine.ledger.finality import ValidatorSetProof, decode_header, is_closing
 from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.node.batches import scan_signed_batch
@@ -33,7 +33,7 @@ from p2pledger.engine.storage.scratch import (
 )
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import (
     BatchRecord,
@@ -298,22 +298,54 @@ class Repairer:
         """Return the validators up to an epoch, by their proofs. Damaged and missing proofs are repaired."""
         chain = self._validators = self._validators or ValidatorChain(self._genesis)
 
-        def add_proof(data: bytes) -> bytes:
-            chain.add_proof(ValidatorSetProof.decode(data))
-            return data
-
-        def fetch(ask: _QueryPeer) -> bytes:
-            return add_proof(decode_reply(TurnsAnswer, "turns", ask("turns", chain.epoch + 1, 0)).turns[0])
+        def add_stored_proof() -> bool:
+            chain.add_proof(self._stored_proof(chain.epoch + 1))
+            return True
 
         while (wanted := chain.epoch + 1) <= epoch:
-            if not _read_if_intact(lambda: add_proof(self._store.validator_proof(chain.epoch + 1) or b"")):
-                self._replace(
-                    ValidatorProofRecord(
-                        wanted, self._fetch_from_any_peer(f"the validator-set proof of epoch {wanted}", fetch)
-                    )
-                )
+            if not _read_if_intact(add_stored_proof):
+                what = f"the validator-set proof of epoch {wanted}"
+                for proof in self._fetch_from_any_peer(what, partial(self._fetch_validator_proofs, chain)):
+                    chain.add_proof(proof)
+                    self._replace(ValidatorProofRecord(chain.epoch, proof.encode()))
             self._pause()
         return chain
+
+    def _stored_proof(self, epoch: int) -> ValidatorSetProof:
+        return ValidatorSetProof.decode(self._store.validator_proof(epoch) or b"")
+
+    def _fetch_validator_proofs(self, chain: ValidatorChain, ask: _QueryPeer) -> list[ValidatorSetProof]:
+        """Fetch the proofs that follow ``chain``, up to the first that the store confirms."""
+        trial, proofs = chain.copy(), list[ValidatorSetProof]()
+        while not proofs or not self._is_confirmed(proofs[-1], trial):
+            answer = decode_reply(TurnsAnswer, "turns", ask("turns", trial.epoch + 1, 0))
+            proofs.append(ValidatorSetProof.decode(answer.turns[0]))
+            trial.add_proof(proofs[-1])
+            self._pause()
+        return proofs
+
+    def _is_confirmed(self, proof: ValidatorSetProof, chain: ValidatorChain) -> bool:
+        """Return whether the store confirms the last proof of ``chain``. Raises PeerFault if it contradicts it."""
+        store = self._store
+        if not proof.headers:
+            return True  # A restart in the genesis names these validators.
+        header = decode_header(proof.headers[0])
+        if header.height <= store.final_height and (own := store.final_id(header.height)):
+            if own != header.id:
+                raise PeerFault(f"a validator-set proof has a rival of block {header.height}", code="untrusted_chain")
+            return True
+        if store.final_height <= chain.epoch * self._genesis.parameters.epoch_blocks:
+            return True  # The store has no block of later validators than the signers.
+        if stored := _read_if_intact(partial(self._stored_header_of, chain.epoch)):
+            chain.require_validators_of(stored)
+        return stored is not None
+
+    def _stored_header_of(self, epoch: int) -> Header | None:
+        """Return a header of an epoch: that of its last stored block, or else that in the next epoch's proof."""
+        height = min(self._store.final_height, (epoch + 1) * self._genesis.parameters.epoch_blocks)
+        if height >= self._store.first_height:
+            return self._repair_block(height).header
+        return next(map(decode_header, self._stored_proof(epoch + 1).headers), None)
 
     # At the start
 
@@ -412,7 +444,7 @@ class Repairer:
         if (blocks[0].header.parent, blocks[0].height) != (store.final_id(first - 1), first):
             raise PeerFault(f"the peer's block {first} is not a child of this node's newest block", code="broken_chain")
         epoch_blocks = self._genesis.parameters.epoch_blocks
-        if any(block.height > (block.header.epoch + 1) * epoch_blocks for block in blocks):
+        if any(is_closing(block.header, self._genesis) for block in blocks):
             raise PeerFault("the peer offers a closing block, which is not part of the chain", code="closing_block")
         epoch = min(blocks[-1].header.epoch, (first + len(blocks)) // epoch_blocks)
         self.validators(epoch).check_finality([block.header.encode() for block in blocks], finalisation)

@@ -1,4 +1,4 @@
-"""State sync: a node without blocks starts from a peer's snapshot. It trusts nothing but its genesis.
+"""State sync: a node without blocks starts from a peer's snapshot. It trusts only its genesis and pinned block.
 
 1. It asks all peers what they offer, and tries the newest snapshot first.
 2. Validator-set proofs establish the validators of each epoch; their certificate proves the header above the snapshot.
@@ -21,6 +21,7 @@ import trio
 
 from p2pledger import core
 from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.engine.directory.trusted_header import load_trusted_header
 from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
@@ -126,6 +127,8 @@ class StateSync:
         if self._genesis.engine != "simplex":
             return self._fall_back(f"under {self._genesis.engine} nobody certifies a state root")
         chain, sources = ValidatorChain(self._genesis), self._sources
+        if trusted := load_trusted_header(self._config.directory, self._genesis):
+            chain.pin(trusted)
         until_s = trio.current_time() + _TIMEOUT_S
         while not await self._try_sources(chain):
             causes = "; ".join(f"{source.name}: {source.cause}" for source in sources) or "config.json names no peer"

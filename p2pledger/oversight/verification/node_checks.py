@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -11,7 +12,7 @@ import trio
 
 from p2pledger.client.access.directory import is_institution
 from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
-from p2pledger.engine.directory.config import INDEX_FOLDER, LOG_FILE, SNAPSHOTS_FOLDER, load_config
+from p2pledger.engine.directory.config import INDEX_FOLDER, KEY_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_config
 from p2pledger.engine.directory.contacts import CONTACTS_FILE, Contacts
 from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Health, PeerPerformance
 from p2pledger.engine.server.journal import last_message, logged_events
@@ -34,6 +35,7 @@ _KEPT: Final = ("damaged-*", f"{INDEX_FOLDER}/damaged-*")
 _SNAPSHOT_ADVICE: Final = "check the disk; until a snapshot succeeds, restarts take longer and pruning cannot advance"
 _REPAIRS_ADVICE: Final = f"check the disk; to reset the count, delete {SCRUB_FILE} while the node is stopped"
 _KEPT_ADVICE: Final = "they may hold the last copy of something: 'p2pledger docs storage' says when they can go"
+_RETIRED_ADVICE: Final = "stolen ones can forge a past for newcomers: 'p2pledger docs trust' says when to destroy them"
 _STATES_ADVICE: Final = "'p2pledger docs monitoring' explains the states"
 _SIGNER_ADVICE: Final = "; check the signer and its device: the node uses it again by itself"
 _CLOCK_ADVICE: Final = "synchronise the clocks with NTP; a block with a wrong time cannot be taken back"
@@ -77,6 +79,8 @@ def node_checks(directory: Path | None) -> list[dict[str, Any]]:
         checks.append(_check("damage", True, f"none; the last full check ended {hours:,.1f} hours ago"))
     if kept := [str(path) for folder in folders for pattern in _KEPT for path in sorted(folder.glob(pattern))]:
         checks.append(_check("damaged files", True, f"kept in {_joined(kept, ', ')}", _KEPT_ADVICE, warning=True))
+    if keys := _retired_keys([directory / "keys", *folders]):
+        checks.append(_check("retired keys", True, f"kept in {_joined(keys, ', ')}", _RETIRED_ADVICE, warning=True))
     if failures := [f"{folder.name}: {why}" for folder in folders if (why := _snapshot_failure(folder))]:
         checks.append(_check("snapshots", True, _joined(failures), _SNAPSHOT_ADVICE, warning=True))
     if idle := [hold for folder in folders for hold in _idle_holds(folder)]:
@@ -84,6 +88,12 @@ def node_checks(directory: Path | None) -> list[dict[str, Any]]:
         advice = f"start it again; to give it up, delete {_joined([str(hold.path) for hold in idle], ', ')}"
         checks.append(_check("exports", True, _joined(found), advice, warning=True))
     return checks + _health_check(directory, folders)
+
+
+def _retired_keys(folders: list[Path]) -> list[str]:
+    """Return the files of replaced node keys, without the links to them."""
+    paths = {os.path.realpath(path) for folder in folders for path in folder.glob(f"retired-*/{KEY_FILE}")}
+    return sorted(filter(os.path.exists, paths))
 
 
 def _storage_stop(folder: Path) -> str:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from p2pledger import core
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.finality import check_segment
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.node.batch_makers import BatchMakers
@@ -110,7 +111,7 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
             certificate = None
             if stored.certificate is not None:
                 certificate = Certificate.decode(stored.certificate.data)
-                _check_finalisation(genesis, block, certificate, validators)
+                _check_finalisation(genesis, [block], certificate, validators)
         except P2PLedgerError as error:
             code = "bad_block" if isinstance(error, BadHeader) else error.code
             raise PeerFault(f"{where}: {error}", code=code) from None
@@ -144,15 +145,21 @@ def closing_of(genesis: Genesis, store: Store, last: Step) -> tuple[tuple[Block,
             stored = store.block(path[-1].header.parent)
         if path and path[-1].header.parent == last.block.id:
             certificate = Certificate.decode(record.data)
-            _check_finalisation(genesis, path[0], certificate, epochs.validators(last.before.version, epoch))
+            _check_finalisation(
+                genesis, [last.block, *reversed(path)], certificate, epochs.validators(last.before.version, epoch)
+            )
             return tuple(reversed(path)), certificate
     return None
 
 
-def _check_finalisation(genesis: Genesis, block: Block, certificate: Certificate, validators: Validators) -> None:
-    header = block.header
-    named = certificate.kind is VoteKind.FINALISE and certificate.block == block.id and certificate.view == header.view
-    if not named:
-        raise PeerFault("its finality certificate names another block", code="bad_certificate")
-    if not certificate.is_valid(genesis.network_id, validators):
-        raise PeerFault("its finality certificate is not signed by a quorum", code="bad_certificate")
+def _check_finalisation(
+    genesis: Genesis, blocks: list[Block], certificate: Certificate, validators: Validators
+) -> None:
+    """Verify the certificate of blocks that are all of the validators' epoch."""
+    try:
+        sets = ValidatorChain(genesis, [validators], validators.epoch)
+        check_segment([block.header for block in blocks], certificate, genesis, sets)
+    except P2PLedgerError as error:
+        raise PeerFault(
+            "its finality certificate is not signed by a quorum for this block", why=error.what, code="bad_certificate"
+        ) from None

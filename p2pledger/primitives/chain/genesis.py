@@ -277,6 +277,8 @@ class Genesis:
 
         The result is False for a block that only closes an epoch, because such a block is not part of any chain.
         """
+        if not self.restarts:
+            return False
         is_closing = header.height > (header.epoch + 1) * self.parameters.epoch_blocks
         return not is_closing and any(restart.excludes(header) for restart in self.restarts)
 

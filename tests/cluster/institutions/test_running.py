@@ -108,10 +108,13 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     wait_until(lambda: market.said("A"), lambda text: "its seat has ended" in text)
     market.stop("A")
     invitation = market.home / "later.json"
-    assert market.at("B", "node", "invite", invitation)["nodes"] == ["B"]
+    invited = market.at("B", "node", "invite", invitation)
+    assert invited["nodes"] == ["B"]
     market.init("R", "--kind", "regulator")
     market.init("S", "--kind", "reader")
-    market.at("R", "node", "join", invitation)
+    pin = invited["trusted_block"]
+    assert f"this file pins {pin}" in market.tried("R", "node", "join", invitation, "--trusted-block", f"1{pin}").talk
+    market.at("R", "node", "join", invitation, "--trusted-block", pin)
     market.at("S", "node", "join", invitation, "--from-snapshot")
     market.start("R", "S")
     for name in "RS":
@@ -124,6 +127,7 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     assert "does not accept transactions" in market.tried("R", "tx", "transfer", "R", "B", CASH, 1, "--node", "R").talk
     with sync.connect(market.home / "S") as ledger:
         wait_until(lambda: ledger.holdings("B"))
+        assert pin.endswith(ledger.client.trusted_header.id.hex())
     assert votes_of(market, "R") == votes_of(market, "S") == 0
     # A node without the first blocks is restored with its snapshot.
     market.at("S", "node", "backup", backup := market.home / "s.backup")

@@ -110,6 +110,7 @@ class WrappedClient:
         submit_batch_size = cast("Client", None).submit_batch_size
         times_lost = cast("Client", None).times_lost
         times_restored = cast("Client", None).times_restored
+        trusted_header = cast("Client", None).trusted_header
         unfinished = cast("Client", None).unfinished
         unreachable_reason = cast("Client", None).unreachable_reason
     else:
@@ -129,6 +130,7 @@ class WrappedClient:
         submit_batch_size = forward("submit_batch_size")
         times_lost = forward("times_lost")
         times_restored = forward("times_restored")
+        trusted_header = forward("trusted_header")
         unfinished = forward("unfinished")
         unreachable_reason = forward("unreachable_reason")
     wait_closed = awaited(Client.wait_closed)
@@ -279,6 +281,7 @@ class WrappedEarlier:
         seen_height = cast("Earlier", None).seen_height
         times_lost = cast("Earlier", None).times_lost
         times_restored = cast("Earlier", None).times_restored
+        trusted_header = cast("Earlier", None).trusted_header
         unreachable_reason = cast("Earlier", None).unreachable_reason
     else:
         before_submit = forward("before_submit")
@@ -294,6 +297,7 @@ class WrappedEarlier:
         seen_height = forward("seen_height")
         times_lost = forward("times_lost")
         times_restored = forward("times_restored")
+        trusted_header = forward("trusted_header")
         unreachable_reason = forward("unreachable_reason")
     wait_closed = awaited(Earlier.wait_closed)
     reconnect = awaited(Earlier.reconnect)

@@ -1,0 +1,413 @@
+"""Every user of the finality checker refuses every wrong certificate, and no peer can move its trust backwards."""
+
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from p2pledger import LightClient
+from p2pledger.client.replica.entries import Cursor
+from p2pledger.client.replica.feed import Feed
+from p2pledger.client.replica.link import open_light_client
+from p2pledger.engine.consensus.engine import BlockArrived
+from p2pledger.engine.directory.config import ServerConfig
+from p2pledger.engine.directory.trusted_header import format_trusted_block, load_trusted_header, pin_header
+from p2pledger.engine.ledger.finality import FinalityProof, check_finality
+from p2pledger.engine.ledger.proofs import prove
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.network.effects import CLIENT, Computed, Identity, SessionOpened
+from p2pledger.engine.node.effects import Compute, Halt, Persist
+from p2pledger.engine.server import serve
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.reading_key import hide_retired_keys
+from p2pledger.engine.server.repair import Repairer
+from p2pledger.engine.server.state_sync import StateSync
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.market.conditions.cross_ledger import LedgerLink
+from p2pledger.market.features.channels.rows import ChannelRow
+from p2pledger.market.features.cross_ledger.light_client import ForeignChain
+from p2pledger.oversight.verification.node_checks import node_checks
+from p2pledger.oversight.verification.walk import walk
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.messages import Answer, CertificateMessage, Chain, Query
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, P2PLedgerError, PeerFault
+from p2pledger.primitives.market.changes import LinkLedger
+from p2pledger.primitives.responses.freshness import READ_INDEX_QUERY
+from p2pledger.primitives.responses.queries import LogAnswer
+from tests.engine.network.changing_network import EPOCH_BLOCKS
+from tests.engine.network.handover import (
+    FOUNDERS,
+    GENESIS,
+    HEIGHT,
+    NOW_MS,
+    SUCCESSORS,
+    Source,
+    Sources,
+    certify,
+    disconnections,
+    forged_history,
+    observer,
+    open_store,
+    receive,
+    true_history,
+)
+from tests.engine.network.small_network import ACCOUNTS, CLIENT_KEY, CLIENT_SESSION, NODE_KEYS, SmallNetwork
+from tests.engine.server import aged_network as aged
+from tests.engine.server.small_node import make_directory
+from tests.market.features.cross_ledger.ledgers import unlinked
+
+KNOWN = HEIGHT - 2
+"""Each user is offered the two blocks above this height, with a certificate of the second."""
+
+
+def changed(header, **changes):
+    header = replace(header, **changes)
+    return header, certify(header)
+
+
+CERTIFICATES = {
+    "valid": changed,
+    "retired signers": lambda header: (header, certify(header, FOUNDERS)),
+    "retired set": lambda header: changed(header, validators_hash=FOUNDERS.hash),
+    "retired epoch": lambda header: changed(header, epoch=1, validators_hash=FOUNDERS.hash),
+    "validators hash": lambda header: changed(header, validators_hash=bytes(32)),
+    "other epoch": lambda header: changed(header, epoch=header.epoch - 1),
+    "other network": lambda header: changed(header, network_id=b"another!"),
+    "other height": lambda header: (header, true_history().certificates[KNOWN]),
+    "height gap": lambda header: changed(header, height=header.height + 1),
+    "other parent": lambda header: changed(header, parent=bytes(32)),
+    "too little weight": lambda header: (header, certify(header, signers=(0, 1))),
+}
+
+
+def offered(history):
+    return tuple(block.header.encode() for block in history.blocks[-2:]), history.certificates[HEIGHT].encode()
+
+
+def segment(history, first, last):
+    blocks = tuple(block.encode() for block in history.blocks[first : last + 1])
+    return Chain(blocks, history.certificates[last].encode())
+
+
+async def catch_up(history, folder):
+    peer = observer(history, KNOWN)
+    if codes := disconnections(receive(peer, segment(history, KNOWN + 1, HEIGHT))):
+        assert peer.node.chain.highest_final().block.height == KNOWN
+        raise PeerFault(codes[0])
+    return peer.node.chain.highest_final().block.height - 1
+
+
+async def state_sync(history, folder, chain=None, height=KNOWN):
+    with open_store(folder) as store, closing(Journal(folder / "log", level="info")) as journal:
+        snapshots = Snapshots(folder / "snapshots", network_id=GENESIS.network_id)
+        sync = StateSync(ServerConfig(folder, "new"), GENESIS, NODE_KEYS[9], store, snapshots, journal)
+        await sync._install_snapshot(Source(history), chain or ValidatorChain(GENESIS), height, 2**20)
+        return store.final_height + 1
+
+
+async def repair(history, folder):
+    with open_store(folder) as store:
+        store.commit(history.records(KNOWN))
+        Repairer(GENESIS, store, Sources(peer=history))._extend_chain(history.answer)
+        return store.final_height - 1
+
+
+async def verify(history, folder):
+    with open_store(folder) as store:
+        store.commit(history.records(HEIGHT - 1))
+        block, *others = history.records(HEIGHT, HEIGHT)
+        store.commit([replace(block, parent=history.header(HEIGHT - 1).id), *others])
+        return len(list(walk(GENESIS, store))) - 1
+
+
+async def replica(history, folder, light=None):
+    source, owner = Source(history), ACCOUNTS["A"]
+    proof = prove(history.states[KNOWN], ChannelRow.table, ChannelRow.key(owner + b"orders"))
+    with closing(Feed(source, light or LightClient(GENESIS), owner, "orders", Cursor())) as feed:
+        return (await feed._certified_row(source, LogAnswer(proof, *offered(history), 1, (), 0, 0)))[0]
+
+
+async def light_client(history, folder):
+    return (await LightClient(GENESIS).header(Source(history), KNOWN + 1)).header.height
+
+
+async def link(history, folder):
+    ledger = unlinked("A")
+    ledger.enact(LinkLedger("small", GENESIS.hash, EPOCH_BLOCKS, SUCCESSORS.members, 4))
+    chain = ForeignChain(ledger.books, GENESIS.hash, ledger.row(LedgerLink, LedgerLink.key(GENESIS.hash)), 4)
+    return chain.final_header(*offered(history)).height
+
+
+async def offline_proof(history, folder):
+    proof = FinalityProof(GENESIS.encode(), tuple(history.proofs.values()), *offered(history))
+    return check_finality(proof.encode(), GENESIS).header.height
+
+
+@pytest.mark.parametrize("kind", CERTIFICATES)
+@pytest.mark.parametrize("user", [catch_up, state_sync, repair, verify, replica, light_client, link, offline_proof])
+async def test_each_user_accepts_only_the_valid_certificate(tmp_path, user, kind):
+    history = true_history()
+    header, history.certificates[HEIGHT] = CERTIFICATES[kind](history.header(HEIGHT))
+    history.blocks[HEIGHT] = Block(header, ())
+    del history.certificates[HEIGHT - 1]
+    if kind == "valid":
+        assert await user(history, tmp_path) == KNOWN + 1
+    else:
+        with pytest.raises({link: Refused, verify: (PeerFault, DamagedStore)}.get(user, PeerFault)):
+            await user(history, tmp_path)
+
+
+# Trust never moves backwards
+
+
+async def synced(path=None):
+    light = LightClient(GENESIS, path)
+    assert (await light.sync(Source(true_history()))).height == HEIGHT
+    return light
+
+
+def forge_block(history, height):
+    header, history.certificates[height] = changed(history.header(height), time_ms=history.header(height).time_ms + 1)
+    history.blocks[height] = Block(header, history.blocks[height].digests)
+    return history
+
+
+@pytest.mark.parametrize("height", [3, 2 * EPOCH_BLOCKS])
+async def test_a_light_client_ties_an_old_header_to_the_present_validators(tmp_path, height):
+    await synced(tmp_path / "state")
+    light, true = LightClient(GENESIS, tmp_path / "state"), true_history()
+    for forged in forge_block(true_history(), height), forged_history():
+        with pytest.raises(PeerFault):
+            await light.header(Source(forged), height)
+    assert (await light.header(Source(true), height)).header == true.header(height)
+    assert light.newest == true.header(HEIGHT)
+
+
+async def test_an_old_header_of_the_present_validators_takes_one_query():
+    light, source = await synced(), Source(true_history())
+    await light.header(source, 2 * EPOCH_BLOCKS + 1)
+    assert source.asked == ["block"]
+
+
+async def test_a_replica_does_not_return_to_retired_validators(tmp_path):
+    light = LightClient(GENESIS)
+    await replica(true_history(), tmp_path, light)
+    with pytest.raises(PeerFault) as raised:
+        await replica(forged_history(), tmp_path, light)
+    assert raised.value.code == "wrong_validators"
+    assert light.validators[4].hash == SUCCESSORS.hash
+
+
+async def test_a_replica_refuses_a_state_that_retired_validators_date_to_their_epoch(tmp_path):
+    history = true_history()
+    header, history.certificates[HEIGHT] = changed(history.header(8), parent_state_root=history.states[KNOWN].root())
+    history.blocks = [Block(header, ())]
+    with pytest.raises(P2PLedgerError, match="is known to be final"):
+        await replica(history, tmp_path, await synced())
+
+
+async def test_state_sync_keeps_the_trust_that_an_earlier_peer_gave_it(tmp_path):
+    chain = ValidatorChain(GENESIS)
+    for proof in true_history().proofs.values():
+        chain.add_proof(proof)
+    with pytest.raises(PeerFault):
+        await state_sync(forged_history(), tmp_path, chain, 8)
+
+
+def test_catch_up_refuses_a_gap_above_its_own_block():
+    history = true_history()
+    header, certificate = changed(history.header(KNOWN + 1), height=KNOWN + 2)
+    effects = receive(observer(history, KNOWN), Chain((Block(header, ()).encode(),), certificate.encode()))
+    assert disconnections(effects) == ["bad_chain"]
+
+
+def test_retired_validators_cannot_rival_a_final_block_that_awaits_execution():
+    history, forged = true_history(), forge_block(true_history(), 10)
+    peer = observer(history, 8)
+    receive(peer, segment(history, 9, 14))
+    assert (peer.final_height, peer.node.chain.highest_final().block.height) == (8, 14)
+    effects = receive(peer, segment(forged, 10, 10))
+    assert peer.node.chain.get(forged.header(10).id) is None
+    assert not any(isinstance(effect, Halt | Persist) for effect in effects)
+
+
+@pytest.mark.parametrize("last", [12, 14])
+def test_retired_validators_cannot_do_so_by_a_consensus_message_either(last):
+    history, forged = true_history(), forge_block(true_history(), 9)
+    peer = observer(history, 8)
+    effects = receive(peer, segment(history, 9, last))
+    effects += receive(peer, CertificateMessage(forged.certificates[9].encode()))
+    effects += peer.node.on_engine_input(BlockArrived(forged.blocks[9]), NOW_MS)
+    assert [entry.block for entry in peer.node.chain.children(peer.node.chain.root) if entry.final] == [
+        history.blocks[9]
+    ]
+    while effects:
+        effect = effects.pop()
+        assert not isinstance(effect, Halt)
+        if isinstance(effect, Compute):
+            effects += peer.step(Computed(effect.job, effect.run()), NOW_MS)
+    assert peer.node.final_block == history.blocks[last]
+    assert peer.node.validators.hash == SUCCESSORS.hash
+
+
+def with_forged_proof_header():
+    history = forge_block(true_history(), 7)
+    history.proofs[2] = history.proof_at(7)
+    return history
+
+
+@pytest.mark.parametrize(
+    ("source", "is_pruned", "stored"),
+    [
+        (true_history, False, [2, 3, 4, 5]),
+        (true_history, True, [2, 3, 4, 5]),
+        (forged_history, False, []),
+        (forged_history, True, []),
+        (with_forged_proof_header, False, []),
+    ],
+)
+def test_a_node_stores_only_validator_proofs_that_agree_with_its_chain(source, is_pruned, stored):
+    peer = observer(true_history(), HEIGHT)
+    if is_pruned:
+        peer.node.archive.finals.clear()
+    [session] = peer.nodes.values()
+    session.questions.add(2)
+    effects = receive(peer, Answer(2, "", source().answer("turns", 2, 0)))
+    assert [each.epoch for effect in effects if isinstance(effect, Persist) for each in effect.records] == stored
+    assert len(disconnections(effects)) == (not stored)
+
+
+@pytest.mark.parametrize("kept", [(), (3, 4, 5)])
+@pytest.mark.parametrize(
+    ("forged", "first"), [(forged_history, 1), (forged_history, KNOWN), (with_forged_proof_header, 1)]
+)
+def test_repair_stores_only_validator_proofs_that_agree_with_its_chain(tmp_path, forged, first, kept):
+    history = true_history()
+    with open_store(tmp_path) as store:
+        if first > 1:
+            store.begin_at_snapshot(first, history.records(first, first))
+        store.commit([*history.records(HEIGHT, store.final_height + 1), *history.proof_records(kept)])
+        sources = Sources(liar=forged(), honest=history)
+        assert Repairer(GENESIS, store, sources).validators(5)[5].hash == SUCCESSORS.hash
+        assert "liar" in sources.liars
+        assert "honest" not in sources.liars
+        assert all(store.validator_proof(epoch) == proof.encode() for epoch, proof in history.proofs.items())
+
+
+async def test_a_worker_without_the_lock_uses_the_stored_trust_and_leaves_the_file(tmp_path):
+    path = tmp_path / "validators.light"
+    await LightClient(GENESIS, path).header(Source(true_history()), 14)
+    stored, light = path.read_bytes(), open_light_client(GENESIS, path, "", may_write=False)
+    with pytest.raises(PeerFault):
+        await replica(forged_history(), tmp_path, light)
+    assert await replica(true_history(), tmp_path, light) == KNOWN + 1
+    assert path.read_bytes() == stored
+
+
+# Pinned blocks
+
+
+async def sync(history, folder, light):
+    return (await light.sync(Source(history))).height - 1
+
+
+@pytest.mark.parametrize("user", [sync, replica])
+@pytest.mark.parametrize("shows_pinned_block", [False, True])
+async def test_a_pin_refuses_a_forged_history_and_then_accepts_the_true_one(tmp_path, user, shows_pinned_block):
+    true, forged = true_history(), forged_history()
+    assert await sync(forged, tmp_path, LightClient(GENESIS)) == KNOWN + 1
+    light = LightClient(GENESIS, trusted_block=format_trusted_block(true.header(15)))
+    if shows_pinned_block:
+        forged.blocks[15] = true.blocks[15]
+    with pytest.raises(PeerFault) as raised:
+        await user(forged, tmp_path, light)
+    assert raised.value.code == "untrusted_chain"
+    assert await user(true, tmp_path, light) == KNOWN + 1
+
+
+async def test_a_pin_exposes_a_forged_state_file(tmp_path):
+    source = Source(forged_history())
+    await LightClient(GENESIS, tmp_path / "state").sync(source)
+    source.trusted_header = true_history().header(15)
+    with pytest.raises(PeerFault, match="trusted block 15"):
+        await LightClient(GENESIS, tmp_path / "state").sync(source)
+
+
+async def test_a_verified_pin_outlasts_the_pruning_of_its_block(tmp_path):
+    history = true_history()
+    pin = format_trusted_block(history.header(15))
+    for _ in range(2):
+        assert await sync(history, tmp_path, LightClient(GENESIS, tmp_path / "state", trusted_block=pin)) == KNOWN + 1
+        history.blocks[15] = None
+
+
+@pytest.mark.parametrize("text", ["15", "0:" + "a" * 64, "15:abc", None, 7])
+def test_a_malformed_pin_is_refused(text):
+    with pytest.raises(InvalidInput, match="does not name a block"):
+        LightClient(GENESIS, trusted_block=text)
+
+
+@pytest.mark.parametrize("height", [8, KNOWN])
+async def test_a_snapshot_below_or_above_the_pin_must_be_tied_to_it(tmp_path, height):
+    chain = ValidatorChain(GENESIS)
+    chain.pin(true_history().header(15))
+    (other := tmp_path / "other").mkdir()
+    with pytest.raises(PeerFault):
+        await state_sync(forged_history(), other, chain, height)
+    assert await state_sync(true_history(), tmp_path, chain, height) == height + 1
+
+
+def test_a_directory_keeps_its_highest_pin_and_reports_damage(tmp_path):
+    history = true_history()
+    for height in 15, 20, 3:
+        pin_header(tmp_path, GENESIS, history.header(height))
+    assert load_trusted_header(tmp_path, GENESIS) == history.header(20)
+    path = tmp_path / "trusted_header"
+    path.write_bytes(path.read_bytes().replace(SUCCESSORS.hash, FOUNDERS.hash))
+    with pytest.raises(BadConfiguration, match="damaged"):
+        load_trusted_header(tmp_path, GENESIS)
+
+
+@pytest.mark.parametrize("query", ["current", READ_INDEX_QUERY])
+@pytest.mark.parametrize(("above", "stale"), [(0, ""), (1, "behind")])
+def test_no_quorum_makes_a_node_current_below_its_pin(query, above, stale):
+    network = SmallNetwork(wire_versions=dict.fromkeys(range(4), 2))
+    network.found()
+    final = network.peers[0].node.final_block.header
+    pinned = replace(final, height=final.height + above)
+    network.crash(0)
+    network.restart(0, recovery=replace(network.disks[0].recovery(), trusted_header=pinned))
+    network.step(0, SessionOpened(CLIENT_SESSION + 1, Identity(CLIENT_KEY.public_key, CLIENT, "client", 2)))
+    network.receive(0, CLIENT_SESSION + 1, Query(9, query, ()).encode())
+    network.run(4_000)
+    assert network.heard[-1][2].stale == stale
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_blocks", [False, True])
+async def test_a_node_stops_on_a_chain_without_its_pinned_block(tmp_path, has_blocks):
+    async with aged.started(aged.grown(tmp_path)) as server, aged.client_of(server) as client:
+        config = aged.grown(tmp_path, aged.FOUNDER) if has_blocks else aged.newcomer(tmp_path, aged.address_of(server))
+        header = Block.decode((await client.block(30)).block).header
+        pin_header(config.directory, aged.GENESIS, replace(header, validators_hash=bytes(32)))
+        with pytest.raises(NodeStopped) as raised:
+            await serve(config)
+    assert raised.value.code == "untrusted_chain"
+    assert len(aged.events(config, "state_sync_peer_lied")) == (not has_blocks)
+
+
+def test_the_doctor_names_a_retired_key_until_it_is_destroyed(tmp_path):
+    def found():
+        return [check["found"] for check in node_checks(tmp_path) if check["name"] == "retired keys"]
+
+    folder = make_directory(tmp_path / "nodes", aged.GENESIS, 0).directory
+    assert found() == []
+    (folder / "retired-1").mkdir()
+    (folder / "retired-1/node.key").write_bytes((folder / "node.key").read_bytes())
+    assert found() == [f"kept in {folder}/retired-1/node.key"]
+    hide_retired_keys(folder)
+    assert found() == [f"kept in {tmp_path}/keys/retired-1/node.key"]
+    (tmp_path / "keys/retired-1/node.key").unlink()
+    assert found() == []
