@@ -178,3 +178,16 @@ def test_a_retired_booking_is_not_affirmed_again(market):
     assert market.settle() == market.settle() == market.settle() == (3, 0)
     for own, _, common in bookings:
         market.refuses("has retired", market.buy(f"{own}-AGAIN", 1, reference=common), own)
+
+
+@pytest.mark.slow
+def test_a_drafted_affirmation_keeps_the_terms_that_were_read(market, p2pledger, tmp_path):
+    digest, draft = market.show(market.buy("B-1", 7)).digest.hex(), tmp_path / "affirm.draft"
+    words = "--instruction", "B-1", "--account", SELLER, "--legs", digest, "--own-reference", "S-1"
+    assert p2pledger("instruction", "affirm", *words, "--draft", draft, "-d", market.home).code == 0
+    market.others.market.correct_instruction(instruction="B-1", by=BUYER, legs=legs(8)).check()
+    for step in ("sign", draft, SELLER), ("send", draft):
+        done = p2pledger("draft", *step, "-d", market.home)
+        assert done.code == 0, done.talk
+    assert [line.ours.own_reference for line in market.seller.trade_breaks(SELLER)] == ["S-1"]
+    assert market.settle() == (0, 0)

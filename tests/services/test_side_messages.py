@@ -13,7 +13,7 @@ from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
 from tests.cli.conftest import p2pledger as p2pledger
-from tests.services.fix.gateway.market import BOND, CASH
+from tests.services.fix.gateway.market import BOND, CASH, Site, session
 from tests.services.two_firms import BUYER, SELLER, TODAY, Side, open_firms, set_calendar
 
 pytestmark = pytest.mark.slow
@@ -108,3 +108,19 @@ async def test_sides_report_the_venues_trade_that_settled_in_parts(cluster, tmp_
             text = await read(seller, "confirmation", "SELL-1", *options)
             assert re.findall("<(?:Unit|Amt [^>]*)>([0-9]+)", text) == [f"{quantity}", f"{quantity}0"]
         assert "SELL-1" in await read(seller, "status", trade, "--for", SELLER)
+        statement = await read(seller, "transactions", SELLER, "--from", TODAY)
+        assert statement.count("<AcctOwnrTxId>SELL-1<") == 2
+        feed = await seller.run("report", "feed", "--csv")
+        assert len(feed.data.splitlines()) == 3, "a heading, the part and the rest"
+
+
+async def test_a_venue_is_told_that_the_firms_have_matched_its_trade(cluster, tmp_path, p2pledger):
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
+        await sell(seller, 7)
+        await buy(buyer, "B-1", 7, 0, "accepted, matched")
+    (folder := tmp_path / "venue").mkdir()
+    site = Site(cluster.directory, folder, None)
+    tenant = site.tenant("VENUE-A", session("FEED", [SELLER, BUYER], ["trade_capture"]), assets=[BOND, CASH])
+    async with site.gateway(tenant), site.trader("FEED", "VENUE-A") as feed:
+        feed.trade("TRADE-1", {"Side": 1, "Account": BUYER}, {"Side": 2, "Account": SELLER}, Symbol=BOND)
+        await feed.expect("AR", "already matched a trade with this reference", TrdRptStatus=1)

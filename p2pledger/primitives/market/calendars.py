@@ -32,7 +32,6 @@ __all__ = [
     "AS_ON_OTHER_DAYS",
     "CALENDAR_OPERATIONS",
     "NO_OFFSET",
-    "CashTolerance",
     "CloseDay",
     "HalfDay",
     "Lateness",

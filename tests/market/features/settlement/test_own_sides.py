@@ -9,6 +9,7 @@ import pytest
 from p2pledger.market.features.settlement.indexes import NewSide
 from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, AffirmedSides
 from p2pledger.market.features.settlement.rows import Matched
+from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import (
     Cancel,
@@ -21,7 +22,7 @@ from p2pledger.primitives.responses.matching import Rivals, TradeBreaks
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.market_world import BOND, CASH, SHARE, account, founded, in_bulk
 from tests.market.reading.queries import seen
-from tests.market.trading import TODAY, affirm, dvp, instruct, leg, state
+from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, state
 
 
 def side(by, own, quantity=7, price=700, **terms):
@@ -354,3 +355,11 @@ def test_rivals_are_named_unless_the_ledger_pairs_them():
     world.do(turned := replace(side("alice", "T"), legs=tuple(dvp("bob", "alice", 7, 700))), "alice")
     found = seen(world, Rivals, "rivals", (equal.id, unlike.id, other.id, turned.id, bytes(32))).lines
     assert [x.reference for x in found if "your B;" in x.sentence] == [unlike.id, turned.id]
+
+
+def test_the_core_reads_a_calendar_with_cash_tolerances():
+    world = founded()
+    world.do(replace(calendar("X"), cash_tolerances=(CashTolerance(CASH, 1),)), "operator")
+    for by, price in ("alice", 700), ("bob", 701):
+        enter(world, by, "1", price=price, calendar="X", tolerance=1, settle_day=TODAY + 1)
+    assert delivered(world) == 7
