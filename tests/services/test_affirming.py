@@ -4,8 +4,9 @@ from datetime import timedelta
 
 import pytest
 
-from p2pledger import sync
+from p2pledger import check_record, sync
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.sides import daily_salt
 from p2pledger.services.importing.booking import reference_salt
@@ -15,6 +16,7 @@ from tests.services.two_firms import BUYER, SELLER, TODAY
 from tests.services.venues.files import directory_of
 
 CUSTOMER = f"{SELLER}/broker-3"
+RETIRING = {"index": True, "overrides": {"retention_days": 1}}
 DATES = {"trade_day": str(TODAY), "settle_day": str(TODAY + timedelta(2))}
 
 
@@ -127,6 +129,7 @@ def test_a_daily_reference_names_the_side_of_the_trade_date(market):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("market", [RETIRING], indirect=True)
 def test_a_venues_trade_is_linked_and_keeps_its_fees_hidden(market, p2pledger):
     assert p2pledger("network", "readers", "close", "-d", market.cluster.directory).code == 0
     fees = [f"{payer},VENUE-A,{CASH},1.00" for payer in (SELLER, BUYER)]
@@ -134,12 +137,17 @@ def test_a_venues_trade_is_linked_and_keeps_its_fees_hidden(market, p2pledger):
     trade = market.cluster.ledger(SELLER).market.instruct(**terms).check().made
     theirs = market.buy("B-1", 7, reference="X-1", legs=[*legs(7), fees[1]])
     assert len(market.show(theirs).legs) == 2
-    market.sell("S-1", 8, reference="X-1")
+    ours = market.sell("S-1", 8, reference="X-1")
     market.affirm(trade, "S-1", instruction="X-1")
     market.refuses("no side can be linked", trade, "S-2")
     shown = p2pledger("instruction", "show", "X-1", "--json", "-d", market.home).values["side"]
     assert (shown["id"], len(shown["links"])) == (trade, 2)
-    assert market.settle() == (7, 7)
+    assert market.settle() == market.settle() == market.settle() == (7, 7)
+    proved = check_record(market.seller.record_proof(ours), market.seller.client.genesis.hash)
+    assert {row.key[:32].hex() for row in proved.rows} == {ours}
+    for hidden in (trade, theirs):
+        with pytest.raises(RequestFailed, match="the proof of record"):
+            market.seller.record_proof(hidden)
 
 
 @pytest.mark.slow
@@ -169,7 +177,7 @@ def test_version_7_needs_the_accounts_that_the_counterparty_names(market):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("market", [{"index": True, "overrides": {"retention_days": 1}}], indirect=True)
+@pytest.mark.parametrize("market", [RETIRING], indirect=True)
 def test_a_retired_booking_is_not_affirmed_again(market):
     bookings = ("S-1", None, None), ("S-2", "2" * 32, None), ("S-3", "3" * 32, "C-3")  # FIX chooses other salts.
     for own, salt, common in bookings:

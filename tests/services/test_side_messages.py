@@ -1,5 +1,6 @@
 """FIX and ISO 20022 report rejected, linked and conflicting sides, and reports count their trades once."""
 
+import csv
 import re
 from datetime import timedelta
 
@@ -10,6 +11,7 @@ from p2pledger import connect
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.services.iso20022.example import example
 from p2pledger.services.iso20022.schemas import write
+from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
 from tests.cli.conftest import p2pledger as p2pledger
@@ -111,7 +113,7 @@ async def test_sides_report_the_venues_trade_that_settled_in_parts(cluster, tmp_
         statement = await read(seller, "transactions", SELLER, "--from", TODAY)
         assert statement.count("<AcctOwnrTxId>SELL-1<") == 2
         feed = await seller.run("report", "feed", "--csv")
-        assert len(feed.data.splitlines()) == 3, "a heading, the part and the rest"
+        assert [row["quantity"] for row in csv.DictReader(feed.data.splitlines())] == ["7"]
 
 
 async def test_a_venue_is_told_that_the_firms_have_matched_its_trade(cluster, tmp_path, p2pledger):
@@ -124,3 +126,24 @@ async def test_a_venue_is_told_that_the_firms_have_matched_its_trade(cluster, tm
     async with site.gateway(tenant), site.trader("FEED", "VENUE-A") as feed:
         feed.trade("TRADE-1", {"Side": 1, "Account": BUYER}, {"Side": 2, "Account": SELLER}, Symbol=BOND)
         await feed.expect("AR", "already matched a trade with this reference", TrdRptStatus=1)
+
+
+async def test_a_side_with_a_cash_account_is_linked_to_a_settled_trade(cluster, tmp_path, p2pledger):
+    async with connect(cluster.directory) as ledger, open_firms(cluster, tmp_path, p2pledger) as (_, buyer):
+        act, payer = ledger.market, f"{BUYER}/broker-3"
+        (
+            await act.register_account(account=BUYER, owner=BUYER, custodian="CSDC", tier="broker", kind="omnibus")
+        ).check()
+        (await act.allocate(account=BUYER, source="", target="broker-3", asset=CASH, amount=6_000)).check()
+        (await act.open_sub_account(account=BUYER, customer="broker-3")).check()
+        legs = f"{SELLER},{BUYER},{BOND},50; {payer},{SELLER},{CASH},5012.50"
+        terms = {"reference": "TRADE-1", "trade_day": str(TODAY), "settle_day": str(TODAY), "legs": legs}
+        trade = (await buyer.ledger.market.instruct(by=BUYER, counterparty=SELLER, **terms)).check().made
+        found = (await ledger.client.instruction(bytes.fromhex(trade))).statement
+        affirm = "affirm", {"instruction": trade, "account": SELLER, "legs": found.digest}
+        (await ledger.all_of([affirm, ("settle", {"instruction": trade, "by": SELLER})])).check()
+        (settings := buyer.directory / SETTINGS_FILE).parent.mkdir(exist_ok=True)
+        settings.write_text(f'[accounts]\nCASH-1 = "{found.legs[1].giver.hex()}"')
+        account = b"</SfkpgAcct><CshAcct><Prtry>CASH-1</Prtry></CshAcct>"
+        assert await send(buyer, example(str(TODAY), delivers=False).replace(b"</SfkpgAcct>", account, 1)) == "entered"
+        assert trade[:32] in await read(buyer, "confirmation", "BUY-1")

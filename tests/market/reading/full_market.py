@@ -179,7 +179,7 @@ def market():
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
         "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",
         "action": tender.id, "amendment": encode(SetShareClass(BOND, "A", "A").values()),
-        "vote": vote.id,
+        "vote": vote.id, "own_reference": "A-1", "common_reference": "",
         "ledger": unlinked("B").hash, "trade": across[0].id, "trades": (across[0].id,),
         **offerings,
         **company,
