@@ -200,6 +200,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     closed.do([RestrictTransfers(company.ISSUER, stock, CASH), sale], "issuer", "csdc", "alice")
     program = assembly.deploy(closed, "STOP")
     trial = encode(assembly.call(program, "any").values())
+    today = closed.now_ms // DAY_MS
+    closed.do(waiting := instruct("bob", dvp(quantity=3), "alice", trade_day=today, settle_day=today + 1), "bob")
     arguments: dict[str, tuple[Value, ...]] = {
         "programs": (ALICE, b""),
         "program_storage": (program, b""),
@@ -235,7 +237,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "forecast": (trade.id,),
         "instruction_terms": (trade.id,),
         "own_sides": (ALICE, "A-1"),
-        "affirmation": (trade.id, BOB, "B-1", "", b""),
+        "affirmation": (waiting.id, ALICE, "A-1", "", b""),
         "side_status": (trade.id,),
         "open_trades": (ALICE, "", b"", 100),
         "rivals": ((trade.id,),),

@@ -26,7 +26,15 @@ from p2pledger.market.features.settlement.own_references import (
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.features.settlement.side_views import state_of
-from p2pledger.market.features.settlement.trade_keys import SIDE, TradeKey, find_listing, key_of, listed, unbooked_firms
+from p2pledger.market.features.settlement.trade_keys import (
+    ON_VENUE_TRADE,
+    SIDE,
+    TradeKey,
+    find_listing,
+    key_of,
+    listed,
+    unbooked_firms,
+)
 from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import is_money
@@ -125,7 +133,8 @@ def _find_booking(read: Reading, target: _Instruction, own: Set[bytes], referenc
         _require_no_plain_booking(read, target, own, reference)
         # A side that came by FIX leaves no trace of its own reference when it retires.
         key = key_of(read.books, *target)
-        if key and any(read.books.row(InstructionRow, side) is None for side, _ in listed(read.books, key, SIDE)):
+        booked = listed(read.books, key, SIDE, ON_VENUE_TRADE) if key else []
+        if key and any(read.books.row(InstructionRow, side) is None for side, _ in booked):
             raise NoView("ambiguous", f"{reference} may be your booking of trade {key.reference}, which has retired")
         return None
     sides = [side for side in sides if day_of_scope(*side) in (0, day)]
