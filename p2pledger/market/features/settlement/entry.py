@@ -47,6 +47,7 @@ from p2pledger.market.features.settlement.rows import (
     settlement_day,
 )
 from p2pledger.market.features.settlement.trade_keys import (
+    MAX_CANDIDATES,
     SIDE,
     key_of,
 )
@@ -138,6 +139,11 @@ def _enter_for_venue(books: Books, place: BlockContext, identifier: bytes, row: 
     sides = sides_with(books, place, key, SIDE) if key else []
     if any(is_on_party_trade(books, side) for side in sides):
         terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, REPEATS_TRADE)
+        return
+    if len(sides) == MAX_CANDIDATES:  # A pair may be among the others.
+        terminate(
+            books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, "too many sides have its reference"
+        )
         return
     if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
         place.effort.is_unusual = True
