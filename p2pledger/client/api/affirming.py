@@ -10,7 +10,6 @@ from p2pledger.client.api.own_sides import fetch_own_sides
 from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import names_with_accounts, resolve_instruction
-from p2pledger.client.api.retired import retired_instructions
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -65,17 +64,7 @@ async def build_affirmation(client: Queries, names: Names, fields: Mapping[str, 
             raise _changed()
     if isinstance(operation, CorrectInstruction):
         names.say(f"this corrects your side {own_reference}, instruction {operation.instruction.hex()[:16]}")
-    else:
-        await _require_not_settled(client, operation, theirs)
     return operation
-
-
-async def _require_not_settled(client: Queries, side: Instruct, theirs: InstructionTerms) -> None:
-    """Refuse a booking that came by FIX and has retired, which only an index remembers."""
-    for line in await retired_instructions(client, side.own_reference, b"", side.by) or ():
-        if (line.matching, line.settle_day) == ("matched", theirs.settle_day):
-            what = f"your side {side.own_reference} has ended, and has retired"
-            raise InvalidInput(what, hint=_HINTS["identifier_used"], code="identifier_used")
 
 
 async def fetch_affirmation(

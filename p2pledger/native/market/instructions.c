@@ -4,18 +4,23 @@
 
 /* Instructions -------------------------------------------------------------------------------------------------- */
 
+static void make_id(const uint8_t by[32], const uint8_t salt[16], uint8_t id[32])
+{
+    uint8_t named[1 + 32 + 16] = {INSTRUCT};
+    memcpy(named + 1, by, 32);
+    memcpy(named + 33, salt, 16);
+    p2l_sha256_tagged("p2pl.ob1", named, sizeof named, id);
+}
+
 int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_instruct *operation)
 {
     struct p2l_leg leg;
     uint64_t number;
     const uint8_t *bytes;
-    uint8_t named[1 + 32 + 16] = {INSTRUCT};
     size_t start;
     if (!p2l_read_bytes(reader, 32, &operation->by) || !p2l_read_bytes(reader, 16, &bytes))
         return 0;
-    memcpy(named + 1, operation->by, 32);
-    memcpy(named + 33, bytes, 16);
-    p2l_sha256_tagged("p2pl.ob1", named, sizeof named, operation->id);
+    make_id(operation->by, bytes, operation->id);
     start = reader->position;
     if (!p2l_read_uint(reader, &number) /* origin */ || !p2l_read_binary(reader, 0, 32, &bytes) /* counterparty */ ||
         !p2l_read_text(reader, 0, SIZE_MAX, &bytes) /* reference */ || !p2l_read_uint(reader, &number) /* trade day */ ||
@@ -37,15 +42,29 @@ int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2
     return 1;
 }
 
+static void copy_in_upper_case(uint8_t *out, struct p2l_span text)
+{
+    for (size_t i = 0; i < text.size; i++) {
+        const uint8_t letter = text.data[i];
+        out[i] = (uint8_t)(letter >= 'a' && letter <= 'z' ? letter - 'a' + 'A' : letter);
+    }
+}
+
+int p2l_side_has_derived_id(const struct p2l_instruction *row)
+{
+    uint8_t text[P2L_OWN_REFERENCE_MAX], salt[32], id[32];
+    copy_in_upper_case(text, (struct p2l_span){row->own_reference, row->own_reference_size});
+    p2l_sha256_tagged("sese.023", text, row->own_reference_size, salt);
+    make_id(row->by, salt, id);
+    return memcmp(id, row->id, 32) == 0;
+}
+
 void p2l_side_subject(const uint8_t by[32], uint64_t trade_day, struct p2l_span own_reference, uint8_t subject[32])
 {
     uint8_t text[40 + P2L_OWN_REFERENCE_MAX];
     memcpy(text, by, 32);
     p2l_store64(text + 32, trade_day);
-    for (size_t i = 0; i < own_reference.size; i++) {
-        const uint8_t letter = own_reference.data[i];
-        text[40 + i] = (uint8_t)(letter >= 'a' && letter <= 'z' ? letter - 'a' + 'A' : letter);
-    }
+    copy_in_upper_case(text + 40, own_reference);
     p2l_sha256_tagged("p2pl.mt1", text, 40 + own_reference.size, subject);
 }
 

@@ -76,6 +76,8 @@ struct p2l_instruction {
 int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct *operation);
 /* The `side_subject` of settlement/indexes.py. */
 void p2l_side_subject(const uint8_t by[32], uint64_t trade_day, struct p2l_span own_reference, uint8_t subject[32]);
+/* Whether a side's salt is the `message_salt` of its own reference in upper case. */
+int p2l_side_has_derived_id(const struct p2l_instruction *row);
 /* 0 if there is no such row, or not one of this form. */
 int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row);
 /* Also updates the sides that are linked to it. */

@@ -187,6 +187,33 @@ static void retire_half(struct p2l_state *state, struct p2l_sweep *sweep, const 
     sweep->cost += RETIRED_ROW_COST;
 }
 
+/* _remember_own_reference in retention/instructions.py, for a settled trade and its followers. It returns 0, with
+ * nothing written, if one cannot be read. */
+static int remember_own_references(struct p2l_state *state, struct p2l_sweep *sweep, const struct p2l_instruction *row)
+{
+    static const uint8_t UPGRADE[KEY] = {MATCHING_UPGRADE};
+    struct p2l_instruction followers[3];
+    struct p2l_span value;
+    int count = 0;
+    if (!p2l_state_get(state, SHARED, UPGRADE, &value))
+        return 1;
+    if (row->has_pair && !p2l_instruction_read(state, row->pair, &followers[count++]))
+        return 0;
+    for (size_t at = 0; at < row->links_size; at += 32)
+        if (!p2l_instruction_read(state, row->links + at, &followers[count++]))
+            return 0;
+    for (int i = 0; i <= count && sweep->status == P2L_OK; i++) {
+        const struct p2l_instruction *side = i == 0 ? row : &followers[i - 1];
+        const uint8_t *firm;
+        uint8_t subject[32];
+        if (side->own_reference_size == 0 || p2l_side_has_derived_id(side) || !p2l_holder_of(state, side->by, &firm))
+            continue;
+        p2l_side_subject(firm, 0, (struct p2l_span){side->own_reference, side->own_reference_size}, subject);
+        sweep->status = p2l_identifier_remember(state, subject, sweep->time_ms, side->trade_day);
+    }
+    return 1;
+}
+
 /* The second half of a pair loses its legs if they repeat the principal's. */
 static enum verdict visit_follower(struct p2l_state *state, struct p2l_sweep *sweep, const struct p2l_instruction *row)
 {
@@ -247,6 +274,8 @@ static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep 
     for (size_t at = 0; at < row.links_size; at += 32)
         if (p2l_packed_find(state, &IDS, row.links + at, &value) < 0)
             return FOR_PYTHON;
+    if (!remember_own_references(state, sweep, &row))
+        return FOR_PYTHON;
     retire_half(state, sweep, id, row.trade_day);
     if (row.has_pair)
         retire_half(state, sweep, row.pair, row.trade_day);

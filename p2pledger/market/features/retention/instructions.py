@@ -29,6 +29,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import calendar_key
 from p2pledger.market.conditions.corporate_actions import MarketClaim
+from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import LAST_DAY, Cancellation, remember
 from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
 from p2pledger.market.features.netting.cycles import CycleRow, Entry, rank_of
@@ -37,21 +38,26 @@ from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, NOVATED
 from p2pledger.market.features.retention.rows import Bookmark, Remnant, Sighting, sighting_key
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces, link_piece
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.indexes import own_reference_subject
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rejections import rejection_of
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     LegRow,
+    Matched,
     leg_key,
     legs_of,
     require_instruction,
     split_identifiers,
 )
+from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
 from p2pledger.market.reading.indexes import is_complete
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.instructions import Instruct, message_salt
+from p2pledger.primitives.names import object_id
 
 CORE_ROW_COST: Final = 2
 MAX_CYCLES: Final = 8
@@ -110,7 +116,20 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow, 
         if settled is not None and not _has_claims(books, part, settled):
             count += _delete(books, place, part, Remnant(settled.pair, settled.trade_day))
     remnant = Remnant(row.pair + row.links, row.trade_day, pieces.parts + pieces.allocations, sides)
+    if books.row(MatchingUpgrade, MatchingUpgrade.key()):  # The core's sweep knows rules version 8 by this row.
+        for half in (key, *row.followers):
+            _remember_own_reference(books, place, half)
     return unit * (count + _delete(books, place, key, remnant))
+
+
+def _remember_own_reference(books: Books, place: BlockContext, identifier: bytes) -> None:
+    """Keep a matched side's own reference for the duplicate window, unless its identifier follows from that."""
+    side = require_instruction(books, identifier)
+    if side.own_reference and side.matched is Matched.MATCHED:
+        salt = message_salt(side.own_reference.encode().upper().decode())
+        if identifier != object_id(Instruct.code, side.by, salt):
+            subject = own_reference_subject(holder_of(books, side.by), 0, side.own_reference)
+            remember(books, place, subject, side.trade_day)
 
 
 def _cancelled_ms(books: Books, key: bytes, row: Cancellation) -> int:

@@ -22,17 +22,15 @@ from p2pledger.market.features.settlement.own_references import (
     day_of_scope,
     derived_identifiers,
     find_sides,
+    has_retired_side,
     spelling_subjects,
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.features.settlement.side_views import state_of
 from p2pledger.market.features.settlement.trade_keys import (
-    ON_VENUE_TRADE,
-    SIDE,
     TradeKey,
     find_listing,
     key_of,
-    listed,
     unbooked_firms,
 )
 from p2pledger.market.features.settlement.views import concerns
@@ -131,11 +129,8 @@ def _find_booking(read: Reading, target: _Instruction, own: Set[bytes], referenc
     sides = [_Instruction(*each) for each in sorted(find_sides(read, own, reference, day).items())]
     if not sides:
         _require_no_plain_booking(read, target, own, reference)
-        # A side that came by FIX leaves no trace of its own reference when it retires.
-        key = key_of(read.books, *target)
-        booked = listed(read.books, key, SIDE, ON_VENUE_TRADE) if key else []
-        if key and any(read.books.row(InstructionRow, side) is None for side, _ in booked):
-            raise NoView("ambiguous", f"{reference} may be your booking of trade {key.reference}, which has retired")
+        if has_retired_side(read.books, holder_of(read.books, min(own)), reference):
+            raise NoView("identifier_used", f"your side {reference} has ended, and has retired")
         return None
     sides = [side for side in sides if day_of_scope(*side) in (0, day)]
     if not sides:

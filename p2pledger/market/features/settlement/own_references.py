@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Set
 
+from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of, signer_of
+from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.features.settlement.indexes import REFERENCES, own_reference_subject, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.features.settlement.side_views import status_of
@@ -46,9 +48,18 @@ def find_sides(read: Reading, accounts: Set[bytes], reference: str, trade_day: i
 
 def spelling_subjects(reference: str) -> set[bytes]:
     """Return the subjects in ``REFERENCES`` of a reference's usual spellings."""
+    return set(map(reference_subject, _spellings(reference)))
+
+
+def has_retired_side(books: Books, firm: bytes, reference: str) -> bool:
+    """Return whether a firm's matched side has retired whose identifier did not follow from its own reference."""
+    return any(is_retired(books, own_reference_subject(firm, 0, each)) for each in _spellings(reference))
+
+
+def _spellings(reference: str) -> set[str]:
     normal = normalise_reference(reference)
     padded = [normal.zfill(width) for width in range(36)] if normal.isdecimal() else []
-    return {reference_subject(each) for each in (reference, normal, normal.lower(), normal.title(), *padded)}
+    return {reference, normal, normal.lower(), normal.title(), *padded}
 
 
 def derived_identifiers(accounts: Set[bytes], reference: str, trade_day: int) -> Iterator[bytes]:

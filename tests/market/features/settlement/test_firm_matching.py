@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.features.settlement.own_references import has_retired_side
 from p2pledger.market.features.settlement.rejections import Rejection
 from p2pledger.market.features.settlement.rows import REPEATS_TRADE, InstructionRow, legs_of
 from p2pledger.market.features.settlement.trade_keys import KeyedInstruction
@@ -294,3 +295,13 @@ def test_open_business_of_version_7_settles_once_after_the_upgrade():
     world.do([side(BOB, BROKER, "P2", BROKER, 100), purchase(reference="T")], "bob")
     assert (bought(world), owned(world)) == (117, 290)
     assert not any(row.is_open for _, row in world.books.rows(InstructionRow))
+
+
+def test_an_own_reference_is_remembered_if_its_identifier_does_not_follow_from_it():
+    world = with_customer(founded(retention_days=1))
+    hers = open_sub(world)
+    world.do([replace(side(hers, BOB, "Fix-1", hers), salt=bytes(16)), side(BOB, BROKER, "p", BROKER)], "broker", "bob")
+    world.pass_days(7)
+    assert not list(world.books.rows(InstructionRow))
+    asked = (BROKER, "FIX-1"), (BROKER, "FIX-2"), (BOB, "FIX-1"), (BOB, "p")
+    assert [has_retired_side(world.books, *each) for each in asked] == [True, False, False, False]
