@@ -1975,6 +1975,14 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 16, 16),
         )),
     ),
+    240: (  # replace_node_key
+        (8, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 64, 64),
+        )),
+    ),
     241: (  # open_pool
         (5, 0, (
             ("bytes", 16, 16),

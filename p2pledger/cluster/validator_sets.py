@@ -26,7 +26,9 @@ async def sets_of(client: Client, genesis: Genesis) -> tuple[int, int, list[tupl
     Return the height, the next block's epoch, the sets as (first epoch, validators), and the keys that were convicted
     of signing twice.
     """
-    height, tables = await table_rows(client, (Table.VALIDATORS, Table.EVIDENCE))
+    height, tables = await table_rows(client, (Table.VALIDATORS,))
+    # Read apart: while the validators change, blocks may follow faster than two queries.
+    tables |= (await table_rows(client, (Table.EVIDENCE,)))[1]
     epoch = Epochs(genesis).epoch_after(height)
     sets: list[tuple[int, Validators]] = []
     for key, data in sorted(tables[Table.VALIDATORS].items()):

@@ -33,6 +33,7 @@ __all__ = [
     "LOOKALIKE_TAG",
     "MATCHING_TAG",
     "MODIFIER_TAG",
+    "NODE_KEY_TAG",
     "NOTE_TAG",
     "OBJECT_TAG",
     "PAYLOAD_HEAD_TAG",
@@ -103,6 +104,7 @@ WEB_TOKEN_TAG: Final = b"p2pl.wt1"
 RESTART_TAG: Final = b"p2pl.rt1"
 RESTART_SIGN_TAG: Final = b"p2pl.rs1"
 RESTART_REPORT_TAG: Final = b"p2pl.rr1"
+NODE_KEY_TAG: Final = b"p2pl.nk1"
 NOTE_TAG: Final = b"p2pl.nt1"
 POOL_TAG: Final = b"p2pl.pl1"
 TICKET_TAG: Final = b"p2pl.tk1"

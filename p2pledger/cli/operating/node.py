@@ -369,7 +369,7 @@ def restore(
     module: ModuleOption = "",
     token: TokenOption = "",
 ) -> None:
-    """Restore a backup into a new directory. The node gets a new key, which has to be voted in.
+    """Restore a backup into a new directory. The node gets a new key, which 'node recover' or a vote seats.
 
     \b
     Example: p2pledger node restore alpha.backup --member-key Alpha.json -d alpha
@@ -402,7 +402,7 @@ def rekey(
         typer.Option("--node-key", metavar="FILE", help="The key file of an external signer's key that never voted."),
     ] = None,
 ) -> None:
-    """Give a stopped node a new key. The key has to be voted in. The node keeps its blocks.
+    """Give a stopped node a new key. 'node recover' or a vote seats it. The node keeps its blocks.
 
     By default the new key is protected like the old one: encrypted, or generated in the same token.
     """
@@ -415,7 +415,7 @@ def rekey(
     if not yes:
         raise InvalidInput(
             f"a new node key for {institution.card.name} cannot be undone",
-            why="the other validators must form a quorum to vote it in, or the network halts permanently (as with "
+            why="the other validators must form a quorum to seat it, or the network needs a restart (as with "
             "fewer than four of equal weight); under poa the seat is lost",
             hint="If you are sure, add --yes",
             code="usage",
@@ -505,17 +505,31 @@ def _warn_without_node(card: InstitutionCard, options: Mapping[str, object]) -> 
             warn(f"{option} has no effect: a client has no node")
 
 
-def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:
-    from p2pledger.cluster.admitting import write_admission
+def print_key_location(institution: Institution) -> None:
     from p2pledger.engine.directory.config import KEY_FILE, load_keypair
     from p2pledger.engine.signers.external import ExternalSigner
 
-    proposal, engine = write_admission(institution, is_new_key=True), institution.network().genesis.engine
-    _show(what, institution, as_json, **more, proposal=proposal and str(proposal))
     if isinstance(key := load_keypair(institution.node_folder), ExternalSigner):
         say(f"the new key is held by an external signer: {key.location}")
     else:
         say(f"the new key is in the file {institution.node_folder / KEY_FILE}, and not in a signer or hardware module")
+
+
+def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:
+    from p2pledger.cluster.admitting import write_admission
+    from p2pledger.cluster.node_recovery import is_sole_validator, restart_instructions
+
+    proposal, engine = write_admission(institution, is_new_key=True), institution.network().genesis.engine
+    _show(what, institution, as_json, **more, proposal=proposal and str(proposal))
+    print_key_location(institution)
+    if institution.card.is_validator and engine == "simplex":
+        if is_sole_validator(institution):
+            say("next: restart the network, since no other validator is known that could seat the new key")
+            say(restart_instructions(institution))
+        else:
+            say(f"next: p2pledger node recover --directory {institution.directory}")
+            say("it seats the new key, or says whether that needs a vote on the proposal or a restart of the network")
+        return
     if institution.card.is_validator and engine == "poa":
         say("warning: the validators of a poa network never change, so the new key can only follow")
     elif institution.card.is_validator and engine in ("pos", "dpos"):

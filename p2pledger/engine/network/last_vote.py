@@ -102,7 +102,7 @@ class LastVotes(PeerProtocol):
                 self.is_querying, self.due_ms = False, None
                 sentence = (
                     f"{session.identity.name} has a vote of this key in view {vote.view} that the vote log lacks: this "
-                    "node only observes. Give it a new key with: p2pledger node rekey"
+                    "node only observes. Give it a new key with: p2pledger node recover"
                 )
                 self._host.emit(Log("error", LATER_VOTE_KNOWN, (("vote", vote.encode().hex()), ("sentence", sentence))))
                 return

@@ -198,14 +198,15 @@ class Monitor:
             if before is not None and before.signer_index(key) is not None:
                 return "waiting", "its seat has ended; only a new vote gives it one"
             if node.is_validator(key):
-                return "waiting", "it was voted in; its seat begins with a later epoch"
+                return "waiting", "it was admitted; its seat begins with a later epoch"
             return "waiting", "it has no seat until it is voted in"
         if genesis.engine in ("pos", "dpos") and node.final_version.get(Table.STAKED, key) is None:
             return "following", "it produces no blocks, since nothing is staked on its key"
         if not self._may_vote and self._has_complete_vote_log:
             return "observing", "it started below its pruned votes; restart it, and it votes again"
         if not self._may_vote or self._peer.is_vote_log_incomplete:
-            return "observing", "its vote log was lost; stop it, and give it a new key with: p2pledger node rekey"
+            remedy = "recover" if genesis.engine == "simplex" else "rekey"
+            return "observing", f"its vote log was lost; stop it, and give it a new key with: p2pledger node {remedy}"
         return "voting", "it takes part in consensus"
 
     async def watch_for_stalls(self) -> None:

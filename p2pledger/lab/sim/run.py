@@ -25,6 +25,7 @@ from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.business import Plan
 from p2pledger.lab.sim.byzantine import TWINS, disguise
+from p2pledger.lab.sim.byzantine.forgers import RetiredVoter
 from p2pledger.lab.sim.checkers import judge, judge_beyond
 from p2pledger.lab.sim.clients import Client
 from p2pledger.lab.sim.disk import Disk
@@ -34,7 +35,7 @@ from p2pledger.lab.sim.impostor import let_in
 from p2pledger.lab.sim.links import DISTRIBUTIONS, Cut, Delay, Weather
 from p2pledger.lab.sim.market import DIFFICULTY, Market, Order
 from p2pledger.lab.sim.random_streams import stream
-from p2pledger.lab.sim.scenario import ROUTINGS, Fault, Scenario, twin_of
+from p2pledger.lab.sim.scenario import ROUTINGS, Fault, Scenario, predecessor_of, twin_of
 from p2pledger.lab.sim.storage_faults import STORAGE_FAULTS
 from p2pledger.lab.sim.timekeeper import Business, Timekeeper
 from p2pledger.lab.sim.trace import Trace
@@ -121,6 +122,9 @@ class Run:
         self._behaviours = dict(scenario.villains)
         places = [(name, name) for name in self.market.node_names]
         places += [(twin_of(name), name) for name in self.market.node_names if self._behaviours.get(name) == TWINS]
+        self._successors = {predecessor_of(name): name for name in scenario.replaced}
+        places += [(name, name) for name in self._successors]
+        self._behaviours |= dict.fromkeys(self._successors, "retired voter")
         for index, (name, owner) in enumerate(places):
             self.world.add_machine(
                 Machine(
@@ -210,7 +214,11 @@ class Run:
         kind = self._behaviours.get(name)
         if kind is None:
             return peer
-        disguised = disguise(kind, peer, self.genesis, keypair, stream(self.scenario.seed, "villain", name))
+        chance = stream(self.scenario.seed, "villain", name)
+        if name in self._successors:
+            successor = self.market.node_keys[self._successors[name]].public_key
+            return RetiredVoter(peer, self.genesis, keypair, chance, successor, self.evidence.reached)
+        disguised = disguise(kind, peer, self.genesis, keypair, chance)
         self.villains[name] = disguised
         return disguised
 

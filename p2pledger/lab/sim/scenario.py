@@ -159,6 +159,8 @@ class Scenario:
     """The nodes run the server's storage code on real files."""
     rules: int | None = None
     """The rules version of the genesis; None selects the default of ``rules_version``."""
+    replaced: tuple[str, ...] = ()
+    """The nodes whose seats begin with an old key. That key runs on a further machine, and never stops voting."""
 
     @property
     def rules_version(self) -> int:
@@ -185,9 +187,9 @@ class Scenario:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names of all nodes, including twins."""
+        """The names of all nodes, including twins and old keys."""
         twins = tuple(twin_of(name) for name, kind in self.villains if kind == TWINS)
-        return (*(f"node-{index}" for index in range(self.validators)), *twins)
+        return (*(f"node-{index}" for index in range(self.validators)), *twins, *map(predecessor_of, self.replaced))
 
     def with_degradations(self) -> Scenario:
         """Add one or two half-working validators, for long enough that they are skipped. Simplex only."""
@@ -321,6 +323,11 @@ def _bound_s(engine: str, *, beyond: bool, is_planted: bool) -> int:
     if beyond:
         return 15
     return 60 if engine == "simplex" or is_planted else 240
+
+
+def predecessor_of(name: str) -> str:
+    """Return the name of the machine that runs with a node's old key."""
+    return f"{name}-old"
 
 
 def twin_of(name: str) -> str:

@@ -106,7 +106,7 @@ from p2pledger.primitives.chain.work import MAX_EFFORT, cost_tables, is_simple, 
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
-from p2pledger.primitives.market.governance import CastVote, Propose, WithdrawProposal
+from p2pledger.primitives.market.governance import CastVote, Propose, ReplaceNodeKey, WithdrawProposal
 from p2pledger.primitives.market.programs import MAX_GAS, gas_limit_of
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
@@ -466,9 +466,11 @@ def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> 
 
 
 def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext, fee: int) -> bool:
-    """Return whether this is a proposal or vote by a voter who cannot pay the fee. Fees must never prevent a vote."""
+    """Return whether this is governance by a voter who cannot pay the fee. Fees must never prevent a vote."""
     first, *others = transaction.operations
-    if not place.has(Gate.FREE_VOTES) or others or not isinstance(first, Propose | CastVote | WithdrawProposal):
+    if not place.has(Gate.FREE_VOTES) or others:
+        return False
+    if not isinstance(first, Propose | CastVote | WithdrawProposal | ReplaceNodeKey):
         return False
     books = Books(state)
     is_poor = first.by == transaction.fee_payer and books.native_balance(first.by) < fee

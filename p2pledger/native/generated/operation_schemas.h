@@ -2449,6 +2449,15 @@ static const struct field FIELDS_239_0[] = {
 };
 static const struct schema SCHEMAS_239[] = {{FIELDS_239_0, 5, 2, 0}, {NULL, 0, 0, 0}};
 
+/* replace_node_key */
+static const struct field FIELDS_240_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 64, 64},
+};
+static const struct schema SCHEMAS_240[] = {{FIELDS_240_0, 8, 4, 0}, {NULL, 0, 0, 0}};
+
 /* open_pool */
 static const struct field FIELDS_241_0[] = {
     {FIELD_BYTES, 0, 16, 16},
@@ -2847,6 +2856,7 @@ static const struct schema *const SCHEMAS[] = {
     [237] = SCHEMAS_237,
     [238] = SCHEMAS_238,
     [239] = SCHEMAS_239,
+    [240] = SCHEMAS_240,
     [241] = SCHEMAS_241,
     [242] = SCHEMAS_242,
     [243] = SCHEMAS_243,

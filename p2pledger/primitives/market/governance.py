@@ -10,10 +10,11 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.hashing import PROPOSAL_TAG, tagged_hash
+from p2pledger.primitives.hashing import NODE_KEY_TAG, PROPOSAL_TAG, tagged_hash
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import fields
-from p2pledger.primitives.schema.field_types import Account, AssetName, Reference, Salt
+from p2pledger.primitives.schema.field_types import Account, AssetName, PublicKey, Reference, Salt, Signature
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
@@ -26,6 +27,7 @@ __all__ = [
     "PortAccount",
     "PortHolding",
     "Propose",
+    "ReplaceNodeKey",
     "WithdrawProposal",
 ]
 
@@ -199,7 +201,42 @@ class PortHolding(Operation):
         return signer == self.customer  # It may leave as a customer, but takes no customers in.
 
 
-GOVERNANCE_OPERATIONS: Final = (WithdrawProposal, Propose, CastVote, Decree, PortAccount, PortHolding)
+@dataclass(frozen=True, slots=True)
+class ReplaceNodeKey(Operation):
+    """Gives a member's validator seat a new node key, without a vote. Signed by ``by``.
+
+    ``p2pledger node recover`` builds it.
+    """
+
+    code: ClassVar[int] = 240
+    rules_version: ClassVar[int] = 8
+    article = _GOVERNING_ARTICLE
+    command = Command("tx raw replace-node-key", "See 'node recover'.", after="decree")
+    work = Work(50_000)
+    runs_in_stop = True
+    is_urgent = True
+
+    by: Account
+    """The member whose name the seat has."""
+    old_key: PublicKey
+    """The seat's present node key."""
+    new_key: PublicKey
+    """A node key that has never voted."""
+    proof: Signature
+    """The new key's signature of this replacement."""
+
+    def message(self, network_id: bytes) -> bytes:
+        """Return the bytes that the new key signs."""
+        return NODE_KEY_TAG + encode((network_id, self.by, self.old_key, self.new_key))
+
+    @classmethod
+    def with_proof(cls, network_id: bytes, by: bytes, old_key: bytes, new: Keypair) -> ReplaceNodeKey:
+        """Return the replacement, signed by the new key."""
+        unsigned = cls(by, old_key, new.public_key, bytes(64))
+        return cls(by, old_key, new.public_key, new.sign(unsigned.message(network_id)))
+
+
+GOVERNANCE_OPERATIONS: Final = (WithdrawProposal, Propose, CastVote, Decree, PortAccount, PortHolding, ReplaceNodeKey)
 
 
 add_released_names(__name__)

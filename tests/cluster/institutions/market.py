@@ -84,9 +84,9 @@ class Market:
             path.write_text(json.dumps(values))
         return values
 
-    def start(self, *names: str) -> None:
+    def start(self, *names: str, verb: str = "run") -> None:
         for name in names:
-            command = [sys.executable, "-m", "p2pledger", "node", "run", "-d", self.home / name]
+            command = [sys.executable, "-m", "p2pledger", "node", verb, "-d", self.home / name]
             with (self.home / f"{name}.out").open("wb") as talk:
                 self.nodes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=talk, env=environment())
 

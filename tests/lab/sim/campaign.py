@@ -26,6 +26,7 @@ COMMAND = "python -m tests.lab.sim.campaign"
 OPERATION_NAMES = tuple(f"operation: {operation_name(kind)}" for kind in OPERATIONS.values())
 _UPGRADE = "change: rules upgraded with business open"
 _CHANGES = (_UPGRADE, "change: validator seated", "change: validator unseated", "change: weight changed")
+_REPLACEMENTS = ("operation: replace_node_key", "fault: vote by a replaced key")
 SHORT, LONG = 20, 1_000
 """From so many seeds on, a campaign must reach the usual names, and all of them."""
 _PROGRESS_S = 30
@@ -34,7 +35,7 @@ _PROGRESS_S = 30
 def expected(seeds: int) -> tuple[list[str], int]:
     """Return the names that so many seeds must reach, and the number of different operations that they must apply."""
     if seeds >= LONG:
-        faults = [f"fault: {kind}" for kind in (*FAULTS, *DEGRADATIONS)]
+        faults = [f"fault: {kind}" for kind in (*FAULTS, *DEGRADATIONS, "vote by a replaced key")]
         return [*_CHANGES, *faults, "skipped leader: slow", "skipped leader: not_voting", *EXPECTED, "check: idle"], 170
     return ([_UPGRADE, *USUAL], 100) if seeds >= SHORT else ([], 0)
 
@@ -93,6 +94,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--seeds", type=_seeds, default=range(1, 101), metavar="A..B")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     parser.add_argument("--trace", type=Path, metavar="FILE", help="write the events of a single seed to this file")
+    parser.add_argument("--replacements", action="store_true", help="run only the seeds that replace a node key")
     options = parser.parse_args(arguments)
     if options.jobs < 1:
         parser.error("--jobs must be at least 1")
@@ -108,8 +110,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
             reported_s = time.monotonic()
             print(f"{progress.done:,} of {progress.total:,}, {progress.violations} violations", file=sys.stderr)
 
-    report = campaign(options.seeds, Orders(), jobs=options.jobs, failed=_print_violation, moved=moved, live=live)
+    seeds = [seed for seed in options.seeds if not options.replacements or draw_scenario(seed).replaced]
+    report = campaign(seeds, Orders(), jobs=options.jobs, failed=_print_violation, moved=moved, live=live)
     after, lacking = os.times(), missing(report.reached, report.done)
+    if options.replacements:  # These seeds lack some faults of storage.
+        lacking = [name for name in _REPLACEMENTS if name not in report.reached]
     used_s = after.children_user + after.children_system - before.children_user - before.children_system
     print(table(report.reached), *(f"MISSING {name}" for name in lacking), sep="\n\n")
     print(

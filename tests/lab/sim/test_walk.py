@@ -13,6 +13,7 @@ import pytest
 from p2pledger.engine.ledger import rules_in_force
 from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.market.catalogue import RULES
+from p2pledger.market.features.governance import key_replacement
 from p2pledger.market.features.validators import seats
 from p2pledger.primitives.chain.transactions import Issue, SetValidators
 from tests.lab.sim import campaign
@@ -30,6 +31,13 @@ def changing() -> Scenario:
             if [len(weights) for weights in WalkMarket(drawn).weights] == [3, 2, 3]:
                 return drawn
     raise AssertionError("no such seed")
+
+
+def replacing() -> Scenario:
+    """Return a network without faults in which a member replaces its node key."""
+    drawn = (each for each in map(draw_scenario, range(0, 1_000, 3)) if each.replaced and each.validators == 4)
+    plain = (replace(each, faults=(), villains=(), real_storage=False, idle_s=0, bound_s=30) for each in drawn)
+    return next(each for each in plain if len(WalkMarket(each).weights) == 1)
 
 
 def findings(scenario: Scenario) -> str:
@@ -61,6 +69,19 @@ def test_a_seed_is_the_same_run_in_any_process():
         command, environment = [sys.executable, "-c", script, *map(str, order)], {"PYTHONHASHSEED": hash_seed}
         told.append(subprocess.check_output(command, env=os.environ | environment, text=True).splitlines())
     assert told[0] == told[1][::-1]
+
+
+@pytest.mark.slow
+def test_a_replaced_key_that_keeps_voting_does_no_harm():
+    outcome = run_walk(replacing())
+    assert not outcome.violations
+    assert {"operation: replace_node_key", "fault: vote by a replaced key"} <= dict(outcome.reached).keys()
+
+
+@pytest.mark.slow
+def test_a_key_that_is_replaced_an_epoch_early_is_found(monkeypatch):
+    monkeypatch.setattr(key_replacement, "EPOCHS_AHEAD", 1)
+    assert "does not follow its parent" in findings(replacing())
 
 
 @pytest.mark.slow
@@ -135,4 +156,4 @@ def test_bad_arguments_are_refused(arguments):
     ],
 )
 def test_a_rare_but_correct_result_is_not_a_finding(seed):
-    assert not findings(draw_scenario(seed))
+    assert not findings(replace(draw_scenario(seed), replaced=()))

@@ -2,7 +2,7 @@
 
 The walk draws each block from the newest final state, and a client submits it. A seed concentrates on a few features,
 so that its short run reaches their later operations (swarm testing: Groce et al., 2012). Meanwhile the validators may
-change, and the rules may be upgraded.
+change, members may replace their node keys, and the rules may be upgraded.
 """
 
 from __future__ import annotations
@@ -22,18 +22,23 @@ from p2pledger.lab.sim.checkers.books import identifier_of, unpack
 from p2pledger.lab.sim.market import Market, Order
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.run import Outcome, Run, run_scenario
-from p2pledger.lab.sim.scenario import Scenario
+from p2pledger.lab.sim.scenario import Scenario, predecessor_of
 from p2pledger.lab.sim.timekeeper import POLL_US, Business
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.features.governance.seats import voter_of
+from p2pledger.market.features.validators.replaced_keys import replacement_of
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Report, SetValidators, SignedTransaction
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+from p2pledger.primitives.market.governance import ReplaceNodeKey
 from p2pledger.primitives.names import account_of_key
+from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import DAY_MS, account
@@ -50,7 +55,7 @@ REAL_STORAGE_EVERY = 5
 _STEPS = 6
 """Blocks of the walk in one seed, beside those of an episode or a trading session."""
 _MAX_PLAYED = 30
-_OF_NETWORK = SetValidators, ActivateRules, Report
+_OF_NETWORK = SetValidators, ActivateRules, Report, ReplaceNodeKey
 """The walk's draws of these would seat absent nodes, activate unknown rules, and forge an honest node's votes."""
 _KINDS = [kind for kind in KINDS if kind not in _OF_NETWORK]
 _BY_FEATURE = [kinds for feature in FEATURES if (kinds := [kind for kind in _KINDS if kind in feature.rules])]
@@ -64,7 +69,20 @@ def draw_scenario(seed: int) -> Scenario:
     drawn = Scenario.draw(seed, business=False, real_storage=seed % REAL_STORAGE_EVERY == 0, rules=rules)
     if seed % 4 >= 2:
         drawn = drawn.with_degradations()
-    return replace(drawn, orders=0, offers=0, idle_s=300, bound_s=5 * drawn.bound_s)
+    return replace(drawn, orders=0, offers=0, idle_s=300, bound_s=5 * drawn.bound_s, replaced=_draw_replaced(drawn))
+
+
+def _loses_blocks(scenario: Scenario) -> bool:
+    return any(fault.kind == "new chain" or fault.kind.startswith("damaged") for fault in scenario.faults)
+
+
+def _draw_replaced(scenario: Scenario) -> tuple[str, ...]:
+    """Return the nodes whose members replace their keys. Such a node is shut out at first, and so holds no copy."""
+    chance = stream(scenario.seed, "replaced keys")
+    if scenario.validators < 4 or _loses_blocks(scenario) or chance.randrange(2):
+        return ()
+    honest = [name for name in scenario.names[: scenario.validators] if name not in scenario.faulty]
+    return tuple(chance.sample(honest, chance.choice((1, 1, 2))))
 
 
 def run_walk(scenario: Scenario, transcript: TextIO | None = None) -> Outcome:
@@ -79,15 +97,13 @@ def _draw_weights(scenario: Scenario, names: Sequence[str], chance: random.Rando
     if len(names) == 1 or chance.randrange(3):
         return [equal]
 
-    loses_blocks = any(fault.kind == "new chain" or fault.kind.startswith("damaged") for fault in scenario.faults)
-
     def draw(options: Sequence[int]) -> Weights:
         while True:
             weights = {name: weight for name in names if (weight := chance.choice(options))}
             faulty, total = sum(weights.get(name, 0) for name in scenario.faulty), sum(weights.values())
             # A lost block needs another copy within reach: nobody is shut out, and each quorum has two honest nodes.
             has_copies = len(weights) == len(names) and 3 * (faulty + max(weights.values())) <= 2 * total
-            if 3 * faulty < total and (has_copies or not loses_blocks):
+            if 3 * faulty < total and (has_copies or not _loses_blocks(scenario)):
                 return weights
 
     some, everybody = draw((0, 1, 1, 2)), draw((1, 1, 2, 3))
@@ -102,7 +118,12 @@ class WalkMarket(Market):
         super().__init__(scenario.seed, scenario.validators, chance, profile=scenario.profile)
         self.brokers = list(PEOPLE)
         self.keys = {name: key(name) for name in PEOPLE}
-        self.node_keys = {name: key(name) for name in self.node_names}
+        self.node_keys = {name: key(name) for name in (*self.node_names, *map(predecessor_of, scenario.replaced))}
+        self.old_keys = {name: key(predecessor_of(name)).public_key for name in scenario.replaced}
+        """The keys that have yet to be replaced."""
+        owners = [
+            Member(name, Policy.of(key(f"{name} member").public_key), ("investor",)) for name in scenario.replaced
+        ]
         self.weights = _draw_weights(scenario, self.node_names, chance)
         walked = stage.genesis("simplex", chance.choice((0, 0, 1)))
         own = "replay_window", "due_per_block", "retention_days", "duplicate_window_days"
@@ -115,13 +136,16 @@ class WalkMarket(Market):
             walked,
             name=self.genesis.name,
             profile=scenario.profile,
+            members=(*walked.members, *owners),
             validators=self.seats(self.weights[0]),
             parameters=parameters,
             rules=scenario.rules_version,
         ).check()
 
     def seats(self, weights: Weights) -> tuple[Validator, ...]:
-        seats = (Validator(key(name).public_key, weight, name) for name, weight in weights.items())
+        seats = (
+            Validator(self.old_keys.get(name, key(name).public_key), weight, name) for name, weight in weights.items()
+        )
         return tuple(sorted(seats, key=lambda seat: seat.key))
 
     def openings(self) -> list[Order]:
@@ -149,6 +173,8 @@ class _Replay(stage.Stage):
 
 class _Room(Room):
     def drawn(self, kind: type[Operation]) -> list[Operation]:
+        if kind is ReplaceNodeKey:  # Its draw may be a proposal that seats an absent node.
+            kind = self.pick(_KINDS)
         drawn = super().drawn(kind)
         return self.drawn(self.pick(_KINDS)) if any(isinstance(each, _OF_NETWORK) for each in drawn) else drawn
 
@@ -172,6 +198,8 @@ class Walk(Business):
         self._stage = _Stage(genesis, self.state, self.state, Chainspec.of(genesis))
         self._room = _Room(self._stage, SeededDice(self._chance))
         self._room.signs.update({account_of_key(pair.public_key): name for name, pair in run.market.node_keys.items()})
+        self._room.signs.update({account(name): f"{name} member" for name in run.scenario.replaced})
+        self.world.unseated.update(run.scenario.replaced)
         self._walker = _Walker(self._stage, self._room)
         self._weights = run.market.weights[1:]
         self._blocks, self._next_us, self._next_height = self._script(), 0, 0
@@ -234,7 +262,9 @@ class Walk(Business):
         shown.now_ms = self.now_ms
         is_upgraded = activations(self.state).get(NEWEST_RULES, self._epoch + 1) <= self._epoch
         shown.earlier_rules = 0 if is_upgraded else shown.genesis.rules
-        self._room.voters = [account_of_key(seat.key) for seat in shown.books.validators_in_force(self._epoch).members]
+        self._room.voters = [
+            voter_of(shown.books, seat) for seat in shown.books.validators_in_force(self._epoch).members
+        ]
 
     def _submit(self, transactions: Sequence[Signed], time_ms: int) -> None:
         self.move_clocks(time_ms - self.now_ms)
@@ -267,7 +297,7 @@ class Walk(Business):
             if is_over_days and step % 2:
                 walker.send(walker.block[0], walker.block[1] + DAY_MS)
             yield
-        while self._weights or self._stage.rules_version < NEWEST_RULES or self._has_work:
+        while self._weights or self._market.old_keys or self._stage.rules_version < NEWEST_RULES or self._has_work:
             # A network makes no blocks for an activation that waits.
             is_stuck = self._stage.rules_version < NEWEST_RULES
             yield walker.send(self._changes() or [room.transaction(walker.draw(kinds)) for _ in range(is_stuck)], 0)
@@ -297,6 +327,7 @@ class Walk(Business):
         approvers, changes = self._market.node_keys.values(), []
         if self._stage.rules_version < NEWEST_RULES and not activations(self.state):
             changes.append(ActivateRules.with_approvals(network_id, NEWEST_RULES, epoch + 3, approvers))
+        replacements = self._replacements() if ReplaceNodeKey.exists_in(self._stage.rules_version) else []
         if self._weights:
             convicted = {row_key[:32] for row_key, _ in rows(self.state, Table.EVIDENCE)}
             seats = tuple(seat for seat in self._market.seats(self._weights[0]) if seat.key not in convicted)
@@ -304,4 +335,21 @@ class Walk(Business):
                 changes.append(SetValidators.with_approvals(network_id, epoch + 2, seats, approvers))
             elif books.validators_in_force(epoch).members == seats:
                 del self._weights[0]
-        return [self._signed([change], "keeper") for change in changes]
+        return [*(self._signed([change], "keeper") for change in changes), *replacements]
+
+    def _replacements(self) -> list[Signed]:
+        """Return the replacements that are still to be made. They race with each other, and with other changes."""
+        books, old_keys, replacements = self._stage.books, self._market.old_keys, []
+        planned = books.validators_in_force(self._epoch + 2)
+        weights = {seat.name: seat.weight for seat in planned.members}
+        for name, old_key in list(old_keys.items()):
+            if replacement_of(books, old_key):
+                del old_keys[name]
+                self._weights = self._weights or [weights]  # The run lasts until the new key serves.
+            elif not self._weights and planned.total_weight - weights[name] < planned.quorum:
+                del old_keys[name]  # The seat is too heavy for the rule, so the validators change its key.
+                self._weights = [weights]
+            else:
+                operation = ReplaceNodeKey.with_proof(self._stage.spec.network_id, account(name), old_key, key(name))
+                replacements.append(self._signed([operation], "keeper", f"{name} member"))
+        return replacements

@@ -1,4 +1,4 @@
-"""Governance in the walks. The seats have no members, so their node keys vote, mostly within one transaction."""
+"""Governance in the walks. The first seats have no members, so their node keys vote, mostly in one transaction."""
 
 from dataclasses import replace
 
@@ -6,9 +6,18 @@ from p2pledger.engine.ledger.parameters_in_force import parameters_by_name
 from p2pledger.engine.ledger.tables import Register
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.features.governance.rows import operator_at
+from p2pledger.market.features.governance.seats import voter_of
 from p2pledger.primitives.chain.transactions import Lock, Transfer
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.governance import CastVote, Decree, PortAccount, PortHolding, Propose, WithdrawProposal
+from p2pledger.primitives.market.governance import (
+    CastVote,
+    Decree,
+    PortAccount,
+    PortHolding,
+    Propose,
+    ReplaceNodeKey,
+    WithdrawProposal,
+)
 from p2pledger.primitives.market.parties import Allocate, RoleNumber
 from p2pledger.primitives.names import account_of_key
 from tests.market.features.governance.council import option
@@ -20,13 +29,24 @@ VOTERS = {account_of_key(key(name).public_key): name for name in NODES}
 ALICE, BOB, BROKER, OPERATOR = map(account, ("alice", "bob", "broker", "operator"))
 
 
+def _seats(room, ahead=0):
+    epoch = room.stage.spec.epoch_of(room.stage.height + 1) + ahead
+    return {seat.name: seat for seat in room.books.validators_in_force(epoch).members}
+
+
 def carried(room, *changes):
-    made = Propose(room.pick(room.voters), room.salt(), "a proposal", (option(*changes),))
-    return [made, *(CastVote(voter, made.id, (1,)) for voter in room.voters[: 66 * len(room.voters) // 100 + 1])]
+    voters = room.voters
+    if "dealer" in (seats := _seats(room)):
+        voters = [voter_of(room.books, seat) for seat in seats.values()]
+        room.signs.update(zip(voters, seats, strict=True))
+    made = Propose(room.pick(voters), room.salt(), "a proposal", (option(*changes),))
+    return [made, *(CastVote(voter, made.id, (1,)) for voter in voters[: 66 * len(voters) // 100 + 1])]
 
 
 def draw_governance(room, kind):
     room.signs.update(VOTERS)
+    if kind is ReplaceNodeKey:
+        return _key_replacement(room)
     if kind in (PortAccount, PortHolding):
         return _porting(room, kind)
     change = to.SetParameter("due_per_block", room.pick((0, 30, 40, 50)))
@@ -46,6 +66,16 @@ def draw_governance(room, kind):
     if kind is WithdrawProposal:
         return [made, WithdrawProposal(made.by, made.id), first][: room.pick((2, 3))]
     return room.pick(([made, first, *others], [made, first, first], [first], [made, replace(first, by=ALICE)]))
+
+
+def _key_replacement(room):
+    """The dealer gets a seat, and then replaces its key."""
+    new, seat = key(room.salt().hex()), _seats(room, 2).get("dealer")
+    if seat is None and not room.one_in(4):
+        return carried(room, to.SeatValidator("dealer", new.public_key))
+    old_key = seat.key if seat else key("node-0").public_key
+    made = ReplaceNodeKey.with_proof(room.stage.spec.network_id, account("dealer"), old_key, new)
+    return [room.pick((made, made, made, replace(made, by=ALICE), replace(made, proof=bytes(64))))]
 
 
 def _latecomer(room):

@@ -369,14 +369,19 @@ _DRAWS: dict[str, Draw] = {
 }
 """By the name in ``Tally.missing``. An operation that is not listed is simply drawn again and again."""
 _OWN_KIND = {f"operation {operation_name(kind)}": _kinds(kind) for kind in OPERATIONS.values()}
-_UNDER_SIMPLEX = ("operation set_validators", "operation report", "reason bad_evidence")
+_UNDER_SIMPLEX = ("operation replace_node_key", "operation set_validators", "operation report", "reason bad_evidence")
+_MORE_STEPS = {"operation replace_node_key": 60}  # The seat begins two epochs after its vote.
 _AFTER_UPGRADE = {
     "scheduled task index_rows": 6,
     "scheduled task reindex_unmatched": 1,
     "scheduled task review_unmatched": 1,
 }
 """The steps before the upgrade. Indexing needs a task only for more older rows than one block takes."""
-_WITH_RETENTION = ("reason retired", "reason before_window")
+_WITH_RETENTION = (
+    "operation replace_node_key",  # Only this genesis has the newest rules under Simplex.
+    "reason retired",
+    "reason before_window",
+)
 _OVER_DAYS = (*_OF_VOTES, "reason register_closed", *pool_draws.OVER_DAYS)
 _PAUSE_DAYS = {
     "scheduled task forget_booking": 2,
@@ -398,7 +403,7 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
         kind = KeyedWalker if goal in _OF_KEYS else Walker
         walker = kind.on(engine, dice, tally, earlier_rules, is_fast=is_fast, retains=retains)
         room = walker.room
-        for step in range(1, _STEPS + 1):
+        for step in range(1, _MORE_STEPS.get(goal, _STEPS) + 1):
             pause_ms = (
                 DAY_MS
                 * _PAUSE_DAYS.get(goal, 1)

@@ -213,7 +213,7 @@ class Stage:
 
     @property
     def rules_version(self) -> int:
-        return self.earlier_rules or RULES_VERSIONS[self.spec.engine]
+        return self.earlier_rules or max(self.genesis.rules, RULES_VERSIONS[self.spec.engine])
 
     @property
     def books(self) -> Books:

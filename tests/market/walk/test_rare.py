@@ -7,7 +7,7 @@ from tests.market.walk.tally import Tally
 
 RARE_OPERATIONS = (
     "agree_margin", "decree", "exercise_contract", "fund_action", "port_account", "port_holding", "release_collateral",
-    "release_payment", "reopen_day", "set_validators", "unstake", "withdraw_action",
+    "release_payment", "reopen_day", "replace_node_key", "set_validators", "unstake", "withdraw_action",
 )  # fmt: skip
 
 

@@ -1561,6 +1561,15 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Reopens a day that was closed at short notice. Business that has already moved keeps its new date."""
+    def replace_node_key(
+        self, /, *,
+        by: str | bytes,
+        old_key: str | bytes,
+        new_key: str | bytes,
+        proof: str | bytes,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Gives a member's validator seat a new node key, without a vote. Signed by ``by``."""
     def replace_pool_key(
         self, /, *,
         by: str | bytes,

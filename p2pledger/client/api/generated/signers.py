@@ -134,6 +134,7 @@ SIGNER_FIELDS: dict[int, tuple[str, ...]] = {
     237: ("account",),  # redeem_rscoin
     238: ("by",),  # expel_mintette
     239: ("central_bank",),  # end_rscoin
+    240: ("by",),  # replace_node_key
     242: ("by",),  # replace_pool_key
     246: ("by",),  # withdraw_note
     247: ("authority", "approver"),  # freeze_notes

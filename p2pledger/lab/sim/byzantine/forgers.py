@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import random
-from collections import deque
-from collections.abc import Iterable
+from collections import Counter, deque
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.ledger.books import validators_in_force
 from p2pledger.engine.network.effects import Effect, Received, Send
+from p2pledger.engine.network.peer import Peer
 from p2pledger.lab.sim.byzantine.base import Villain
 from p2pledger.lab.sim.world import PeerLike
 from p2pledger.primitives.chain.blocks import Block, sign_batch
@@ -119,6 +121,38 @@ class Replayer(Villain):
             return
         for _ in range(1 + self.chance.randrange(3)):
             yield Send(self.chance.choice(list(self.sessions)), self.chance.choice(self._kept))
+
+
+class RetiredVoter(Villain):
+    """Is honest while its key has the seat, and then votes in its successor's place, for and against every block."""
+
+    def __init__(
+        self,
+        inner: Peer,
+        genesis: Genesis,
+        keypair: Keypair,
+        chance: random.Random,
+        successor: bytes,
+        reached: Counter[str],
+    ) -> None:
+        super().__init__(inner, genesis, keypair, chance)
+        self._node = inner.node
+        self._successor = successor
+        self._reached = reached
+        self._voted = (0, 0)
+
+    def add(self, heard: Received) -> Iterator[Effect]:
+        node = self._node
+        self.epoch = max(self.epoch, node.validators.epoch)
+        view, block = self.heard_of(heard) or (node.final_block.header.view + 1, node.final_block.id)
+        signer = validators_in_force(self.final_version, self.epoch).signer_index(self._successor)
+        if signer is None or block == ZERO_HASH or (self.epoch, view) <= self._voted:
+            return
+        self._voted = self.epoch, view
+        self._reached["fault: vote by a replaced key"] += 1
+        for kind in self.chance.sample(list(VoteKind), len(VoteKind)):
+            vote = self.vote(view, kind, ZERO_HASH if kind is VoteKind.NULLIFY else block, signer=signer)
+            yield from self.tell_all(VoteMessage(vote.encode()))
 
 
 class StaleVoter(Villain):

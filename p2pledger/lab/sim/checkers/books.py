@@ -264,7 +264,19 @@ class Books:
             for code, *fields in body[6]:
                 if (code in (13, 14) and self._apply_seats(code, *fields)) or (code == 15 and self._activate(*fields)):
                     faults.append(f"applies an operation {code} that the reference ledger refuses")
+                if code == 240 and self._replace_node_key(*fields):
+                    faults.append("replaces a node key that the reference ledger keeps")
         return faults
+
+    def _replace_node_key(self, member: bytes, old: bytes, new: bytes, proof: bytes) -> int:
+        epoch = self.epoch_of(self.height) + 2
+        seats = self.seats_of(epoch)
+        keys = {key for key, _, _ in seats}
+        message = b"p2pl.nk1" + pack([self.network, member, old, new])
+        if old not in keys or new in keys or not _signature_is_valid(new, proof, message):
+            return SEATS
+        self.seats[epoch] = tuple(sorted((new if key == old else key, weight, name) for key, weight, name in seats))
+        return OK
 
     def _activate(self, version: int, epoch: int, approvals: Any) -> int:
         if version <= max([self.rules_version, *self.activations]) or epoch < self.epoch_of(self.height) + 2:

@@ -14,12 +14,14 @@ from p2pledger.market.feature import (
     is_public,
 )
 from p2pledger.market.features.governance import node_keys, rows, views
+from p2pledger.market.features.governance.key_replacement import ReplaceNodeKeyRule
 from p2pledger.market.features.governance.progress import wake
 from p2pledger.market.features.governance.retention import RETENTIONS
 from p2pledger.market.features.governance.rulebook_view import rulebook
 from p2pledger.market.features.governance.rules import RULES
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.market.governance import ReplaceNodeKey
 from p2pledger.primitives.schema.fields import (
     Number,
     Reference,
@@ -43,8 +45,9 @@ GOVERNANCE: Final = Feature(
         rows.PendingRow,
         rows.TimerRow,
         rows.HeightRow,
+        rows.LastReplacementRow,
     ),
-    rules={**RULES, **node_keys.RULES},
+    rules={**RULES, **node_keys.RULES, ReplaceNodeKey: ReplaceNodeKeyRule()},
     scheduled_tasks={DueKind.PROPOSAL: wake},
     views=(
         View("proposals", views.proposals, (Number("after"),), Tells.PUBLIC),

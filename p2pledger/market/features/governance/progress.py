@@ -34,6 +34,7 @@ from p2pledger.market.features.governance.rows import (
     operator_at,
     put_proposal,
 )
+from p2pledger.market.features.governance.seats import with_present_key
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -206,6 +207,7 @@ def enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
         elif unasked := questions.difference(rule.question for rule in row.rules):
             raise Refused(Reason.BAD_PROPOSAL, f"it has become a question of {min(unasked).name.lower()}")
         _require_same_holders(books, changes, row.line.made_height)
+        changes = [with_present_key(books, place, change) for change in changes]
         effective = make_changes(books, place, changes, searched_to=row.searched_to)
     except SearchUnfinished as unfinished:
         books.roll_back_to(mark)

@@ -118,6 +118,14 @@ class HeightRow(_Row):
     kind: ClassVar[int] = 12
 
 
+@dataclass(frozen=True, slots=True)
+class LastReplacementRow(_Row):
+    """The time at which a member last replaced its node key, keyed by the member."""
+
+    kind: ClassVar[int] = 14
+    time_ms: int
+
+
 def eight(number: int) -> bytes:
     """Encode a number as 8 big-endian bytes, for use in a key."""
     return number.to_bytes(8, "big")

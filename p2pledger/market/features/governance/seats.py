@@ -8,14 +8,14 @@ from typing import Final
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import Account, ValidatorsRow
 from p2pledger.market.conditions.membership import is_expelled, require_unexpelled
 from p2pledger.market.conditions.parties import party_named
+from p2pledger.market.features.validators.replaced_keys import replacement_of, require_no_replaced_key
+from p2pledger.market.features.validators.seats import write_seats
 from p2pledger.primitives.chain.validators import Validator, quorum_of
-from p2pledger.primitives.market.changes import SeatValidator
+from p2pledger.primitives.market.changes import Change, SeatValidator
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.names import account_of_key, genesis_account_id
-from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import VoterLine
 
@@ -45,6 +45,15 @@ def voters_of(books: Books, place: BlockContext) -> tuple[VoterLine, ...]:
             had = voters.get(account, VoterLine("", account, 0, 0, None))
             voters[account] = VoterLine(seat.name, account, had.seats + 1, had.stake + stake, None)
     return tuple(sorted(voters.values(), key=lambda voter: (voter.name, voter.account)))
+
+
+def with_present_key(books: Books, place: BlockContext, change: Change) -> Change:
+    """Update a proposed seat whose member has replaced its key since the proposal. Return other changes as they are."""
+    if isinstance(change, SeatValidator) and replacement_of(books, change.key):
+        for seat in books.validators_in_force(place.spec.epoch_of(place.height) + EPOCHS_AHEAD).members:
+            if seat.name == change.name:
+                return SeatValidator(change.name, seat.key, change.weight)
+    return change
 
 
 class Seats:
@@ -90,15 +99,16 @@ class Seats:
             return 0
         if len({seat.key for seat in seats}) < len(seats) or len(seats) > _MOST_SEATS:
             raise Refused(Reason.BAD_SEATS, f"at most {_MOST_SEATS} seats, each with a key of its own")
+        require_no_replaced_key(books, seats, self._before)
+        known = {seat.key for seat in present.members}
+        # A member's own replacement counts like its old key. Otherwise it could make a vote fail.
+        known.update(row.successor for seat in present.members if (row := replacement_of(books, seat.key)))
         # Nobody knows yet whether a node runs behind a new key, or whether the key was mistyped.
-        new = [seat.weight for seat in seats if present.signer_index(seat.key) is None]
+        new = [seat.weight for seat in seats if seat.key not in known]
         total = sum(seat.weight for seat in seats)
         if total - sum(new) < quorum_of(total) and not (len(new) == 1 and len(present) < _FEWEST_TOLERANT):
             raise Refused(Reason.LOCKS_OUT, "the chain would stop without the new keys; seat fewer at once")
-        books.put_seats(self._epoch, ValidatorsRow(seats))
-        for seat in seats:
-            if books.account(account_of_key(seat.key)) is None:
-                books.put_account(account_of_key(seat.key), Account(Policy.of(seat.key)))
+        write_seats(books, self._epoch, seats)
         return self._epoch * self._place.spec.parameters.epoch_blocks + 1
 
     def _voting(self, seats: Iterable[Validator]) -> list[Validator]:

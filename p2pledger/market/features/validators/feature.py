@@ -27,6 +27,7 @@ from p2pledger.market.feature import (
 from p2pledger.market.features.validators.capacity_view import capacity
 from p2pledger.market.features.validators.elastic import Attested, AttestLatencyRule, DecisionRow, Period
 from p2pledger.market.features.validators.evidence_view import evidence
+from p2pledger.market.features.validators.replaced_keys import ReplacedKeyRow
 from p2pledger.market.features.validators.seats import ReportRule
 from p2pledger.market.features.validators.staking import (
     PayRule,
@@ -51,6 +52,7 @@ VALIDATORS: Final = Feature(
         ParameterRow,
         ValidatorsRow,
         EvidenceRow,
+        ReplacedKeyRow,
         RulesRow,
         Native,
         Issued,

@@ -14,9 +14,10 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections.ranking import rerank
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Account, EvidenceRow, Staked, ValidatorsRow
+from p2pledger.market.features.validators.replaced_keys import replacement_of, require_no_replaced_key
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.evidence import Equivocator, EvidenceKind, check_evidence
-from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
@@ -60,11 +61,17 @@ class SetValidatorsRule:
 
     def apply(self, books: Books, operation: tx.SetValidators, place: BlockContext) -> None:
         """Write the validator set that a quorum has approved, and open accounts for its keys."""
-        books.put_seats(operation.epoch, ValidatorsRow(operation.seats))
-        for seat in operation.seats:
-            account = account_of_key(seat.key)
-            if books.account(account) is None:
-                books.put_account(account, Account(Policy.of(seat.key)))
+        require_no_replaced_key(books, operation.seats, books.validators_in_force(operation.epoch).members)
+        write_seats(books, operation.epoch, operation.seats)
+
+
+def write_seats(books: Books, epoch: int, seats: tuple[Validator, ...]) -> None:
+    """Write an epoch's validators, and open accounts for their keys."""
+    books.put_seats(epoch, ValidatorsRow(seats))
+    for seat in seats:
+        account = account_of_key(seat.key)
+        if books.account(account) is None:
+            books.put_account(account, Account(Policy.of(seat.key)))
 
 
 class ReportRule:
@@ -74,7 +81,7 @@ class ReportRule:
     signed by   only the fee payer; the offender has signed the two statements
     needs       an engine that forbids equivocation; an offender that is a member
     changes     the offence is recorded. Under simplex the offender loses its seat from the first epoch that is not
-                fixed yet; under dpos and poa at once
+                fixed yet; under dpos and poa at once. So does a key that replaced it, until its own first epoch ends
     refuses     wrong_engine, bad_evidence, already_reported
     """
 
@@ -102,9 +109,21 @@ class ReportRule:
         if engine == "simplex":
             open_epoch = now + EPOCHS_AHEAD
             seats = books.validators_in_force(open_epoch).members
-            others = tuple(seat for seat in seats if seat.key != culprit.key)
+            liable = _liable_keys(books, culprit.key, now)
+            others = tuple(seat for seat in seats if seat.key not in liable)
             if others and others != seats:
                 books.put_seats(open_epoch, ValidatorsRow(others))
+
+
+def _liable_keys(books: Books, offender: bytes, epoch: int) -> tuple[bytes, ...]:
+    """Return the keys that a report unseats. Replacing a key does not escape it.
+
+    The successor is liable only through its first epoch, because whoever finds a retired key can make evidence.
+    """
+    replaced = replacement_of(books, offender)
+    if replaced is not None and epoch <= replaced.epoch:
+        return offender, replaced.successor
+    return (offender,)
 
 
 def _is_member(books: Books, engine: str, key: bytes) -> bool:

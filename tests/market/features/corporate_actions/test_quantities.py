@@ -64,7 +64,7 @@ REASONS = {
     },
     "its numbers are counts, ratios, days or settings": {
         "accounts": "Account FinalityRow",
-        "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Period DecisionRow",
+        "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Period DecisionRow ReplacedKeyRow",
         "parties": "Party Lookalike",
         "governance": "VotingRuleRow ProposalRow NumberRow",
         "recovery": "GuardiansRow GuardiansChange RecoveryRow RecoveredRow",

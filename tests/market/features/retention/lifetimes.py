@@ -9,11 +9,11 @@ STANDING = {
     "accounts": "Account Asset Holding Lock Register FinalityRow",
     # Validator sets prove old blocks to light clients, and evidence bars a key for good.
     "validators": "ParameterRow ValidatorsRow EvidenceRow RulesRow Native Issued Stake Staked Period Attested "
-    "DecisionRow Ranked Ranking StakeTotal",
+    "ReplacedKeyRow DecisionRow Ranked Ranking StakeTotal",
     "orders": "BucketSum Summed MarketStop",
     "parties": "Party Owner PartyAccount SubAccount SubAccountByCustomer SubAccountByOmnibus "
     "Lookalike Beneficiary Permission Claim Trusted",
-    "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow",
+    "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow LastReplacementRow",
     "recovery": "GuardiansRow RecoveryRow RecoveredRow",
     "instruments": "InstrumentRow FaceValueRow Accreditation Venue HolderRules HolderSum",
     "restrictions": "RestrictionRow RestrictedShare",

@@ -1,0 +1,214 @@
+"""``node recover`` after a lost disk or vote log. ``pytest -s`` shows the times."""
+
+import os
+import re
+import shlex
+import shutil
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2pledger import sync
+from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.remote import RemoteNetwork
+from p2pledger.cluster import backups
+from p2pledger.cluster.node_recovery import prepare_node
+from p2pledger.primitives.chain.transactions import SetPolicy
+from p2pledger.primitives.names import genesis_account_id
+from p2pledger.primitives.policies import Policy
+from tests.cluster.institutions.market import CASH, KEEPER, Market, issue_cash, ok, pay, vote_in
+from tests.market.small_market import key
+from tests.polling import wait_until
+from tests.sizes import sized
+
+pytestmark = pytest.mark.slow
+BOND = "DE0005140008@BANK"
+
+
+def found(market, names, *options):
+    market.init("A", *KEEPER)
+    for name in names[1:]:
+        market.init(name, "--role", "bank")
+    market.found(list(names), *options)
+
+
+def start(market, names, *options):
+    found(market, names, *options)
+    market.start(*names)
+    for name in names:
+        market.healthy(name)
+    issue_cash(market)
+
+
+def lose(market, name, pattern="*"):
+    market.nodes[name].kill()
+    market.nodes[name].wait()
+    for path in market.folder(name).glob(pattern):
+        if path.name != "config.json":
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+
+def recover(market, name, *options):
+    return market.tried(name, "node", "recover", "--no-run", "--json", *options).values
+
+
+def node_key(market, name):
+    return Institution.load(market.home / name).card.node_key
+
+
+@contextmanager
+def trading(market):
+    """A sells bonds to B, one trade after the other. Each must succeed."""
+
+    def trade():
+        with sync.connect(market.home / "A", member="A", keys=[market.home / "B/keys/B.json"]) as ledger:
+            while not stopping.is_set():
+                trades.append(ledger.trade("A", "B", BOND, 1, price=f"1 {CASH}"))
+
+    terms = "--kind", "security", "--decimals", 0, "--issuer", "A", "--name", "b"
+    market.at("A", "market", "define", "--asset", BOND, *terms)
+    for asset, target in (BOND, "A"), (CASH, "B"):
+        market.at("A", "market", "issue", "--asset", asset, "--target", target, "--amount", 10**6)
+    stopping, trades = threading.Event(), []
+    with ThreadPoolExecutor(1) as pool:
+        trader = pool.submit(trade)
+        try:
+            wait_until(lambda: trades or trader.done())
+            yield
+        finally:
+            stopping.set()
+        trader.result()
+    print(f"{len(trades):,} trades")
+
+
+@pytest.mark.parametrize("business", [trading, nullcontext], ids=["trading", "idle"])
+def test_one_command_brings_a_validator_back(market, business):
+    start(market, "ABCD", "--set", f"epoch_blocks={sized(30, full=1_000)}")
+    with business(market):
+        lose(market, "D")
+        began_s = time.monotonic()
+        market.start("D", verb="recover")
+        wait_until(lambda: "voting:" in market.said("D") or market.nodes["D"].poll(), timeout_s=300)
+        print(f"votes after {time.monotonic() - began_s:.0f} s, at a load average of {os.getloadavg()[0]:.1f}")
+    assert market.nodes["D"].poll() is None, market.said("D")
+    market.stop("C")  # Now every quorum needs the new key.
+    pay(market, "A", "A", "B", 1)
+
+
+def test_two_of_seven_recover_together(market):
+    start(market, "ABCDEFG", "--set", "epoch_blocks=100")
+    lose(market, "F", "votes.db*")
+    lose(market, "G")
+    shutil.rmtree(market.home / "G" / "nodes")
+    first = recover(market, "F")
+    assert recover(market, "F") == first
+    market.at("G", "node", "recover", "--no-run")
+    market.start("F", "G")
+    assert [market.healthy(name)["state"] for name in "FG"] == ["voting"] * 2
+    for name in "DE":
+        market.stop(name)
+    pay(market, "A", "A", "B", 1)
+
+
+def test_no_key_that_may_have_voted_is_resumed(market):
+    start(market, "ABCD", "--set", "epoch_blocks=20")
+    assert recover(market, "D")["code"] == "directory_in_use"
+    market.stop("D")
+    old = node_key(market, "D")
+    assert (recover(market, "D")["code"], node_key(market, "D")) == ("vote_log_intact", old)
+    seated = recover(market, "D", "--retire-key")
+    shutil.copytree(market.home / "D", market.home / "copy", symlinks=True)
+    assert recover(market, "copy")["code"] == "vote_log_intact"
+    # The copy votes, so the original is like a disk that was rolled back to its empty vote log.
+    assert market.tried("copy", "node", "moved").code == 0
+    market.start("copy")
+    market.healthy("copy")
+    lose(market, "copy", "votes.db*")
+    assert (recover(market, "D")["code"], node_key(market, "D")) == ("vote_log_intact", seated["node_key"])
+    again = recover(market, "copy")
+    assert again["code"] == "vote_needed"
+    assert "24 hours" in str(again)
+
+
+def test_earlier_rules_need_a_vote(market, monkeypatch):
+    def draft_under_version_7(*arguments):
+        Market.draft(market, *arguments)
+        market.founding.write_text(re.sub(r"(?m)^rules = \d+", "rules = 7", market.founding.read_text()))
+
+    monkeypatch.setattr(market, "draft", draft_under_version_7)
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    lose(market, "D")
+    assert recover(market, "D")["code"] == "vote_needed"
+    vote_in(market, "D", "ABC")
+    market.start("D")
+    assert market.healthy("D")["state"] == "voting"
+
+
+def test_a_member_with_two_key_holders_can_request_approval_of_the_printed_operation(market):
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    own = Institution.load(market.home / "D").keypairs()[0]
+    policy = Policy(2, tuple(sorted([(own.public_key, 1), (key("officer").public_key, 1)])), 1)
+
+    async def set_policy():
+        async with RemoteNetwork(market.home / "D").connect("D") as client:
+            account = genesis_account_id("D")
+            (await client.transact([SetPolicy(account, policy)], account, [own])).check()
+
+    trio.run(set_policy)
+    lose(market, "D")
+    refusal = recover(market, "D")
+    assert refusal["code"] == "no_key"
+    market.at("D", *shlex.split(refusal["hint"].partition("p2pledger ")[2]))
+
+
+def test_without_a_quorum_it_names_the_restart_and_keeps_its_new_key(market):
+    start(market, "AB")
+    lose(market, "B")
+    keys = set()
+    for _ in range(2):
+        done = market.tried("B", "node", "recover", "--timeout", 2, "--json")
+        assert (done.code, done.values["code"]) == (1, "no_quorum")
+        assert "network restart sign" in done.talk
+        keys.add(node_key(market, "B"))
+    assert len(keys) == 1
+
+
+@pytest.mark.parametrize("step", ["remove_durably", "reassign_store", "replace", "write_keypair", "mark_original"])
+def test_an_interrupted_change_of_the_key_is_finished(market, monkeypatch, step):
+    def interrupt(*_, **__):
+        raise KeyboardInterrupt
+
+    found(market, "AB")
+    old = node_key(market, "B")
+    with monkeypatch.context() as patch:
+        patch.setattr(backups, step, interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            prepare_node(market.home / "B", print, retires_key=True)
+    finished = prepare_node(market.home / "B", print)
+    assert old != finished.card.node_key == finished.keypairs()[-1].public_key.hex()
+    assert prepare_node(market.home / "B", print) == finished
+
+
+def test_a_sole_validator_follows_the_printed_restart(market, monkeypatch):
+    monkeypatch.chdir(market.home)
+    start(market, "A")
+    market.at("A", "node", "backup", "a.backup")
+    lose(market, "A")
+    advice = market.tried("new", "node", "restore", "a.backup", "--member-key", "A/keys/A.json").talk
+    assert "proposal make" not in advice
+    steps = re.findall(r"^  p2pledger (network restart .*)$", advice, re.MULTILINE)
+    recovery = market.tried("new", "node", "recover").talk
+    assert all(step in recovery for step in steps)
+    genesis_hash = ""
+    for step in steps:
+        words = shlex.split(step.replace("HASH", genesis_hash))
+        result = ok(*(next(Path().glob(word)) if "*" in word else word for word in words))
+        genesis_hash = result["genesis_hash"] if "propose" in words else genesis_hash
+    market.start("new")
+    assert market.healthy("new")["state"] == "voting"
+    market.at("new", "market", "redeem", "--asset", CASH, "--source", "A", "--amount", 100)
