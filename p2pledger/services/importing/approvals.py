@@ -97,6 +97,9 @@ class ApprovalSender(Sender):
     def has_draft(self, salt: bytes) -> bool:
         return salt in self._pending or super().has_draft(salt)
 
+    def was_refused(self, salt: bytes) -> bool:
+        return any(step.request.status == "approved" for step in self._pending.get(salt, ()))
+
     def drafted_trades(self) -> Iterator[Instruct]:
         yield from super().drafted_trades()
         for salt, (step, *_) in self._pending.items():

@@ -131,7 +131,7 @@ class Corrections:
         return job._replace(is_separate=self._options.is_separate(trade))
 
     def _hold(self, row: Row, plan: Plan) -> Job | None:
-        if plan.step != "cancel" or plan.is_held:
+        if plan.step != "cancel" or plan.is_held or Trade(*row.data).by:  # A side's cancellation has its hold.
             return None
         by = next(filter(self._market.keys_of, plan.participants), None)
         return Job(row, b"", (SetHold(plan.instruction, by, True),), (by,)) if by else None

@@ -32,21 +32,25 @@ from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, side_
 from p2pledger.services.importing.instructions import PENDING, Options
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, PairedRow
-from p2pledger.services.importing.sending import Job, Sender, refusal
+from p2pledger.services.importing.sending import ENTERED_AS_SIDE, Job, Sender, refusal
 from p2pledger.services.importing.staging import PAGE, Row, Staging, State
 from p2pledger.services.importing.trade_lists import TradeLists
 
-_OTHER_ACCOUNT: Final = "we have entered our own side of this trade. Import your file again"
+_BLOCKED_BY_SIDES: Final = (Reason.ALREADY_BOOKED, Reason.AMBIGUOUS_AFFIRMATION)
 _OVERTAKEN: Final = (Reason.UNKNOWN_BOOKING, Reason.DRAFT_ENDED)
 
 
 class _Link(NamedTuple):
-    """A row that enters as ``side``, in one transaction with ``first``. ``signing`` executes a draft before that."""
+    """A row that enters as ``side``, in one transaction with ``first``. ``signing`` executes a draft before that.
+
+    ``fallback`` declines the draft instead, if waiting sides make the ledger refuse it.
+    """
 
     row: Row
     side: Trade
     first: tuple[Operation, ...] = ()
     signing: Job | None = None
+    fallback: _Link | None = None
 
 
 class _Stated:
@@ -263,11 +267,12 @@ class Pairing:
             signer = next((each for each in draft.missing if self._market.keys_of(each)), None)
             if signer is None or len(draft.missing) > 1 or tuple(map(type, operations)) != (Instruct, Affirm):
                 return self.refuse(row, trade, f"draft {draft.id.hex()[:16]} has these terms. Sign or decline it")
+            declining = _Link(row, side, (DeclineDraft(draft.id, signer, ENTERED_AS_SIDE),))
             if _books_only(operations, side):
                 signing = Job(row, draft.id[:16], (ExecuteDraft(draft.id, signer), *operations), (signer,))
-                link = link._replace(signing=signing)
+                link = link._replace(signing=signing, fallback=declining)
             else:
-                link = _Link(row, side, (DeclineDraft(draft.id, signer, _OTHER_ACCOUNT),))
+                link = declining
         if not booking.reference:
             return self.refuse(row, trade, "the counterparty has booked these terms. If it is that, remove the row")
         return self._link(link, booking.deal, booking.reference)
@@ -294,7 +299,9 @@ class Pairing:
         self.has_sides |= bool(links)
 
         def signed(job: Job, outcome: Outcome) -> None:
-            if not outcome.ok and outcome.code not in _OVERTAKEN:
+            if outcome.code in _BLOCKED_BY_SIDES and (fallback := links[job.row.id].fallback):
+                links[job.row.id] = fallback
+            elif not outcome.ok and outcome.code not in _OVERTAKEN:
                 entered(job, outcome)
 
         def entered(job: Job, outcome: Outcome) -> None:
@@ -312,6 +319,9 @@ class Pairing:
 
         for link in links.values():
             await sender.withdraw(link.row, link.side.both_sides().salt)
+            if link.signing and link.fallback and sender.was_refused(link.signing.salt):
+                await sender.withdraw(link.row, link.signing.salt)
+                links[link.row.id] = link.fallback
         await sender.enter(_pages([link.signing for link in links.values() if link.signing]), signed)
         jobs = [
             Job(x.row, x.side.salt, (*x.first, x.side.side_to_send(self._market)), (x.side.by,)) for x in links.values()

@@ -32,6 +32,7 @@ from p2pledger.services.importing.report import MAX_LISTED
 from p2pledger.services.importing.staging import Row, Staging, State
 
 DRAFT_DAYS: Final = 7
+ENTERED_AS_SIDE: Final = "we have entered our own side of this trade. Import your file again"
 _WITHDRAWN: Final = "replaced by a later import"
 _CORRECTED: Final = "the trade has been cancelled or corrected"
 _ATTEMPTS: Final = 3
@@ -152,7 +153,7 @@ class Sender:
             elif line.status == "open":
                 self._note(job, line.id, line.missing)
                 return None
-            elif line.reason != _WITHDRAWN:
+            elif line.reason not in (_WITHDRAWN, ENTERED_AS_SIDE):  # An equal row may have matched that side.
                 cause = f"{market.name(line.ended_by)} declined its draft" + f": {line.reason}" * bool(line.reason)
                 self._staging.fail(job.row, "", cause)
                 return None
@@ -249,6 +250,10 @@ class Sender:
     def has_draft(self, salt: bytes) -> bool:
         """Return whether an earlier run has posted a draft for a row, which is open or was declined."""
         return salt in self._posted
+
+    def was_refused(self, salt: bytes) -> bool:
+        """Return whether a job of an earlier run was approved, but not executed (``approvals.py``)."""
+        return False
 
     async def withdraw(self, row: Row, salt: bytes) -> None:
         """Decline the open drafts of a row. Raises ``Refused`` if that is too late."""

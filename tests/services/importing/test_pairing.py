@@ -127,6 +127,17 @@ def test_each_firm_cancels_by_its_own_reference(firms):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("amount", [70, 71])
+def test_a_draft_beside_a_waiting_side_of_its_poster(firms, amount):
+    blotters = {SELLER: ["S-1,7,70", f"S-2,7,{amount}"], BUYER: ["B-1,7,70", f"B-2,7,{amount}"]}
+    firms.load(BUYER, blotters[BUYER][0], own_side=False).check()
+    firms.load(BUYER, blotters[BUYER][1]).check()
+    for party, rows in blotters.items():
+        firms.load(party, *rows, own_side=False).check()
+    assert_settled_once(firms, blotters, 14)
+
+
+@pytest.mark.slow
 def test_a_row_meets_a_side_with_the_same_reference(firms):
     firms.load(BUYER, "T,7,70").check()
     assert entered(firms.load(SELLER, "T,7,70", own_side=False)) == 1

@@ -104,8 +104,14 @@ def _require_no_side(books: Books, deal: Deal, firm: bytes, other: bytes, *, is_
         if own and own.trade_day == trade.trade_day and holder_of(books, own.counterparty) == other:
             if own.is_open or is_live(books, *principal_of(books, identifier)):
                 raise Refused(Reason.ALREADY_BOOKED, f"as side {identifier.hex()[:16]}")
+    if not is_separate:
+        _require_no_counterpart(books, trade, firm, other)
+
+
+def _require_no_counterpart(books: Books, trade: Instruct, firm: bytes, other: bytes) -> None:
+    """Refuse a trade if ``other`` has a waiting side of equal terms."""
     legs = [(leg, asset.kind) for leg in trade.legs if (asset := books.asset(leg.asset))]
-    if is_separate or not legs:
+    if not legs:
         return
     default = find_calendar(books, legs[0][0].asset[12:], _MAX_CALENDARS)
     for calendar in sorted({trade.calendar, default.name}):
@@ -164,6 +170,8 @@ class DraftBookings:
             if booking is None:  # It was posted under earlier rules.
                 booking = _book(books, place, deal, row.party, other, is_separate=False)
             _require_no_side(books, deal, row.party, other, is_separate=booking.is_separate)
+            if deal.trade and deal.firms[0] == other:  # It would match the side of another booking of the poster.
+                _require_no_counterpart(books, deal.trade, other, row.party)
             _put(books, identifier, replace(booking, draft=b"", due_ms=place.time_ms + KEPT_MS))
 
     def on_decline(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow) -> None:
