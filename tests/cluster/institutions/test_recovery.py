@@ -152,7 +152,7 @@ def test_earlier_rules_need_a_vote(market, monkeypatch):
 def test_a_member_with_two_key_holders_can_request_approval_of_the_printed_operation(market):
     start(market, "ABCD", "--set", "epoch_blocks=8")
     own = Institution.load(market.home / "D").keypairs()[0]
-    policy = Policy(2, tuple(sorted([(own.public_key, 1), (key("officer").public_key, 1)])), 1)
+    policy = Policy(2, tuple(sorted([(own.public_key, 1), (key("officer").public_key, 1)])), 2)
 
     async def set_policy():
         async with RemoteNetwork(market.home / "D").connect("D") as client:
