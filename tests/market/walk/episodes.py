@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
+from functools import partial
 from itertools import pairwise
 
 from p2pledger.market.contracts.terms import Terms
@@ -27,6 +28,7 @@ from p2pledger.primitives.market.contracts import (
 )
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.offers import PlaceOffer
@@ -38,7 +40,7 @@ from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.market_world import CASH, DAY_MS, HOUR_MS, account
 from tests.market.trading import calendar
-from tests.market.walk import contract_terms, reorganisations
+from tests.market.walk import contract_terms, reorganisations, sides
 from tests.market.walk.books.prices import FOREIGN
 from tests.market.walk.room import MINUTE_MS, PEOPLE, Room
 from tests.market.walk.stage import crowd, opened
@@ -195,9 +197,9 @@ def circle(episode: Episode) -> None:
     """Three parties without money lend to each other."""
     room, parties = episode.room, episode.parties
     terms = Terms.read(contract_terms.loan(room, episode.day, episode.day + 3, MARKET)).encode()
-    for sides in pairwise([*parties, parties[0]]):
-        episode.send(0, AgreeContract(*sides, room.salt(), terms))
-        episode.run_short(sides[0], episode.at(0, 13), episode.at(room.pick((1, 2, 3)), 14.5))
+    for pair in pairwise([*parties, parties[0]]):
+        episode.send(0, AgreeContract(*pair, room.salt(), terms))
+        episode.run_short(pair[0], episode.at(0, 13), episode.at(room.pick((1, 2, 3)), 14.5))
     for days in range(4):
         episode.critical_ms.append(episode.at(days, 14))
         for hour in (14, 15, 17):
@@ -346,6 +348,31 @@ def rights(episode: Episode) -> None:
     reorganisation(right, 2, room.pick((ReorganisationKind.EXERCISE,) * 3 + (ReorganisationKind.SPLIT,)))
 
 
+def own_sides(episode: Episode) -> None:
+    """Firms and a venue enter trades, partly after the record date of a dividend and a reorganisation."""
+    room, asset, day = episode.room, episode.asset, episode.day
+    episode.send(0, *(Issue(asset, who, 1_000) for who in (*episode.parties, POOL)))
+    episode.send(0, SetVenue(account("csdc"), asset, sides.VENUE, True))
+    episode.send(0, Allocate(POOL, b"", sides.CUSTOMER, asset, 900))
+    episode.cues.append((0, lambda: sides.open_sub_account(room)))
+    dividend = AnnounceAction(ISSUER, room.salt(), ActionKind.DIVIDEND, asset, 10, CASH, 1, day - 1, day)
+    episode.send(0, dividend, FundAction(dividend.id, CASH, 500))
+
+    def begin(steps: list[Operation]) -> list[Operation]:
+        steps += sides.draw_steps(room, asset, *room.two(episode.parties), episode.market, day + room.pick((0, 1)))
+        return sides.take(steps, 1)
+
+    for _ in range(8):
+        steps, timely = [], room.dice.below(4)
+        episode.cues.append((0, partial(begin, steps)))
+        for number in range(sides.MAX_STEPS - 1):
+            time_ms = 0 if number < timely else episode.at(0, room.pick((9, 15)))
+            episode.cues.append((time_ms, partial(sides.take, steps, 1)))
+    episode.critical_ms += [episode.at(0, 0), episode.at(0, 14)]
+    episode.send(episode.at(1, 17))
+    reorganisation(episode, 0)
+
+
 # Disturbances
 
 
@@ -459,7 +486,7 @@ def stop(episode: Episode) -> None:
         episode.send(end_ms + after_ms)
 
 
-BUSINESSES = (loan, circle, forward, income, chain, cycle, repo, clawback, custody, rights)
+BUSINESSES = (loan, circle, forward, income, chain, cycle, repo, clawback, custody, rights, own_sides)
 DISTURBANCES = (
     closure,
     new_calendar,

@@ -219,6 +219,11 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task review_unmatched": _distant_trade,
     "scheduled task unaffirmed_timeout": _distant_venue_payment,
     "scheduled task unmatched_timeout": _distant_trade,
+    "scheduled task rekey_instructions": lambda room: [_trade(room)],
+    "scheduled task rejection_expiry": lambda room: [
+        made := _affirmed_side(room)[0],
+        instructions.Cancel(made.id, BOB),
+    ],
     "scheduled task forget_affirmed": _affirmed_side,
     "operation correct_instruction": lambda room: [made := _trade(room), _correction(made)],
     "reason already_matched": lambda room: [*(made := _affirmed_side(room)), _correction(made[0])],
@@ -375,6 +380,7 @@ _AFTER_UPGRADE = {
     "scheduled task index_rows": 6,
     "scheduled task reindex_unmatched": 1,
     "scheduled task review_unmatched": 1,
+    "scheduled task rekey_instructions": 1,
 }
 """The steps before the upgrade. Indexing needs a task only for more older rows than one block takes."""
 _WITH_RETENTION = (
@@ -390,6 +396,7 @@ _PAUSE_DAYS = {
     "scheduled task unaffirmed_timeout": 91,
     "scheduled task unmatched_timeout": 91,
     "scheduled task forget_affirmed": 25,
+    "scheduled task rejection_expiry": 25,
 }
 GOALS = tuple(_DRAWS)
 

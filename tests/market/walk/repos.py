@@ -101,6 +101,8 @@ def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation],
     its collateral. They are pledged only for that agreement and its repos."""
     agreements = set()
     named = {item.reference for item in due if item.kind is DueKind.REPO}
+    if any(item.kind in (DueKind.REPO, DueKind.CONTRACT) for item in due):  # Failing payments may settle jointly.
+        named |= {row.id for _, row in before.rows(RepoRow) if row.delay.short}
     for act in acts:
         if isinstance(act, repos.MoveRepoMargin | repos.CloseOutRepos):
             agreements.add(agreement_id(act.by, act.other, act.money))

@@ -137,7 +137,7 @@ def open_business(books: Books) -> tuple[set[bytes], set[bytes]]:
     actions = {key[1:33]: row for key, row in books.rows(ActionRow)}
     identifiers = {
         *trades,
-        *(row.pair for row in trades.values() if row.pair),
+        *(each for row in trades.values() for each in row.followers),
         *(
             key
             for key, row in books.rows(OrderRow)

@@ -132,6 +132,7 @@ from tests.market.walk import (
     repos,
     restrictions,
     rscoin,
+    sides,
 )
 from tests.market.walk.contract_terms import PRICE, draw_terms
 from tests.market.walk.credit import draw_credit
@@ -243,6 +244,8 @@ class Room:
     actions: list[actions.AnnounceAction] = field(default_factory=list)
     contracts: list[contracts.AgreeContract] = field(default_factory=list)
     sent: list[tuple[bytes, tuple[Operation, ...]]] = field(default_factory=list)
+    side_steps: list[Operation] = field(default_factory=list)
+    """The operations that are left of the trade that ``sides.py`` drew last."""
     salts: int = 0
     _books: Books | None = None
     _books_of: core.Version | None = None
@@ -380,6 +383,8 @@ class Room:
             return confidential.draw(self, kind)
         if kind in RSCOIN_OPERATIONS:
             return rscoin.draw(self, kind)
+        if kind is instructions.Instruct and self.stage.rules_version >= 7 and self.one_in(3):
+            return sides.draw(self)
         if kind is orders.StopMarket:
             return self._brief_stop()
         if kind is escrow.FulfilEscrow and self.one_in(8):
@@ -396,8 +401,8 @@ class Room:
         if isinstance(operation, instructions.Instruct) and operation.counterparty and not self.one_in(3):
             digest = operation.digest
             if operation.leg_count == len(operation.legs):
-                sides = dict.fromkeys((operation.counterparty, *(leg.giver for leg in operation.legs)))
-                drawn += [instructions.Affirm(operation.id, side, digest) for side in sides if side != operation.by]
+                others = dict.fromkeys((operation.counterparty, *(leg.giver for leg in operation.legs)))
+                drawn += [instructions.Affirm(operation.id, side, digest) for side in others if side != operation.by]
         if isinstance(operation, actions.AnnounceAction) and operation.kind is actions.ActionKind.DIVIDEND:
             drawn += self.bought_with_dividend(operation.asset)
         if isinstance(operation, money.ReleasePayment) and self.one_in(2):

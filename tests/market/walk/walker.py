@@ -123,7 +123,8 @@ class Walker:
 
     def upgrade(self) -> None:
         """Go on under the newest rules, with all open business. A block's header names its rules."""
-        self.tally.others["upgrades from rules version 4"] += bool(self.stage.earlier_rules)
+        if self.stage.earlier_rules:
+            self.tally.others[f"upgrades from rules version {self.stage.earlier_rules}"] += 1
         self.stage.earlier_rules = 0
 
     def try_retention(self) -> None:

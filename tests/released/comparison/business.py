@@ -35,6 +35,7 @@ from tests.market.features.settlement.fails import RULES
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 from tests.market.small_market import key
 from tests.market.trading import calendar
+from tests.market.walk import sides
 
 KINDS = (
     *INSTRUCTION_OPERATIONS,
@@ -56,6 +57,7 @@ def set_up_markets(room):
     operations.append(SetPolicy(FIRM, Policy.of(*_public_keys(CLERKS), threshold=2, version=2)))
     operations += [AuthoriseVenue(trader, VENUE, True) for trader in TRADERS]
     operations.append(PublishValue(VENUE, asset_text(SHARE), room.today, "50"))
+    operations += sides.open_sub_account(room)
     for market in "ABC":
         operations.append(replace(RULES, calendar=market, retry_minutes=room.pick((0, 0, 60))))
         operations += [AuthorisePenalties(trader, market, CASH, room.pick((10, 10_000))) for trader in TRADERS]
@@ -67,6 +69,13 @@ def draw(room):
     trade = _draw_trade(room)
     operations = [*_draw_entry(room, trade), *_draw_actions(room, trade)]
     return [_draw_key(room, room.transaction([each])) for each in operations]
+
+
+def draw_sides(room):
+    """Return the transactions of a trade with a sub-account, a repeated venue reference or a rejection."""
+    market = room.pick(("A", "C", ""))
+    day = require_calendar(room.books, market).open_day_from(room.today, room.now_ms)
+    return [room.transaction([each]) for each in sides.draw_steps(room, BOND, *room.two(TRADERS), market, day)]
 
 
 def _draw_trade(room):

@@ -13,7 +13,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import DAY_MS, account
-from tests.market.walk.episodes import draw_episode
+from tests.market.walk.episodes import draw_episode, own_sides
 from tests.market.walk.room import MINUTE_MS, Room, SeededDice
 from tests.market.walk.stage import ENGINES, Stage, found, genesis
 from tests.market.walk.walker import Walker, cached_rows
@@ -69,6 +69,7 @@ class BoundaryWalker(Walker):
         stage.spots = spots(stage.version)
         for transaction in business.draw(room):
             self.send([transaction], room.now_ms)
+        self.send(business.draw_sides(room), room.now_ms)
         self.send(self._several(4, business.KINDS), room.now_ms)
         self.send([*self._several(2), room.careless(self.draw())], room.now_ms)
         boundary_ms = self.draw_boundary_ms()
@@ -127,6 +128,8 @@ def walk(seed, rules_version, tally) -> LoggedStage:
             walker.play_round()
     if stage.rules_version >= 4:  # Episodes need the operations of that version.
         list(walker.play(draw_episode(room), kinds=()))
+    if stage.rules_version >= 7:
+        list(walker.play(draw_episode(room, own_sides), kinds=()))
     tally.blocks += len(stage.log)
     return stage
 

@@ -63,6 +63,7 @@ from tests.market.walk.books.repos import Repos
 from tests.market.walk.books.restrictions import Restrictions
 from tests.market.walk.books.segregation import segregation
 from tests.market.walk.books.seizures import Seizures
+from tests.market.walk.books.sides import Sides
 from tests.market.walk.books.stops import Stops
 from tests.market.walk.confidential import Pools
 from tests.market.walk.cross_ledger import Votes
@@ -107,6 +108,7 @@ class Auditor:
         self._item, self._awaited = None, None
         self._restrictions = Restrictions(self.counts)
         self._instructions = Instructions(self.counts)
+        self._sides = Sides(self.counts)
         self._real_time = RealTime(self.counts)
         self._stops = Stops(self.counts)
         self._frozen_stakes = FrozenStakes(self.counts)
@@ -276,6 +278,7 @@ class Auditor:
         self._findings += segregation(block, self.counts)
         self._findings += self._restrictions.block(block)
         self._findings += self._instructions.block(block)
+        self._findings += self._sides.block(block)
         self._findings += self._real_time.block(block)
         self._findings += self._stops.block(block)
         self._findings += self._channels.block(block, place.height, sent, outcome)

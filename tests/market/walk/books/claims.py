@@ -136,6 +136,8 @@ class Claims:
         for key in changed:
             old, due = was[key], Counter()
             if self.waiting.pop(key, None) is not None:
+                if self._keeps_units(task.before, key, task.rules_version):
+                    yield f"an unmatched trade of {name(old[0].debtor)} does not keep the units of its trade date"
                 if not now[key] and self._may_cancel(key[0], old):
                     self.counts[f"reorganisations: cancelled, {key[0]}"] += 1
                     continue
@@ -161,6 +163,9 @@ class Claims:
     def end(self, books: Books, place: BlockContext) -> Iterator[str]:
         now, asset = claims_in(books), self.outturns.terms.asset
         for key, old in self.waiting.items():
+            if now[key] and self._keeps_units(books, key, place.rules_version):
+                self.counts["reorganisations: waited, unmatched trade"] += 1
+                continue
             gains = self._gains(old, slack := Counter(), place.rules_version)
             if now[key] == old and any(abs(gain) > slack[at] for at, gain in gains.items()):
                 yield f"a {key[0]} of {name(old[0].debtor)} stays in old units"
@@ -181,6 +186,14 @@ class Claims:
                     yield f"orders hold {held} {asset_text(each)} of {name(account)} instead of {amount}"
                 elif each == asset and not takes_over and {x.order for x in holds} == {order} and held > amount + slack:
                     yield f"an order holds {held} {asset_text(each)} of {name(account)} instead of {amount}"
+
+    def _keeps_units(self, books: Books, business: Business, rules_version: int) -> bool:
+        """An instruction that waits for its counterparty must still equal that firm's booking."""
+        if business[0] != "unmatched trade" or rules_version < 8:
+            return False
+        row = books.row(InstructionRow, business[1])
+        is_complete = row.legs_there == row.leg_count <= 16
+        return row.is_bilateral and is_complete and row.trade_day <= self.outturns.terms.record_day
 
     def _gains(self, claims: list[Claim], slack: Counter, rules_version: int, *, is_owed: bool = False) -> Counter:
         """A call draws a position's units by lot, and the claims on one position share its rounding."""

@@ -25,6 +25,7 @@ from p2pledger.market.features.contracts.terms import calendar_of, named_assets
 from p2pledger.market.features.netting.cycles import CycleRow, Net, Phase
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.restrictions.rows import SaleRow
+from p2pledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
 from p2pledger.market.holdings.due import DueKind
@@ -229,7 +230,9 @@ class Income:
         for outturns in block.converted:  # Claims to rights that were split or have lapsed are not followed.
             self.actions = {key: x for key, x in self.actions.items() if x.row.terms.money != outturns.terms.asset}
         for key, was, row in block.changed(InstructionRow):
-            if was and row and was.transformed_ms != row.transformed_ms:
+            if row and row.transformed_ms and row.pair and row.is_principal and not (was and was.matched):
+                self.legs[key] = _legs_of_late_match(block.after, key)
+            elif was and row and was.transformed_ms != row.transformed_ms:
                 old, new = ([leg for _, leg in books.rows(LegRow, key)] for books in (block.before, block.after))
                 earlier = self.legs.get(key, [(0, old)])
                 is_known = earlier[-1][1] == old and (key in self.legs or not was.transformed_ms)
@@ -268,6 +271,15 @@ class Income:
             elif not action.unsettled_ms:
                 self.counts["corporate actions reconciled"] += 1
                 self.counts["corporate actions reconciled with market claims"] += bool(action.claims and action.holders)
+
+
+def _legs_of_late_match(books: Books, trade: bytes) -> list[tuple[int, list[LegRow]]]:
+    """Return the periods of a pair that was transformed at once. ``sides.py`` compares them with the bookings."""
+    periods = {}
+    for _, each in books.rows(FormerLeg, FormerLeg.prefix(trade)):
+        periods.setdefault(each.until_ms, []).append(each.leg)
+    present = [leg for _, leg in books.rows(LegRow, trade)] if periods else []
+    return [*periods.items(), (0, present)]
 
 
 def _spot_purchases(block: Block, asset: bytes) -> Iterator[tuple[bytes, bytes, int]]:

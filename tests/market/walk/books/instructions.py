@@ -14,8 +14,18 @@ from tests.market.walk.books.records import Block, name
 _MAX_WAIT_MS = 90 * DAY_MS
 
 
+def _may_be_withdrawn(block: Block, row: InstructionRow) -> bool:
+    """From version 8 on, a firm can leave a trade that a deliverer has not affirmed, and a side ends with its trade."""
+    if block.rules_version < 8:
+        return False
+    if row.matched is Matched.MATCHED:
+        return row.affirmed < row.participants
+    ended = (block.after.row(InstructionRow, x.instruction) for x in block.operations if isinstance(x, Cancel))
+    return row.is_side and any(each.matched and each.reference == row.reference != "" for each in ended)
+
+
 class Instructions:
-    """Follows the open instructions that parties have entered under rules version 7."""
+    """Follows the open instructions that parties have entered from rules version 7 on."""
 
     def __init__(self, counts: Counter[str]) -> None:
         self._counts = counts
@@ -24,6 +34,7 @@ class Instructions:
 
     def block(self, block: Block) -> Iterator[str]:
         cancelled: dict[bytes, list[bool]] = {}
+        corrected = {each.instruction for each in block.operations if isinstance(each, CorrectInstruction)}
         for each in block.operations if block.rules_version >= 7 else ():
             if isinstance(each, Instruct) and each.origin is Origin.PARTY:
                 self._open[each.id] = block.time_ms, {each.by}
@@ -38,7 +49,7 @@ class Instructions:
                 ]:
                     row = block.after.row(InstructionRow, each.instruction)
                     self._counts["instructions: rejected"] += not row.pair
-                    if row.is_open and not row.pair:
+                    if row.is_open and not row.pair and not row.conflict and each.instruction not in corrected:
                         yield f"{name(each.by)} has rejected an instruction, which stays open"
         for identifier, (entered_ms, _) in list(self._open.items()):
             row, is_overdue = block.after.row(InstructionRow, identifier), block.time_ms >= entered_ms + _MAX_WAIT_MS
@@ -51,7 +62,8 @@ class Instructions:
             if row.is_open and row.matched is Matched.UNMATCHED and is_overdue and is_distant and not block.has_backlog:
                 yield f"an instruction of {name(row.by)} is still unmatched after 90 days"
             elif row.rule == "rejected by a participant" and all(cancelled.get(identifier, ())):
-                yield f"an instruction of {name(row.by)} was rejected by an account that had agreed, or by nobody"
+                if not _may_be_withdrawn(block, row):
+                    yield f"an instruction of {name(row.by)} was rejected by an account that had agreed, or by nobody"
             elif row.rule == SUPERSEDED:
                 self._counts["instructions: replaced"] += 1
                 steps = [x for x in block.operations if isinstance(x, Affirm) and x.account == row.by]

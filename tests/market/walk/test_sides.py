@@ -1,0 +1,65 @@
+"""The books of sides meet every state of a side among other business, and notice faults in the rules."""
+
+import pytest
+
+from p2pledger.market.features.settlement import agreement, placing, rejections
+from p2pledger.market.sweep import next_work_ms
+from tests.market.walk.episodes import draw_episode, own_sides
+from tests.market.walk.room import KINDS, SeededDice
+from tests.market.walk.tally import Tally
+from tests.market.walk.walker import Walker, cached_rows
+from tests.sizes import sized
+
+pytestmark = pytest.mark.slow
+OUTCOMES = (
+    "matched by firm", "matched after a reorganisation", "linked", "conflicting", "rejected", "sent again",
+    "expired after a rejection",
+)  # fmt: skip
+FAULTS = {
+    "does not deliver": (agreement, "with_missed_transformations", lambda books, place, identifier, row: row),
+    "waits although|makes a second trade": (placing, "attach_to_trade", lambda *_: False),
+    "lost before its deadline": (rejections, "MAX_UNMATCHED_DAYS", 0),
+}
+
+
+@cached_rows()
+def play(seed, tally, *, is_mixed=False, earlier_rules=0):
+    """Play one episode, alone or with disturbances and other business. An upgrade comes while sides are open."""
+    walker = Walker.on("pos", SeededDice.of(seed), tally, earlier_rules, is_fast=True)
+    episode = draw_episode(walker.room, own_sides, None if is_mixed else ())
+    for number, _ in enumerate(walker.play(episode, KINDS if is_mixed else ())):
+        if number == 20:
+            walker.upgrade()
+    stage = walker.stage
+    while not is_mixed and any(stage.books.rows(rejections.Rejection)):  # A pause would extend their deadlines.
+        assert stage.now_ms < episode.at(30, 0), "a rejection outlasts its deadline"
+        walker.send([], max(stage.now_ms + 1, next_work_ms(stage.version)))
+    walker.finish()
+
+
+def play_alone():
+    tally = Tally()
+    for seed in range(sized(8, full=60)):
+        play(seed, tally)
+    return tally
+
+
+def test_sides_reach_every_outcome():
+    tally = play_alone()
+    assert [outcome for outcome in OUTCOMES if not tally.others[f"sides: {outcome}"]] == []
+
+
+@pytest.mark.parametrize("earlier_rules", [0, 7])
+def test_sides_among_disturbances_and_other_business(earlier_rules):
+    tally = Tally()
+    for seed in range(sized(3, full=30)):
+        play(seed, tally, is_mixed=True, earlier_rules=earlier_rules)
+    assert tally.others["sides: linked"]
+    assert tally.worked["rekey_instructions"] or not earlier_rules
+
+
+@pytest.mark.parametrize("finding", FAULTS)
+def test_the_books_notice_a_fault(finding, monkeypatch):
+    monkeypatch.setattr(*FAULTS[finding])
+    with pytest.raises(AssertionError, match=finding):
+        play_alone()
