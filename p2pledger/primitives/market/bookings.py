@@ -13,8 +13,6 @@ from p2pledger.primitives.schema.field_types import Account, Day, Digest
 from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import Command
 
-__all__ = ["BOOKING_OPERATIONS", "ListBookedTrades", "PairBooking"]
-
 PREFIX_BYTES: Final = 8
 MAX_LIST_BYTES: Final = 1_024 * PREFIX_BYTES
 

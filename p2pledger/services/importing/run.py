@@ -196,6 +196,7 @@ class _Run:
             trades.pairing.needs_all_trades |= is_reload
             await trades.pairing.plan(self._sender, trades.search.retired_day)
             self._missing = await trades.pairing.missing() if is_reload else []
+            await trades.check_pending_sides(self._sender)
         if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
             free = Counter({place: units for place, (units, _) in held.items()})
             free.update(holdings.stated(State.NEW))

@@ -156,20 +156,30 @@ class Trades:
         return trade._replace(own=own, common_reference=common, is_daily=self._options.is_daily, tolerance=tolerance)
 
     def adopt_drafts(self, sender: Sender) -> bool:
-        """Turn each own side that an open draft would book too into a row of both sides, and refuse the opposite case.
+        """Turn each own side that an open draft would book too into a row of both sides.
 
         Return whether one of these drafts is ours, and stays open.
         """
         has_own = False
-        for row in self._staging.rows("trades", State.NEW) if sender.has_drafts else ():
+        for row in self._staging.rows("trades", State.NEW) if sender.has_drafts and self._format.own_side else ():
             both = Trade(*row.data).both_sides()
-            if not self._format.own_side:
-                if sender.has_draft(side_key(self._market.own[0], both.salt)):
-                    self._staging.fail(row, "reference", "it waits for approval as one side. Give --own-side")
-            elif not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
+            if not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
                 self._staging.set_data(row, tuple(both))
                 has_own |= sender.has_draft(both.salt) and not both.is_cancellation
         return has_own
+
+    async def check_pending_sides(self, sender: Sender) -> None:
+        """Refuse a row of both sides whose own side waits for approval. One that the ledger refused is withdrawn."""
+        if self._format.own_side or not sender.has_drafts:
+            return
+        for row in self._staging.rows("trades", State.NEW, State.PRESENT):
+            trade = Trade(*row.data)
+            if trade.by or (row.state == State.PRESENT and not trade.is_cancellation):
+                continue
+            if sender.was_refused(salt := side_key(self._market.own[0], trade.salt)):
+                await sender.withdraw(row, salt)
+            elif sender.has_draft(salt):
+                self._staging.fail(row, "reference", "it waits for approval as one side. Give --own-side")
 
     async def _read_trade(
         self, row: Row, salt: bytes = b"", reference: str = "", marks: tuple[str, bool, str] = ("", False, "")

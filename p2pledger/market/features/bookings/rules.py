@@ -32,7 +32,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.bookings import PairBooking, booking_digest
-from p2pledger.primitives.market.instructions import own_reference_salt
+from p2pledger.primitives.market.instructions import Instruct, own_reference_salt
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
