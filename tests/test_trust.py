@@ -9,6 +9,7 @@ from p2pledger import LightClient
 from p2pledger.client.replica.entries import Cursor
 from p2pledger.client.replica.feed import Feed
 from p2pledger.client.replica.link import open_light_client
+from p2pledger.cluster.status import verified_newest_header
 from p2pledger.engine.consensus.engine import BlockArrived
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.directory.trusted_header import format_trusted_block, load_trusted_header, pin_header
@@ -16,8 +17,10 @@ from p2pledger.engine.ledger.finality import FinalityProof, check_finality
 from p2pledger.engine.ledger.proofs import prove
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.network.effects import CLIENT, Computed, Identity, SessionOpened
+from p2pledger.engine.network.effects import CLIENT, Computed, Identity, SessionOpened, Started
+from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.effects import Compute, Halt, Persist
+from p2pledger.engine.node.retention import Retention
 from p2pledger.engine.server import serve
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.reading_key import hide_retired_keys
@@ -51,9 +54,10 @@ from tests.engine.network.handover import (
     observer,
     open_store,
     receive,
+    restarted_genesis,
     true_history,
 )
-from tests.engine.network.small_network import ACCOUNTS, CLIENT_KEY, CLIENT_SESSION, NODE_KEYS, SmallNetwork
+from tests.engine.network.small_network import ACCOUNTS, CLIENT_KEY, CLIENT_SESSION, NODE_KEYS, MemoryDisk, SmallNetwork
 from tests.engine.server import aged_network as aged
 from tests.engine.server.small_node import make_directory
 from tests.market.features.cross_ledger.ledgers import unlinked
@@ -306,7 +310,76 @@ async def test_a_worker_without_the_lock_uses_the_stored_trust_and_leaves_the_fi
     assert path.read_bytes() == stored
 
 
+async def test_a_bad_certificate_does_not_keep_a_replica_from_storing_new_validators(tmp_path):
+    light, lying = LightClient(GENESIS, tmp_path / "state"), true_history()
+    lying.certificates[HEIGHT] = certify(lying.header(HEIGHT), FOUNDERS)
+    with pytest.raises(PeerFault):
+        await replica(lying, tmp_path, light)
+    await replica(true_history(), tmp_path, light)
+    assert LightClient(GENESIS, tmp_path / "state").newest.validators_hash == SUCCESSORS.hash
+
+
+@pytest.mark.parametrize("stored_height", [3, HEIGHT])
+async def test_a_restart_moves_trust_to_its_own_block_and_no_further_back(tmp_path, stored_height):
+    await LightClient(GENESIS, tmp_path / "state").header(Source(true_history()), stored_height)
+    genesis, history = restarted_genesis(20), true_history()
+    light = open_light_client(genesis, tmp_path / "state", "", may_write=True)
+    forged, certificate = changed(history.header(8), parent_state_root=bytes(32))
+    with pytest.raises(P2PLedgerError, match="height 21 is known to be final"):
+        await light.accept_headers(Source(history), [forged.encode()], certificate.encode())
+    history.blocks[21:] = genesis.restarts[0].blocks
+    del history.certificates[21]
+    assert (await light.header(Source(history), 8)).header == history.header(8)
+
+
+def stored_proof_epochs(peer, source):
+    [session] = peer.nodes.values()
+    session.questions.add(2)
+    effects = receive(peer, Answer(2, "", source.answer("turns", 2, 0)))
+    assert not disconnections(effects)
+    return [each.epoch for effect in effects if isinstance(effect, Persist) for each in effect.records]
+
+
+def test_a_lagging_node_stores_no_validator_proof_that_it_cannot_compare_yet():
+    source = forge_block(true_history(), 19)
+    source.proofs[4] = source.proof_at(19)
+    assert stored_proof_epochs(observer(true_history(), 14), source) == [2, 3]
+
+
+def test_a_validator_proof_for_the_epoch_of_a_restart_needs_the_own_block():
+    peer = observer(true_history(), 14, restarted_genesis(15))
+    true, forged = true_history(), forged_history()
+    for source in true, forged:
+        source.proofs = {2: source.proofs[2]}
+    assert stored_proof_epochs(peer, true) == [2]
+    peer.node.archive.finals.clear()
+    assert stored_proof_epochs(peer, forged) == []
+
+
 # Pinned blocks
+
+
+async def test_an_invitation_pins_only_a_certified_block():
+    history = true_history()
+    assert await verified_newest_header(Source(history)) == history.header(HEIGHT)
+    history.blocks[HEIGHT] = Block(replace(history.header(HEIGHT), parent_state_root=bytes(32)), ())
+    with pytest.raises(PeerFault):
+        await verified_newest_header(Source(history))
+
+
+@pytest.mark.parametrize("pinned", [15, KNOWN])
+@pytest.mark.parametrize(("source", "halts"), [(true_history, []), (forged_history, ["untrusted_chain"])])
+def test_a_node_that_has_pruned_the_pinned_height_compares_its_validators(source, halts, pinned):
+    class Disk(MemoryDisk, Retention):
+        def validator_proof(self, epoch):
+            return source().proofs[epoch].encode()
+
+    disk = Disk()
+    disk.write(source().records(HEIGHT))
+    recovery = replace(disk.recovery(), trusted_header=true_history().header(pinned))
+    peer = Peer(GENESIS, NODE_KEYS[9], name="observer", archive=disk, recovery=recovery)
+    del disk.finals[pinned]
+    assert [effect.code for effect in peer.step(Started(), NOW_MS) if isinstance(effect, Halt)] == halts
 
 
 async def sync(history, folder, light):

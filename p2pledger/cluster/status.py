@@ -14,8 +14,9 @@ from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.client.access.node_selection import health_of, other_endpoints
 from p2pledger.client.access.remote import HOST, RemoteNetwork
-from p2pledger.client.api.client import CannotConnect, Endpoint, RequestFailed
+from p2pledger.client.api.client import CannotConnect, Client, Endpoint, RequestFailed
 from p2pledger.client.api.queries import Queries
+from p2pledger.client.light.client import LightClient
 from p2pledger.cluster.rules import rules_standing
 from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.directory.contacts import Contact, Contacts
@@ -23,7 +24,7 @@ from p2pledger.engine.server.health import Health
 from p2pledger.engine.server.journal import last_message
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.validator_queries import state_root_after
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import P2PLedgerError
 
 __all__ = ["PeerLine", "invitation", "status_of"]
@@ -97,6 +98,17 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
     return health, sorted(lines, key=lambda line: line.name)
 
 
+async def verified_newest_header(client: Client) -> Header | None:
+    """Return the newest header that a node proves final; None if it can prove none yet. Raises PeerFault."""
+    try:
+        header = await LightClient(client.genesis).sync(client)
+    except P2PLedgerError as error:
+        if not isinstance(error, RequestFailed) and error.code != "node_behind":
+            raise
+        return None
+    return header if header.height else None
+
+
 async def invitation(directory: Path) -> NetworkFile:
     """Return a network file with the current validators and the newest block, from an institution or a cluster."""
     remote = RemoteNetwork(directory)
@@ -112,8 +124,8 @@ async def invitation(directory: Path) -> NetworkFile:
         with suppress(RequestFailed):  # a node of an earlier version
             for values in await client.query("contacts"):
                 contacts.add_if_newer(Contact.decode(values), genesis.network_id)
-        if genesis.engine == "simplex" and (height := await client.final_height()):
-            network = replace(network, trusted_header=Block.decode((await client.block(height)).block).header)
+        if genesis.engine == "simplex":
+            network = replace(network, trusted_header=await verified_newest_header(client))
     standing = await rules_standing(remote)
     seated = [one for one in contacts.by_key.values() if standing.validators.signer_index(one.key) is not None]
     return replace(network, nodes=tuple(seated), height=standing.height)

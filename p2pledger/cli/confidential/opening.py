@@ -137,6 +137,7 @@ def _lines(leg: OpenedLeg) -> list[str]:
 
 
 def _values(opening: Opening) -> dict[str, Any]:
+    from p2pledger.engine.directory.trusted_header import format_trusted_block
     from p2pledger.primitives.names import asset_text
 
     def notes(each: tuple[OpenedNote, ...]) -> list[dict[str, Any]]:
@@ -165,6 +166,7 @@ def _values(opening: Opening) -> dict[str, Any]:
             }
             for leg in opening.legs
         ],
+        "blocks": list(map(format_trusted_block, opening.headers)),
         "signers": list(opening.finality.signers),
         "genesis_hash": opening.finality.genesis_hash.hex(),
     }

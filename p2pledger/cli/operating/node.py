@@ -326,6 +326,8 @@ def invite(
         print(f"genesis hash  {genesis_hash}\nheight        {network.height:,}\nvalidators    {', '.join(names)}")
         if pinned:
             print(f"trusted block {pinned}")
+    if not pinned and network.height and network.genesis.engine == "simplex":
+        say("warning: the file pins no block, because the node cannot prove its newest one yet. Invite again later")
 
 
 @app.command()

@@ -114,13 +114,15 @@ def _tell_record(
 ) -> None:
     from dataclasses import asdict
 
+    from p2pledger.engine.directory.trusted_header import format_trusted_block
     from p2pledger.oversight.reports.trail.rows import retired_lines, sides_of
     from p2pledger.primitives.text.display import escape_invisible
 
     lines, finality = retired_lines(found), found.finality
     if as_json:
         signed = {"signers": list(finality.signers), "genesis_hash": finality.genesis_hash.hex()}
-        emit(schema, {**about, "rows": [asdict(line) for line in lines], **signed})
+        blocks = list(map(format_trusted_block, found.headers))
+        emit(schema, {**about, "rows": [asdict(line) for line in lines], **signed, "blocks": blocks})
         return
     parties = {}
     if names:

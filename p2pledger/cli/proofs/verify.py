@@ -114,12 +114,19 @@ def verify(
 def known_genesis(text: str, directory: Path) -> TrustedGenesis:
     """Return the trust anchor for a verification: the genesis hash in ``text``, or else the directory's genesis.
 
-    Unlike its hash alone, the genesis can also verify files from before a network restart.
+    Unlike its hash alone, the genesis can also verify files from before a network restart. It comes with the blocks
+    that the directory has pinned or stored.
     """
     from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.trust_anchor import load_trust_anchor
     from p2pledger.engine.directory.config import GENESIS_FILE
 
-    return load_genesis(directory) if not text and (directory / GENESIS_FILE).is_file() else known_hash(text, directory)
+    if text or not (directory / GENESIS_FILE).is_file():
+        return known_hash(text, directory)
+    genesis = load_genesis(directory)
+    if genesis.engine != "simplex":
+        return genesis
+    return load_trust_anchor(directory, genesis, lambda sentence: say(f"warning: {sentence}"))
 
 
 def known_hash(text: str, directory: Path) -> bytes | None:

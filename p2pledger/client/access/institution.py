@@ -39,7 +39,7 @@ from p2pledger.engine.directory.config import (
 from p2pledger.engine.directory.config import load_genesis as load_node_genesis
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
-from p2pledger.engine.directory.trusted_header import pin_header
+from p2pledger.engine.directory.trusted_header import load_trusted_header, pin_header
 from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.connection import Endpoint
 from p2pledger.engine.signers.passphrases import passphrase_for_new_key
@@ -293,6 +293,9 @@ class Institution:
         for seat in genesis.validators:
             if seat.key.hex() == card.node_key:  # The proposal for a new key asks for the same weight.
                 replace(self, card=replace(card, weight=seat.weight)).save_card()
+        pinned, offered = load_trusted_header(self.directory, genesis), network.trusted_header
+        if pinned is not None and (offered is None or offered.height < pinned.height):
+            network = replace(network, trusted_header=pinned)  # A recovered or restored node gets its pin from here.
         self.pin_block(network)
         write_durably(self.directory / NETWORK_JSON, network.encode())
         write_durably(self.directory / GENESIS_FILE, genesis.encode())  # Last: with it the directory has everything.

@@ -27,6 +27,7 @@ from p2pledger.engine.ledger.finality import (
     TrustedGenesis,
     ValidatorSetProof,
     check_finality,
+    decode_header,
 )
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import Account, Asset, Party, Table
@@ -81,6 +82,8 @@ class Opening:
     time_ms: int
     legs: tuple[OpenedLeg, ...]
     finality: Finality
+    headers: tuple[Header, ...] = ()
+    """All blocks on which the proof rests. The file does not tie them to each other."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,7 +251,8 @@ def check_opening(data: bytes, genesis_hash: TrustedGenesis = None) -> Opening:
         )
         for number, (asset, leg, net) in enumerate(legs)
     )
-    return Opening(transaction.id, header.height, header.time_ms, lines, finality)
+    headers = [each.header for _, _, each in settled] + [decode_header(state.header) for state in file.states]
+    return Opening(transaction.id, header.height, header.time_ms, lines, finality, tuple(dict.fromkeys(headers)))
 
 
 def _decode_transaction(body: bytes) -> Transaction:

@@ -146,7 +146,8 @@ class LightClient:
     async def accept_headers(self, client: Client, headers: Sequence[bytes], certificate: bytes) -> Header:
         """Verify a node's newest header, the first of these. It queries and saves only when a new epoch has begun."""
         epoch = decode_header(headers[-1]).epoch
-        if self._has_applied_pins and max(epoch, self.newest.epoch) <= self.validators.epoch:
+        is_saved = self._path is None or max(epoch, self.newest.epoch) <= self._saved[0].epoch
+        if self._has_applied_pins and is_saved and max(epoch, self.newest.epoch) <= self.validators.epoch:
             return self.validators.accept(headers, certificate).header
         async with self._verifying(client):
             await fetch_validator_proofs(client, self.validators, epoch)
@@ -240,7 +241,7 @@ class LightClient:
             for restart in genesis.restarts[genesis.hashes.index(saved) :]:  # They void the sets that were scheduled.
                 epoch = max(1, min(epoch, restart.header.epoch - 1))
             self.validators = ValidatorChain(genesis, [each for each in changes if each.epoch <= epoch], epoch)
-            self.newest = newest
+            self.validators.advance(newest)
             self._verified_pin = fields.binary("trusted_block", 32) if is_pinned else b""
         except FileNotFoundError:
             pass

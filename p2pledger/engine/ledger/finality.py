@@ -32,13 +32,15 @@ for the rest of that epoch and all of the next. ``NO_VALIDATOR_PROOF`` may stand
 Headers that it has abandoned are refused.
 
 The proof cannot show that old validators' keys were not stolen later. More than two thirds of a past epoch's keys can
-forge a different history from that epoch on. ``validator_chain.py`` protects those who know a later block.
+forge a different history from that epoch on. ``TrustAnchor`` and ``validator_chain.py`` protect those who know a later
+block.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from operator import attrgetter
 from typing import Final, Protocol, TypeAlias
 
 from p2pledger import core
@@ -48,7 +50,7 @@ from p2pledger.engine.ledger.tables import Table, validators_key
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.restarts import Restart
+from p2pledger.primitives.chain.restarts import VIEWS_PER_RESTART, Restart
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -77,8 +79,45 @@ _MAX_HEADER_BYTES: Final = 1_024
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _MAX_CERTIFICATE_BYTES: Final = 98_304
 
-TrustedGenesis: TypeAlias = bytes | str | Genesis | None
-"""The genesis that a verifier trusts: its hash, as bytes or in hexadecimal, or the genesis itself.
+
+@dataclass(frozen=True, slots=True)
+class TrustAnchor:
+    """A genesis, and the later blocks that the verifier of a file has pinned or verified."""
+
+    genesis: Genesis
+    headers: tuple[Header, ...]
+    """The headers through whose validators a file's history must lead; at least one."""
+    find_header: Callable[[int], Header | None]
+    """Returns the verifier's stored header at a height."""
+    warn: Callable[[str], None] | None = None
+    """If set, an old block that nothing confirms or contradicts passes with this warning."""
+
+    def require_no_conflict(self, header: Header) -> None:
+        """Raise PeerFault ``untrusted_chain`` for a rival of one of ``headers``."""
+        if any(each.height == header.height and each.id != header.id for each in self.headers):
+            raise PeerFault(f"the file has a rival of the trusted block {header.height}", code="untrusted_chain")
+
+    def require_tied(self, header: Header, certified: Header) -> None:
+        """Raise PeerFault ``untrusted_chain`` unless a block is known here, or its certifiers have not retired."""
+        self.require_no_conflict(header)
+        own = header if header in self.headers else self.find_header(header.height)
+        if own is not None and own.id != header.id:
+            raise PeerFault(f"the file has a rival of the stored block {header.height}", code="untrusted_chain")
+        newest = max(self.headers, key=attrgetter("height"))
+        if own is not None or has_current_validators(certified, newest):
+            return
+        what = (
+            f"block {header.height} is signed by former validators, and nothing here ties it to the trusted block "
+            f"{newest.height}"
+        )
+        hint = f"Check that 'p2pledger proof light header {header.height}' shows {header.id.hex()}"
+        if self.warn is None:
+            raise PeerFault(what, hint=f"{hint}, then verify by the genesis hash alone", code="untrusted_chain")
+        self.warn(f"{what}. {hint}")
+
+
+TrustedGenesis: TypeAlias = bytes | str | Genesis | TrustAnchor | None
+"""The genesis that a verifier trusts: its hash, as bytes or in hexadecimal, or the genesis itself, also in an anchor.
 
 The genesis itself also lets the verifier accept files from before a restart of the network.
 """
@@ -195,8 +234,32 @@ def restarted_epochs(restart: Restart, genesis: Chain) -> range:
     return range(header.epoch + (not begins_epoch), header.epoch + 2)
 
 
+def initial_header(genesis: Genesis) -> Header:
+    """Return the highest header that a genesis holds: that of its last restart, or else of its own block."""
+    return genesis.restarts[-1].header if genesis.restarts else genesis.block.header
+
+
+def term_of(header: Header) -> tuple[int, int]:
+    """Return a header's epoch and its number of restarts. Validators change only when one of them does."""
+    return header.epoch, header.view // VIEWS_PER_RESTART
+
+
+def has_current_validators(header: Header, trusted: Header) -> bool:
+    """Return whether a verified header's validators are those of a trusted one, or their successors."""
+    return header.validators_hash == trusted.validators_hash or term_of(header) > term_of(trusted)
+
+
+def require_validators_of(trusted: Header, genesis: Chain, sets: ValidatorSets) -> None:
+    """Raise PeerFault ``untrusted_chain`` unless the sets have the validators that a trusted header names."""
+    if validators_of(trusted, genesis, sets).hash != trusted.validators_hash:
+        what = f"the validator-set proofs do not lead to the validators of the trusted block {trusted.height}"
+        raise PeerFault(what, code="untrusted_chain")
+
+
 def trusted_hash(trusted: TrustedGenesis) -> bytes | None:
     """Return the hash of a trusted genesis. Raises InvalidInput for a text that is no hash."""
+    if isinstance(trusted, TrustAnchor):
+        trusted = trusted.genesis
     if isinstance(trusted, str):
         if not re.fullmatch("[0-9a-fA-F]{64}", trusted):
             raise InvalidInput(
@@ -208,6 +271,8 @@ def trusted_hash(trusted: TrustedGenesis) -> bytes | None:
 
 def require_trusted(genesis: Genesis, trusted: TrustedGenesis, kind: str = "file") -> Genesis:
     """Return the genesis against which to verify a file that holds ``genesis``. Raises PeerFault ``wrong_genesis``."""
+    if isinstance(trusted, TrustAnchor):
+        trusted = trusted.genesis
     if isinstance(trusted, Genesis) and genesis.hash in trusted.hashes:
         return trusted
     known = trusted_hash(trusted)
@@ -236,8 +301,8 @@ def check_finality(data: bytes, genesis_hash: TrustedGenesis = None) -> Finality
     An invalid proof raises PeerFault, with one of the codes ``malformed``, ``too_large``, ``unknown_version``,
     ``bad_genesis``, ``wrong_genesis``, ``wrong_engine``, ``wrong_network``, ``broken_chain``, ``closing_block``,
     ``wrong_epoch``, ``wrong_validators``, ``bad_proof``, ``not_final``, ``other_block``, ``wrong_view``,
-    ``duplicate_signer``, ``unknown_signer``, ``too_few_signers``, ``bad_signature``, ``removed_validator`` and
-    ``abandoned_block``.
+    ``duplicate_signer``, ``unknown_signer``, ``too_few_signers``, ``bad_signature``, ``removed_validator``,
+    ``abandoned_block`` and ``untrusted_chain``.
     """
     proof = FinalityProof.decode(data)
     try:
@@ -250,7 +315,13 @@ def check_finality(data: bytes, genesis_hash: TrustedGenesis = None) -> Finality
     sets = [genesis.validator_set, Validators(1, genesis.validator_set.members)]
     for turn in proof.turns:
         sets.append(check_validator_proof(turn, genesis, sets))
-    return check_headers(proof.headers, proof.certificate, genesis, sets)
+    finality = check_headers(proof.headers, proof.certificate, genesis, sets)
+    if isinstance(anchor := genesis_hash, TrustAnchor):
+        for trusted in anchor.headers:
+            if trusted.epoch < len(sets):
+                require_validators_of(trusted, genesis, sets)
+        anchor.require_tied(finality.header, finality.certified)
+    return finality
 
 
 def check_validator_proof(turn: ValidatorSetProof, genesis: Chain, sets: ValidatorSets) -> Validators:

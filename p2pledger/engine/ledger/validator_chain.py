@@ -20,12 +20,13 @@ from p2pledger.engine.ledger.finality import (
     ValidatorSetProof,
     check_handover,
     check_headers,
+    has_current_validators,
+    initial_header,
     is_closing,
-    validators_of,
+    require_validators_of,
 )
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.restarts import VIEWS_PER_RESTART
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 
@@ -45,8 +46,8 @@ class ValidatorChain:
         self.genesis = genesis
         self.changes = [genesis.validator_set, *changes]
         self.epoch = epoch
-        self.newest = genesis.block.header
-        """The highest trusted header. Only a pinned one can be of a later epoch than ``epoch``."""
+        self.newest = initial_header(genesis)
+        """The highest trusted header. Only a pinned one, or a restart's, can be of a later epoch than ``epoch``."""
         self._cached_set = self.changes[-1]
         """The set that was last asked for. Each certificate needs it several times."""
 
@@ -91,9 +92,7 @@ class ValidatorChain:
 
     def require_validators_of(self, trusted: Header) -> None:
         """Raise PeerFault ``untrusted_chain`` unless the proofs have led to the validators that this header names."""
-        if validators_of(trusted, self.genesis, self).hash != trusted.validators_hash:
-            what = f"the validator-set proofs do not lead to the validators of the trusted block {trusted.height}"
-            raise PeerFault(what, code="untrusted_chain")
+        require_validators_of(trusted, self.genesis, self)
 
     def require_no_conflict(self, header: Header) -> None:
         """Raise PeerFault ``finality_violated`` for a rival of ``newest``."""
@@ -112,7 +111,7 @@ class ValidatorChain:
 
     def trusts_validators_of(self, header: Header) -> bool:
         """Return whether a verified header's validators are those of ``newest``, or their successors."""
-        return header.validators_hash == self.newest.validators_hash or _term(header) > _term(self.newest)
+        return has_current_validators(header, self.newest)
 
     def accept(self, headers: Sequence[bytes], certificate: bytes) -> Finality:
         """Verify a node's newest header, and trust it. Raises PeerFault, or ``node_behind`` for retired signers."""
@@ -128,11 +127,6 @@ class ValidatorChain:
         The signers may have retired, so this alone suits only blocks that the caller has tied to its own chain.
         """
         return check_headers(tuple(headers), certificate, self.genesis, self)
-
-
-def _term(header: Header) -> tuple[int, int]:
-    """Return a header's epoch and its number of restarts. Validators change only when one of them does."""
-    return header.epoch, header.view // VIEWS_PER_RESTART
 
 
 add_released_names(__name__)

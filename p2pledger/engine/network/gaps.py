@@ -83,23 +83,27 @@ class HistoryGaps(PeerProtocol):
         chain = ValidatorChain(node.genesis, [node.epochs.validators(node.final_version, known)], known)
         for data in turns:
             chain.add_proof(proof := ValidatorSetProof.decode(data))
-            self._require_own_block(proof)
-            self._require_own_validators(chain[chain.epoch])
+            if not self._is_confirmed(proof, chain[chain.epoch]):
+                return
             self._host.emit(Persist((ValidatorProofRecord(chain.epoch, data),)))
 
-    def _require_own_block(self, proof: ValidatorSetProof) -> None:
-        if proof.headers and (header := decode_header(proof.headers[0])).height <= self._node.final_height:
-            own = read_if_intact(self._node.archive.final_block, header.height)
-            if own is not None and Block.decode(own).id != header.id:
+    def _is_confirmed(self, proof: ValidatorSetProof, proved: Validators) -> bool:
+        """Return whether the node's blocks or state confirm a proof. Raises PeerFault if they contradict it."""
+        if not proof.headers:
+            return True  # A restart in the genesis names these validators.
+        node, header = self._node, decode_header(proof.headers[0])
+        if header.height > node.final_height:
+            return False
+        if (block := read_if_intact(node.archive.final_block, header.height)) is not None:
+            if Block.decode(block).id != header.id:
                 raise PeerFault(f"a validator-set proof has a rival of block {header.height}", code="untrusted_chain")
-
-    def _require_own_validators(self, proved: Validators) -> None:
-        if any(0 <= proved.epoch - restart.header.epoch <= 1 for restart in self._node.genesis.restarts):
-            return  # A restart overwrites these sets in the state.
-        own = self._node.validators_of(proved.epoch)
-        if own is not None and own.members != proved.members:
+            return True
+        if any(0 <= proved.epoch - restart.header.epoch <= 1 for restart in node.genesis.restarts):
+            return False  # A restart overwrites these sets in the state.
+        if node.epochs.validators(node.final_version, proved.epoch).members != proved.members:
             what = f"the validator-set proof for epoch {proved.epoch} contradicts this node's state"
             raise PeerFault(what, code="untrusted_chain")
+        return True
 
     def _send_query(self, session: PeerSession, query: Query) -> None:
         if query.request not in session.questions:

@@ -35,6 +35,7 @@ from p2pledger.engine.consensus.simplex import Simplex
 from p2pledger.engine.consensus.simplex.leaders import LeaderReport
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.finality import ValidatorSetProof, decode_header, term_of
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.node.archive import Archive, Recovery, read_if_intact
@@ -368,10 +369,8 @@ class Node:
         self.proposal_counts.since_ms = now_ms + self.clock.offset_ms
         if isinstance(self._family, SimplexFamily):
             self.clock.follow_block_times(now_ms)
-        if 0 < self.trusted_height <= self.final_height:
-            stored = read_if_intact(self.archive.final_block, self.trusted_height)
-            if stored is not None and self._halt_if_untrusted(Block.decode(stored)):
-                return self.out.drain()
+        if self._halt_if_stored_chain_untrusted():
+            return self.out.drain()
         if not self.rules.halt_if_next_unsupported(self.chain.root):
             self._intake.start()
             self._apply_engine_effects(self._family.engine.start(now_ms))
@@ -723,6 +722,22 @@ class Node:
         if entry is None or self._halt_if_untrusted(entry.block):
             return False
         self._finalise(entry)
+        return True
+
+    def _halt_if_stored_chain_untrusted(self) -> bool:
+        """Stop the node if its chain has passed the pinned block by. A pruned chain must have the same validators."""
+        trusted = self._trusted_header
+        if trusted is None or trusted.height > self.final_height:
+            return False
+        if (stored := read_if_intact(self.archive.final_block, trusted.height)) is not None:
+            return self._halt_if_untrusted(Block.decode(stored))
+        headers = [self.final_block.header]
+        if proof := self.retention.validator_proof(trusted.epoch + 1):
+            headers += map(decode_header, ValidatorSetProof.decode(proof).headers)
+        if all(own.validators_hash == trusted.validators_hash for own in headers if term_of(own) == term_of(trusted)):
+            return False
+        found = f"the pinned block {trusted.height} has other validators than this node's chain"
+        self.out.put(Halt("untrusted_chain", f"{found}. See 'p2pledger docs trust'"))
         return True
 
     def _halt_if_untrusted(self, block: Block) -> bool:

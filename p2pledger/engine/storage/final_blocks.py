@@ -24,7 +24,7 @@ __all__: list[str] = []
 class FinalBlockReader:
     """Reads the ``chain.db`` of a running node. Raises DamagedStore or StorageFailed if it is unreadable."""
 
-    def __init__(self, directory: Path, network_id: bytes, node_key: bytes) -> None:
+    def __init__(self, directory: Path, network_id: bytes, node_key: bytes | None) -> None:
         self._directory = directory
         self._chain = Connection(directory, CHAIN, read_only=True)
         self._chain.check_owner(network_id, node_key)

@@ -14,6 +14,7 @@ from p2pledger.engine.ledger.tables import Account, Table, ValidatorsRow, valida
 from p2pledger.market.conditions.membership import MemberRow, is_expelled
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.features.governance.progress import fail_seat_changes
+from p2pledger.market.features.validators.replaced_keys import replacement_of
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators, quorum_of
@@ -63,11 +64,14 @@ def require_approved(restart: Restart, genesis: Genesis, members: Mapping[str, P
 def require_seatable(state: Readable, validators: Validators) -> None:
     """Raise PeerFault ``bad_seats`` for a validator seat that a governance vote could not create either."""
     books, names = Books(state), [seat.name for seat in validators.members]
+    serving = books.validators_in_force(validators.epoch)
     for seat in validators.members:
+        is_replaced = serving.signer_index(seat.key) is None and replacement_of(books, seat.key) is not None
         faults = (
             (not is_valid_name(seat.name) or names.count(seat.name) > 1, "needs a unique, printable name"),
             (books.has_evidence_against(seat.key), "has a key that was convicted of signing twice"),
             (is_expelled(books, genesis_account_id(seat.name)), "is expelled"),
+            (is_replaced, "has replaced this key, so use its present card"),
         )
         for applies, sentence in faults:
             if applies:

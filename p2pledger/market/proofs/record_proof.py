@@ -26,6 +26,7 @@ from p2pledger.engine.ledger.finality import (
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, Table
 from p2pledger.market.features.retention.rows import RetiredRoot
 from p2pledger.market.history.marks import is_record, name_of
+from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.codec import Fields, Value, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
@@ -53,6 +54,8 @@ class ProvedRecord:
 
     rows: tuple[RetiredRow, ...]
     finality: Finality
+    headers: tuple[Header, ...] = ()
+    """All blocks on which the proof rests. The file does not tie them to each other."""
 
 
 def is_record_proof(data: bytes) -> bool:
@@ -83,7 +86,8 @@ def check_record(data: bytes, genesis_hash: TrustedGenesis = None) -> ProvedReco
     own = [row for row in rows if is_record(row.table, row.key) and name_of(row.key) == name]
     if not own:
         raise PeerFault("the file does not hold the record that it names", code="wrong_subject")
-    return ProvedRecord(tuple(dict.fromkeys([*own, *rows])), next(iter(checked.values())))
+    headers = tuple(each.header for each in checked.values())
+    return ProvedRecord(tuple(dict.fromkeys([*own, *rows])), next(iter(checked.values())), headers)
 
 
 def _commitment(state_root: bytes, proof: bytes) -> RetiredRoot:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from p2pledger.engine.ledger.finality import TrustedGenesis, trusted_hash
+from p2pledger.engine.ledger.finality import TrustAnchor, TrustedGenesis, trusted_hash
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.scratch import (
     SCRATCH_HINT,
@@ -90,6 +90,12 @@ def _replay(stack: ExitStack, out: Path, ledger: list[Part], known: TrustedGenes
         what = "the exported blocks cannot be replayed"
         raise StorageFailed(what, where=str(out), why=error.strerror or str(error), hint=SCRATCH_HINT) from None
     with stored(ledger, scratch, known) as (genesis, store):
-        proved = (step.block.height for step in walk(genesis, store) if step.certificate or genesis.engine != "simplex")
-        height = max(proved, default=0)
-    return stack.enter_context(indexed(genesis, scratch)), height
+        proved = genesis.block.header
+        for step in walk(genesis, store):
+            if isinstance(known, TrustAnchor):
+                known.require_no_conflict(step.block.header)
+            if step.certificate or genesis.engine != "simplex":
+                proved = step.block.header
+        if isinstance(known, TrustAnchor) and proved.height:
+            known.require_tied(proved, proved)
+    return stack.enter_context(indexed(genesis, scratch)), proved.height

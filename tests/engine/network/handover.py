@@ -6,6 +6,7 @@ from functools import cache
 from types import SimpleNamespace
 
 from p2pledger import core
+from p2pledger.cluster.restart_choice import restart_after
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import build_validator_proof
 from p2pledger.engine.ledger.snapshot import export_chunks
@@ -144,6 +145,18 @@ def forged_history():
     return _histories()[1].copy()
 
 
+def restarted_genesis(height):
+    """Return the genesis with a restart after this block of the true history. It seats three of the successors."""
+    history = true_history()
+    above = history.header(height + 1)
+    outcome = SimpleNamespace(
+        version=history.states[height], state_root=above.parent_state_root, receipts_root=above.parent_receipts_root
+    )
+    return GENESIS.restarted(
+        restart_after(GENESIS, (), history.header(height), outcome, SUCCESSORS.members[:3], bytes(32))
+    )
+
+
 class Source(NodeQueries):
     """A client whose node answers from a history."""
 
@@ -178,11 +191,11 @@ def open_store(directory):
     return Store.open(directory, network_id=GENESIS.network_id, node_key=bytes(32), name="test", fresh=True)
 
 
-def observer(history, height):
+def observer(history, height, genesis=GENESIS):
     """Return a started node that has executed a history up to a height, and has one peer."""
     disk = MemoryDisk()
     disk.write(history.records(height))
-    peer = Peer(GENESIS, NODE_KEYS[9], name="observer", archive=disk, recovery=disk.recovery())
+    peer = Peer(genesis, NODE_KEYS[9], name="observer", archive=disk, recovery=disk.recovery())
     peer.step(Started(), NOW_MS)
     peer.step(SessionOpened(1, Identity(peer.node.validators.members[0].key, VALIDATOR, "peer", 2)), NOW_MS)
     return peer

@@ -213,6 +213,7 @@ def test_the_proof_shows_the_last_rows_and_survives_no_change(market: Retired, t
     data = market.cluster.ledger("broker-2").record_proof("T-1")
     found = check_record(data, known)
     assert check_record(data, known.hex()) == found
+    assert found.headers[0] == found.finality.header
     for wrong, error in (("00" * 32, PeerFault), ("", InvalidInput), (known.hex()[:16], InvalidInput)):
         with pytest.raises(error):
             check_record(data, wrong)

@@ -2,12 +2,15 @@
 
 import json
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from p2pledger.engine.directory.config import load_genesis
+from p2pledger.engine.directory.trusted_header import pin_header
+from p2pledger.primitives.chain.blocks import Block
 from tests.cli.commands import Command
 from tests.oversight.data.forking import Walked
 from tests.oversight.data.markets import CASH
@@ -106,3 +109,19 @@ def test_without_votes_it_names_the_block_to_compare(p2pledger: Command, walked:
     p2pledger("export", "ledger", "movements", "--to", 40, "--out", tmp_path, "--directory", walked.config.directory)
     done = p2pledger("verify", "--export", tmp_path)
     assert (done.code, "of height 40 with a node" in done.talk) == (0, True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("height", [5, 15])
+def test_an_exported_ledger_must_agree_with_the_pinned_block(export, p2pledger, market, tmp_path, height):
+    file = export("ledger", "--format", "jsonl", "--to", 10)
+    assert p2pledger("verify", "--export", tmp_path, "--directory", market).code == 0
+    rows = [json.loads(line) for line in file.read_bytes().splitlines()]
+    header = next(Block.decode(bytes.fromhex(row["data"])).header for row in rows if row["record"] == "block")
+    (verifier := tmp_path / "verifier").mkdir()
+    genesis = load_genesis(market)
+    (verifier / "genesis.bin").write_bytes(genesis.encode())
+    epoch = (height - 1) // genesis.parameters.epoch_blocks
+    pin_header(verifier, genesis, replace(header, height=height, epoch=epoch, validators_hash=bytes(32)))
+    done = p2pledger("verify", "--export", tmp_path, "--directory", verifier)
+    assert (done.code, f"trusted block {height}" in done.talk) == (1, True)

@@ -120,10 +120,10 @@ def _liable_keys(books: Books, offender: bytes, epoch: int) -> tuple[bytes, ...]
 
     The successor is liable only through its first epoch, because whoever finds a retired key can make evidence.
     """
-    replaced = replacement_of(books, offender)
-    if replaced is not None and epoch <= replaced.epoch:
-        return offender, replaced.successor
-    return (offender,)
+    keys = [offender]
+    while (replaced := replacement_of(books, keys[-1])) is not None and epoch <= replaced.epoch:
+        keys.append(replaced.successor)
+    return tuple(keys)
 
 
 def _is_member(books: Books, engine: str, key: bytes) -> bool:

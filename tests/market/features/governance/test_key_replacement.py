@@ -4,8 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.execution.restarts import require_seatable
 from p2pledger.primitives.chain.transactions import Open, Report, SetPolicy, SetValidators
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Vote, VoteKind
+from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import ReplaceNodeKey
 from p2pledger.primitives.names import opened_account_id
@@ -155,3 +158,23 @@ def test_a_report_unseats_the_successor_only_through_its_first_epoch(epochs, kee
     pass_epochs(world, epochs)
     world.do(report, "csdc")
     assert ("icbc" in seats(world)) is keeps_seat
+
+
+def test_a_second_replacement_does_not_escape_a_report():
+    world = council()
+    world.do(replacing(world), "icbc")
+    report = report_of_old_key(world)
+    pass_epochs(world, 2)
+    world.do(replacing(world, old="new icbc", new="third"), "icbc", at_ms=world.now_ms + DAY_MS)
+    world.do(report, "csdc")
+    assert "icbc" not in seats(world)
+
+
+def test_a_restart_seats_a_replaced_key_only_while_it_serves():
+    world = council()
+    before = validators(world, 0).members
+    world.do(replacing(world), "icbc")
+    require_seatable(world.version, Validators(validators(world, 1).epoch, before))
+    require_seatable(world.version, validators(world, 2))
+    with pytest.raises(PeerFault, match="'icbc' has replaced this key"):
+        require_seatable(world.version, Validators(validators(world, 2).epoch, before))
