@@ -232,7 +232,8 @@ async def test_a_restart_continues_from_the_snapshot_and_survives_damage(ledger,
     for damaged in (b"", whole[:-1], bytes([whole[0] ^ 1]) + whole[1:]):
         path.write_bytes(damaged)
         assert await restarted() == [b"a", b"b"]
-    assert caplog.text.count("is damaged") == 3
+    assert caplog.text.count("replica.snapshot is damaged") == 3
+    assert caplog.text.count("validators.light is not used") == 1
     with pytest.raises(InvalidInput, match="start_from"):
         await restarted(start_from=older[1:])
     (await ledger.market.open_channel(owner="broker-2", channel="other")).check()
