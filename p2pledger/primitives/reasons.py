@@ -84,7 +84,7 @@ class Reason(IntEnum):
     HOLDER_LIMIT = 48, "The asset would have too many holders, or one holder's share would be too large."
     VENUE_OFF = 49, "The venue is not enabled for this asset."
     UNKNOWN_INSTRUCTION = 50, "The instruction does not exist."
-    IDENTIFIER_USED = 51, "An object with this identifier already exists; the salt may have been used before."
+    IDENTIFIER_USED = 51, "An object with this identifier already exists; its salt or own reference may have been used."
     UNKNOWN_CALENDAR = 52, "The calendar does not exist."
     BAD_CALENDAR = 53, "The calendar's name, one of its days, or the order of its times is not valid."
     BAD_VALUE_DATE = 54, "The settlement date is before the trade date, too far in the past, or not a business day."

@@ -199,3 +199,18 @@ def test_a_drafted_affirmation_keeps_the_terms_that_were_read(market, p2pledger,
         assert done.code == 0, done.talk
     assert [line.ours.own_reference for line in market.seller.trade_breaks(SELLER)] == ["S-1"]
     assert market.settle() == (0, 0)
+
+
+@pytest.mark.slow
+def test_a_firm_and_its_sub_account_reach_each_others_instructions(market, p2pledger):
+    sent_by_firm = market.sell("S-1", 7, legs=legs(7, CUSTOMER, BUYER))
+    market.seller.market.set_hold(instruction="s-1", party=CUSTOMER, on=True).check()
+    assert sum(each.holds for each in market.show(sent_by_firm).participants) == 1
+    plain = market.sell(None, 9, by=CUSTOMER, reference="T")
+    market.others.market.affirm(instruction=plain, account=BUYER, legs=market.show(plain).digest, separate=True).check()
+    market.sell("S-2", 9, reference="T")
+    done = p2pledger("instruction", "cancel", "--instruction", "S-2", "--by", SELLER, "-d", market.home)
+    assert f"waits for {BUYER} to cancel too" in done.data
+    other = market.sell(None, 11, by=CUSTOMER, reference="U")
+    market.seller.market.cancel(instruction="U", by=SELLER).check()
+    assert market.show(other).line.processing == "cancelled"

@@ -68,6 +68,9 @@ async def _instruction(client: Client, operation: Any) -> str:
     named = {each: each.name or each.account.hex()[:16] for each in found.participants}
     about = f"instruction {line.reference or line.id.hex()[:16]}"
     if any(each.wants_to_cancel for each in named):
+        if found.pair:  # A linked side has other parties than its trade.
+            found = (await client.instruction(found.pair)).statement
+            line = found.line
         is_bilateral = found.origin == "party" and bool(line.counterparty)
         needed = [each for each in named if not is_bilateral or each.account in (line.by, line.counterparty)]
         others = " and ".join(named[each] for each in needed if not each.wants_to_cancel)

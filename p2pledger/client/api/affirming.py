@@ -61,7 +61,7 @@ async def build_affirmation(client: Queries, names: Names, fields: Mapping[str, 
     if wanted.legs != legs_digest(legs, terms_digest(theirs.trade_day, theirs.settle_day, theirs.calendar)):
         # Only a venue's trade gets here with hidden fees, and its sender cannot change it.
         if len(legs) == theirs.leg_count or wanted.legs != (await client.instruction(theirs.id)).statement.digest:
-            raise _changed()
+            raise _changed(theirs.id)
     if isinstance(operation, CorrectInstruction):
         names.say(f"this corrects your side {own_reference}, instruction {operation.instruction.hex()[:16]}")
     return operation
@@ -88,7 +88,7 @@ async def fetch_affirmation(
     if not isinstance(operation, Instruct | CorrectInstruction):
         raise PeerFault("the node returned an operation that is no side", code="malformed")
     if not _has_terms(operation, theirs, is_trade=answer.statement.is_link):
-        raise _changed()
+        raise _changed(theirs.id)
     return operation
 
 
@@ -105,6 +105,9 @@ def _has_terms(side: Instruct | CorrectInstruction, theirs: InstructionTerms, *,
     return (side.trade_day, side.settle_day, side.calendar) == (theirs.trade_day, theirs.settle_day, theirs.calendar)
 
 
-def _changed() -> InvalidInput:
-    hint = "Read it again. To book a trade that was split or transformed, enter your side as it was agreed"
+def _changed(instruction: bytes) -> InvalidInput:
+    hint = (
+        f"Read it again: p2pledger instruction show {instruction.hex()[:16]}. "
+        "To book a trade that was split or transformed, enter your side as it was agreed"
+    )
     return InvalidInput("the instruction's terms are not those that you have read", hint=hint, code="bad_legs")

@@ -567,8 +567,13 @@ async def _own_side_fields(client: Queries, names: Names, operation: str, fields
     if not fields.get(field := _ACTING_FIELDS.get(operation, "")):
         return {}
     acting, text = parse_scalar(Account(field), fields[field], names), fields[INSTRUCTION_KIND]
-    if not (sides := list((await fetch_own_sides(client, acting, text)).lines)):
-        return {}
+    own = await fetch_own_sides(client, acting, text)
+    if not (sides := list(own.lines)):
+        return (
+            {}
+            if operation == "correct_instruction"
+            else await _participant_fields(client, names, operation, fields, acting, own.firm)
+        )
     found = {side.id: (await client.instruction(side.id)).statement for side in sides}
     sides = [side for side in sides if side.sender == acting and side.state != "cancelled"] or sides
     sides = [side for side in sides if side.state == "rejected" or _is_open(found[side.id].line)] or sides
@@ -583,6 +588,26 @@ async def _own_side_fields(client: Queries, names: Names, operation: str, fields
     if operation == "set_hold" and acting in holds and (holds[acting] or not holds.get(account)):
         account = acting
     return {INSTRUCTION_KIND: side.id.hex(), field: account.hex()}
+
+
+async def _participant_fields(
+    client: Queries, names: Names, operation: str, fields: Mapping[str, Any], acting: bytes, firm: bytes
+) -> dict[str, str]:
+    """Return the fields by which a sub-account acts on its firm's side, or a firm on its sub-account's instruction."""
+    from p2pledger.client.api.own_sides import fetch_own_sides
+
+    text = fields[INSTRUCTION_KIND]
+    if acting != firm:
+        sides = (await fetch_own_sides(client, firm, text)).lines
+        participants = (await client.instruction(sides[0].id)).statement.participants if len(sides) == 1 else ()
+        return {INSTRUCTION_KIND: sides[0].id.hex()} if any(each.account == acting for each in participants) else {}
+    found = (await client.instruction(await resolve_instruction_field(client, names, operation, fields))).statement
+    if all(each.account != acting for each in found.participants):
+        parties = filter(None, (found.line.by, found.line.counterparty))
+        accounts = [each for each in parties if (await fetch_own_sides(client, each, text)).firm == firm]
+        if len(accounts) == 1:
+            return {INSTRUCTION_KIND: found.line.id.hex(), _ACTING_FIELDS[operation]: accounts[0].hex()}
+    return {INSTRUCTION_KIND: found.line.id.hex()}
 
 
 async def resolve_instruction_field(client: Queries, names: Names, operation: str, fields: Mapping[str, Any]) -> bytes:

@@ -52,6 +52,8 @@ class Identifiers:
         if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
             return parties[0]
         hint = suggest_closest(name, [*known, *table]) or f"Add it to [accounts] in {SETTINGS_FILE}"
+        if "/" in name:
+            hint = f"Give a sub-account's identifier under [accounts] in {SETTINGS_FILE}"
         raise Rejected(f"there is no party or account {name!r}", hint=hint, code=code)
 
     def legs(self, request: Request, own: bytes, other: bytes) -> tuple[Leg, ...]:

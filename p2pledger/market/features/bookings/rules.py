@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.bookings.deals import Deal, deals_in
-from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus
+from p2pledger.market.features.drafts.rules import DraftObserver, DraftRow, DraftStatus
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.match_index import find_counterpart
 from p2pledger.market.features.settlement.matching import Statement
@@ -154,7 +154,7 @@ def _book(
     return UnpairedBooking(firm, other, deal.id, reference, deal.terms, deal.start_day, b"", is_separate, due_ms)
 
 
-class DraftBookings:
+class DraftBookings(DraftObserver):
     """Keeps the bookings of posted drafts. A draft that neither firm of a deal has posted books nothing."""
 
     def on_post(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow, *, is_separate: bool) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
-from typing import Any, ClassVar, Final, Protocol
+from typing import Any, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
@@ -121,7 +121,7 @@ class OpenDrafts(PartRow):
     count: int
 
 
-class DraftObserver(Protocol):
+class DraftObserver:
     """A later feature that knows what the operations of a draft mean. It may refuse a posting or an execution."""
 
     def on_post(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow, *, is_separate: bool) -> None: ...
@@ -368,8 +368,9 @@ def _count(books: Books, party: bytes, change: int) -> None:
     books.put(OpenDrafts, OpenDrafts.key(party), OpenDrafts(count) if count else None)
 
 
-def rules(must_sign: _MustSign, observer: DraftObserver) -> Mapping[type[Operation], Rule[Any]]:
+def rules(must_sign: _MustSign, observer: DraftObserver | None = None) -> Mapping[type[Operation], Rule[Any]]:
     """Return the rules of drafts. ``must_sign`` yields the required signers of any operation."""
+    observer = observer or DraftObserver()
     return {
         PostDraft: PostDraftRule(must_sign, observer),
         SignDraft: SignDraftRule(),

@@ -83,6 +83,8 @@ def _instruction_tasks(
         return
     if row.by not in accounts:
         about += f" of {read.called(row.by)}"
+    elif row.own_reference not in ("", row.name):
+        about += f" (your {row.own_reference})"
     if row.moved and row.matched is Matched.MATCHED:
         what = f"{about} {moved_text(row)}{'; there is nothing to do' if row.is_locked else ''}"
         for account, _ in participants_of(books, identifier):
