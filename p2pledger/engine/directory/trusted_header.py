@@ -18,7 +18,7 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFaul
 TRUSTED_HEADER_FILE: Final = "trusted_header"
 
 
-def parse_trusted_block(text: str) -> tuple[int, bytes]:
+def parse_trusted_block(text: object) -> tuple[int, bytes]:
     """Parse HEIGHT:HASH. Raises InvalidInput ``usage``."""
     if match := isinstance(text, str) and re.fullmatch("([1-9][0-9]{0,17}):([0-9a-fA-F]{64})", text):
         return int(match[1]), bytes.fromhex(match[2])

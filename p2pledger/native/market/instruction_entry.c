@@ -532,7 +532,7 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
         !p2l_instruction_begin(&row, operation))
         return 0;
     memcpy(row.id, operation->id, 32);
-    if (!may_instruct(dealings, &row, operation) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal)))
+    if (!may_instruct(dealings, &row, operation) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal, &row)))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == NULL || !set_day(dealings, calendar, &row))

@@ -113,13 +113,21 @@ int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p
     return key->trade_day < day && p2l_references_may_list(state, key->reference);
 }
 
-int p2l_trade_keys_begin(struct p2l_journal *journal)
+int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row)
 {
     static const uint8_t EMPTY[5] = {0x94, 1, 0, 0, 0};
-    struct p2l_span row;
-    return p2l_state_width(journal->state, SHARED) == sizeof UPGRADE_KEY &&
-           (p2l_state_get(journal->state, SHARED, UPGRADE_KEY, &row) ||
-            p2l_journal_put(journal, SHARED, UPGRADE_KEY, EMPTY, sizeof EMPTY));
+    struct p2l_span upgrade;
+    struct p2l_reader reader;
+    uint64_t day, height, time_ms;
+    if (p2l_state_width(journal->state, SHARED) != sizeof UPGRADE_KEY)
+        return 0;
+    if (!p2l_state_get(journal->state, SHARED, UPGRADE_KEY, &upgrade))
+        return p2l_journal_put(journal, SHARED, UPGRADE_KEY, EMPTY, sizeof EMPTY);
+    if (row->own_reference_size == 0 || row->reference.size == 0)
+        return 1;
+    reader = p2l_reader_over(upgrade);
+    return p2l_read_versioned(&reader, 4) && p2l_read_uint(&reader, &day) && p2l_read_uint(&reader, &height) &&
+           p2l_read_uint(&reader, &time_ms) && row->settle_day >= time_ms / UINT64_C(86400000);
 }
 
 int p2l_references_may_list(const struct p2l_state *state, const uint8_t subject[32])

@@ -23,6 +23,7 @@ from p2pledger.primitives.market.instructions import (
     Origin,
 )
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
 
 
 def may_be_late(place: BlockContext, operation: Instruct) -> bool:
@@ -35,6 +36,7 @@ def require_timely(books: Books, place: BlockContext, identifier: bytes, operati
     """Refuse a late instruction, unless it has matched. Its counterpart then shows that the trade is still open."""
     if not may_be_late(place, operation):
         return
+    _require_no_forgotten_trade(books, place, identifier, operation)
     assets, day = [leg.asset for leg in operation.legs], operation.trade_day
     missed = first_missed(books, assets, day)
     if day >= horizon_day(books) and not missed:
@@ -52,6 +54,19 @@ def require_timely(books: Books, place: BlockContext, identifier: bytes, operati
                 require_present_units(books, [asset], day)
             except Refused as refusal:
                 raise Refused(refusal.reason, leg_rule(index, refusal)) from None
+
+
+def _require_no_forgotten_trade(books: Books, place: BlockContext, identifier: bytes, operation: Instruct) -> None:
+    """Refuse a side whose common reference may name a trade that retired before it could get a trade key."""
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
+    days_before = upgrade.time_ms // DAY_MS - operation.settle_day
+    if not (operation.own_reference and operation.reference and days_before > 0):
+        return
+    place.effort.is_unusual = True
+    row = require_instruction(books, identifier)
+    may_have_retired = horizon_day(books) and days_before >= place.spec.parameters.retention_days
+    if may_have_retired and not (row.pair or row.conflict):
+        raise Refused(Reason.BEFORE_WINDOW, "its common reference may name a trade retired under version 7")
 
 
 def is_too_late_to_match(calendar: CalendarRow, place: BlockContext, operation: Instruct) -> bool:

@@ -12,6 +12,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.agreement import (
     is_live,
     stop_waiting,
@@ -55,10 +56,11 @@ class Rekeying(PartRow):
 
 
 def begin_matching_upgrade(books: Books, place: BlockContext) -> bool:
-    """Begin the pass if the state has instructions of an earlier rules version. Return whether it did."""
-    if not place.has(Gate.FIRMS_MATCH) or books.is_empty(Table.INSTRUCTIONS):
+    """Begin the pass if there may have been instructions under earlier rules. Return whether it did."""
+    has_no_past = books.is_empty(Table.INSTRUCTIONS) and books.is_empty(Table.RULES)
+    if not place.has(Gate.FIRMS_MATCH) or has_no_past or books.row(MatchingUpgrade, MatchingUpgrade.key()) is not None:
         return False
-    if books.row(MatchingUpgrade, MatchingUpgrade.key()) is not None:
+    if books.is_empty(Table.INSTRUCTIONS) and not horizon_day(books):
         return False
     day = place.time_ms // DAY_MS + 2  # A market's date can be ahead of UTC.
     books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(day, place.height, place.time_ms))

@@ -12,69 +12,29 @@ from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import (
-    AuthoriseVenue,
     Cancel,
-    CorrectInstruction,
-    Leg,
-    Origin,
     SetHold,
-    own_reference_salt,
 )
-from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.responses.matching import Affirmation, SideStatus, TradeBreaks
+from p2pledger.primitives.responses.matching import Affirmation, TradeBreaks
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.features.corporate_actions.reorganising import Kind, announce, outturn, terms_of, with_outturns
 from tests.market.features.corporate_actions.servicing import announced, fund, market
 from tests.market.features.parties.customers import BOB, BROKER, CAROL, open_sub, owned, with_customer
-from tests.market.market_world import BOND, CASH, SHARE, account, founded, in_bulk
+from tests.market.features.settlement.sides import (
+    ALICE,
+    bought,
+    correction,
+    purchase,
+    sale,
+    side,
+    state_of,
+    tasks,
+    venue_trade,
+    with_venue,
+)
+from tests.market.market_world import BOND, CASH, SHARE, founded, in_bulk
 from tests.market.reading.queries import seen
-from tests.market.trading import TODAY, affirm, dvp, instruct, leg, state
-
-ALICE, SSE = account("alice"), account("sse")
-
-
-def side(by, other, own, seller=ALICE, quantity=7, price=700, asset=BOND, **terms):
-    legs = Leg(seller, BOB, asset, quantity), Leg(BOB, seller, CASH, price)
-    made = instruct("bob", legs, **{"settle_day": TODAY + 2, **terms})
-    return replace(made, by=by, counterparty=other, own_reference=own, salt=own_reference_salt(own))
-
-
-def sale(own="S", **terms):
-    return side(ALICE, BOB, own, **terms)
-
-
-def purchase(own="P", **terms):
-    return side(BOB, ALICE, own, **terms)
-
-
-def correction(made):
-    terms = made.reference, made.trade_day, made.settle_day, made.calendar, made.legs, made.counterparty
-    return CorrectInstruction(made.id, made.by, *terms)
-
-
-def with_venue(*authorising, **settings):
-    world, names = founded(**settings), authorising or ("alice", "bob")
-    grants = [AuthoriseVenue(account(name), SSE, True) for name in names]
-    world.do([SetVenue(account("csdc"), BOND, SSE, True), *grants], "csdc", *names)
-    return world
-
-
-def venue_trade(*fees, settle_day=TODAY + 2):
-    legs = [*dvp(quantity=7, price=700), *fees]
-    return instruct("sse", legs, origin=Origin.VENUE, reference="T", settle_day=settle_day)
-
-
-def state_of(world, made):
-    return seen(world, SideStatus, "side_status", made.id).state
-
-
-def tasks(world, party):
-    return [line.what for line in seen(world, Tasks, "tasks", party).lines]
-
-
-def bought(world):
-    world.pass_days(4)
-    return world.free("bob", BOND) - 1_000
+from tests.market.trading import TODAY, affirm, leg, state
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -305,3 +265,14 @@ def test_an_own_reference_is_remembered_if_its_identifier_does_not_follow_from_i
     assert not list(world.books.rows(InstructionRow))
     asked = (BROKER, "FIX-1"), (BROKER, "FIX-2"), (BOB, "FIX-1"), (BOB, "p")
     assert [has_retired_side(world.books, *each) for each in asked] == [True, False, False, False]
+
+
+def test_a_trade_that_retired_before_the_upgrade_is_not_entered_again():
+    world = with_venue(rules_version=7, retention_days=1)
+    world.do([venue_trade(), sale("OPEN", quantity=10, reference="U")], "sse", "alice")
+    world.pass_days(7)
+    world.rules_version = 8
+    world.block()
+    world.refuse("before_window", sale(reference="T"), "alice")
+    world.do(purchase(quantity=10, reference="U"), "bob")
+    assert bought(world) == 17
