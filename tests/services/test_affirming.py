@@ -9,7 +9,7 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.sides import daily_salt
-from p2pledger.services.importing.booking import reference_salt
+from p2pledger.services.importing.booking import reference_salt, side_key
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.fix.gateway.market import BOND, CASH
 from tests.services.two_firms import BUYER, SELLER, TODAY
@@ -120,10 +120,14 @@ def test_doubtful_affirmations_are_refused(market, p2pledger):
 def test_a_daily_reference_names_the_side_of_the_trade_date(market):
     target = market.buy("B-1", 7)
     day = market.show(target).trade_day
-    assert all(daily_salt(each, day) == reference_salt(each, day) for each in ("007", "0", "aB-1"))
-    market.sell("1", 8, trade_day=str(TODAY - timedelta(1)), salt=daily_salt("1", day - 1))
+    firm = market.show(target).line.counterparty
+    customer = market.show(market.sell("other", 1, CUSTOMER)).line.by
+    assert all(
+        daily_salt(firm, each, day) == side_key(firm, reference_salt(each, day)) for each in ("007", "0", "aB-1")
+    )
+    market.sell("1", 8, trade_day=str(TODAY - timedelta(1)), salt=daily_salt(firm, "1", day - 1))
     market.refuses("another trade date", target, "1")
-    market.sell("1", 9, CUSTOMER, salt=daily_salt("1", day))
+    market.sell("1", 9, CUSTOMER, salt=daily_salt(customer, "1", day))
     market.affirm(target, "01")
     assert market.settle() == (7, 7)
 

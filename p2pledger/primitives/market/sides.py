@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from hashlib import sha256
 
-from p2pledger.primitives.codec import encode
+from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, normalise_reference, own_reference_salt
 
@@ -39,7 +39,10 @@ def build_side(
     return Instruct(by, salt, Origin.PARTY, counterparty, *terms, tolerance, len(legs), tuple(legs), own_reference)
 
 
-def daily_salt(own_reference: str, trade_day: int) -> bytes:
-    """Return the salt that an import gives an own reference which restarts each day."""
-    key = "trade", normalise_reference(own_reference).casefold(), trade_day
+def daily_salt(by: bytes, own_reference: str, trade_day: int) -> bytes:
+    """Return the salt that an import gives a sender's own reference which restarts each day."""
+    return _import_salt("side", by, _import_salt("trade", normalise_reference(own_reference).casefold(), trade_day))
+
+
+def _import_salt(*key: Value) -> bytes:
     return sha256(b"p2pledger import\0" + encode(key)).digest()[:16]

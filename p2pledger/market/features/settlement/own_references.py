@@ -65,12 +65,13 @@ def _spellings(reference: str) -> set[str]:
 def derived_identifiers(accounts: Set[bytes], reference: str, trade_day: int) -> Iterator[bytes]:
     """Yield the identifiers that an own reference has in every scope but a FIX session."""
     salts = {own_reference_salt(reference), message_salt(reference)}
-    if trade_day:
-        salts.add(daily_salt(reference, trade_day))
-    return (object_id(Instruct.code, account, salt) for account in accounts for salt in salts)
+    for account in accounts:
+        yield from (object_id(Instruct.code, account, salt) for salt in salts)
+        if trade_day:
+            yield object_id(Instruct.code, account, daily_salt(account, reference, trade_day))
 
 
 def day_of_scope(identifier: bytes, side: InstructionRow) -> int:
     """Return the day for which a side's own reference is unique; 0 unless its references restart each day."""
     day = side.first_trade_day or side.trade_day
-    return day if identifier == object_id(Instruct.code, side.by, daily_salt(side.own_reference, day)) else 0
+    return day if identifier == object_id(Instruct.code, side.by, daily_salt(side.by, side.own_reference, day)) else 0
