@@ -14,6 +14,7 @@ from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Asset, Party, Table, holding_key
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
 from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.history.marks import BOOKKEEPING, IN_TABLE, OF_INSTRUCTIONS
@@ -174,6 +175,9 @@ def _instructions(read: Reading, text: str, past: Past | None) -> list[Subject]:
     named = dict(islice(instructions_named(past.index, text, height), _MAX_CANDIDATES)) if past else {}
     if past is None or past.index.marked_from > 0:  # Earlier entries have no marks.
         named |= dict.fromkeys(_in_state(read, text), height)
+    elif text and read.has_indexes:  # A side with a common reference has no mark of its own one.
+        sides = islice(read.indexed(REFERENCES, {reference_subject(text)}), _MAX_CANDIDATES)
+        named |= {key: height for key, row in sides if row.own_reference == text}
     found = []
     # Both halves of a pair give the same subject, and the first counts. The second half loses its legs earlier.
     for key, last in sorted(named.items(), key=lambda each: -each[1]):
