@@ -16,6 +16,7 @@ class UnpairedBookingLine:
     reference: str
     terms: bytes
     draft: bytes
+    is_separate: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -201,6 +201,7 @@ class Search:
         status = _status(found.processing.name.lower(), found.settlement.name.lower())
         is_first = not trade.action and not trade.version and identifier == trade.id
         is_first &= not trade.by or found.reference == trade.common_reference
+        is_first &= bool(trade.by) or not found.links  # A linked side may be another row of this firm.
         is_first &= not found.conflict and not (self._needs_exact_cash and found.pair)
         if is_first and status != CANCELLED and (found.stated_digest or found.legs_digest) == trade.instruct().digest:
             self._note_seen(trade, identifier, found.pair)

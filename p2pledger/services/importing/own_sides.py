@@ -59,6 +59,11 @@ class OwnSideSearch(Search):
         return True
 
     async def _decide(self, row: Row, trade: Trade, found: Sequence[tuple[Queries, InstructionStatement]]) -> bool:
+        if taken := await self._taken_by_other_rows(trade, found):
+            found = [each for each in found if taken.isdisjoint((each[1].line.id, each[1].pair))]
+            if trade.id in taken and not found:  # The identifier for both sides is used, so only a side can enter.
+                self.has_sides = True
+                self._staging.set_data(row, tuple(trade.own_side(self._market)))
         if not trade.by:
             named = [each for each in found if each[1].line.reference or not self._options.is_own_side]
             return await super()._decide(row, trade, [x for x in named if not await self._is_namesake(trade, *x)])
@@ -83,6 +88,23 @@ class OwnSideSearch(Search):
                 return True
             self._staging.set_data(row, tuple(trade))
         return False
+
+    async def _taken_by_other_rows(
+        self, trade: Trade, found: Sequence[tuple[Queries, InstructionStatement]]
+    ) -> set[bytes]:
+        """Return the trades with a row's reference to which its firm has linked a row with another reference."""
+        taken = set[bytes]()
+        if not (trade.own and self._market.has_bookings):
+            return taken
+        side = trade.own_side(self._market)
+        unpaired = {each.line.id for _, each in found if not each.pair}
+        for asked, each in found:
+            if each.pair in unpaired and each.line.by == side.by and each.line.id != side.id:
+                name = await self._own_reference(asked, each.line.id)
+                is_other_row = reference_salt(name) != reference_salt(trade.reference)
+                if is_other_row and _is_imported(side._replace(reference=name), each):
+                    taken.add(each.pair)
+        return taken
 
     async def _is_namesake(self, trade: Trade, asked: Queries, found: InstructionStatement) -> bool:
         """Return whether an instruction books nothing for a row of both sides, although its reference led to it.

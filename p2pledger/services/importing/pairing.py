@@ -20,6 +20,8 @@ from typing import Final, NamedTuple
 
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, open_history
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.market.bookings import PairBooking, trade_terms
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft
@@ -64,6 +66,8 @@ class _Stated:
         self.by_reference: defaultdict[str, list[FirmTrade]] = defaultdict(list)
         self.own_sides: dict[bytes, FirmTrade] = {}
         self.separate: set[bytes] = set()
+        self.earlier: dict[tuple[int, bytes], _Stated] = {}
+        """The same at the end of a day, by the calendar of a register."""
 
 
 class Pairing:
@@ -89,7 +93,7 @@ class Pairing:
         self._shared.clear()
         self._stated = {firm: await self._load(firm, sender) for firm in self.days}
         has_rivals = len(self.days) > 1 or any(each.trades or each.bookings for each in self._stated.values())
-        has_rivals |= any(min(days) <= retired_day for days in self.days.values())
+        has_rivals |= any(min(days) <= retired_day + 1 for days in self.days.values())
         if not (self._market.has_bookings and has_rivals):
             return
         for row, trade in self._new_rows():
@@ -100,14 +104,37 @@ class Pairing:
             if self._options.is_separate(trade) or trade.both_sides().id in self._stated[firm].separate:
                 continue
             terms = self._terms(trade)
-            if row.id in self._named or self._is_shared(row, sender) or await self._pair_by_terms(row, trade, terms):
+            if row.id in self._named or self._is_shared(row, sender):
+                continue
+            is_drafted = sender.has_draft(trade.salt) and sender.has_open_draft(trade.salt, trade.operations())
+            if await self._pair_by_terms(row, trade, terms, is_drafted=is_drafted):
                 continue
             if other in self._lists.listers[firm] and trade.settle_day <= retired_day:
                 self.refuse(row, trade, "it may repeat a retired trade from the counterparty's file")
+            elif not trade.by and trade.settle_day <= retired_day + 1 and await self._take_retired(trade, terms):
+                self.refuse(row, trade, "a retired trade has these terms. If it is that, remove the row")
             elif unpaired[other, terms]:  # The files have the blotters of both firms.
                 unpaired[other, terms] -= 1
                 self._staging.mark(row, State.DEFERRED)
             elif other in self.days and not trade.by:
+                unpaired[firm, terms] += 1
+        self._refuse_repeating_corrections(unpaired)
+
+    def _refuse_repeating_corrections(self, unpaired: Counter[tuple[bytes, bytes]]) -> None:
+        """Refuse to rebook both sides with terms that another party has stated, on the ledger or in these files."""
+        for row, _ in (each for page in self._staging.plans() for each in page):
+            trade = Trade._make(row.data)
+            if row.state != State.NEW or trade.by or not trade.own or trade.is_cancellation:
+                continue
+            firm, other = map(self._market.firm, (trade.own, trade.other))
+            stated, terms = self._stated[firm], self._terms(trade)
+            if firm == other or self._options.is_separate(trade) or trade.id in stated.separate:
+                continue
+            lines = *stated.listed.get(terms, ()), *stated.by_terms.get(terms, ())
+            if stated.bookings.get(terms) or unpaired[other, terms] or any(x.id in stated.trades for x in lines):
+                advice = "If it is that, cancel this trade, and give the row a new reference"
+                self.refuse(row, trade, f"another party has stated the corrected terms. {advice}")
+            else:
                 unpaired[firm, terms] += 1
 
     def _new_rows(self) -> Iterator[tuple[Row, Trade]]:
@@ -132,7 +159,7 @@ class Pairing:
             if self._market.has_bookings:
                 await self._load_bookings(firm, stated, sender)
                 await self._lists.load(firm, min(self.days[firm]), max(self.days[firm]))
-            stated.trades = await self._unseen_trades(firm)
+            stated.trades = await self._unseen_trades(firm, self._market.client)
         except RequestFailed as error:  # The ledger still refuses the other firm's bookings.
             if error.code not in ("not_entitled", "unknown_view"):
                 raise
@@ -181,12 +208,36 @@ class Pairing:
             return True
         return sender.has_drafts and sender.drafted_by_others(trade.salt, trade.operations()) is not None
 
-    async def _unseen_trades(self, firm: bytes) -> dict[bytes, FirmTrade]:
+    async def _take_retired(self, trade: Trade, terms: bytes) -> bool:
+        """Return whether another party's trade of equal terms has retired since the end of its settlement date."""
+        client, firm, register = self._market.client, self._market.firm(trade.own), trade.asset[12:]
+        if firm in self._market.absent:
+            return False
+        stated = self._stated[firm]
+        if (earlier := stated.earlier.get((trade.settle_day, register))) is None:
+            earlier = stated.earlier[trade.settle_day, register] = _Stated()
+            try:
+                async with open_history(client, 0) as past:
+                    past.of = await past.resolve_moment(day_text(trade.settle_day), register=register)
+                    for line in (await self._unseen_trades(firm, past)).values():
+                        if line.status != "unmatched":
+                            self._classify(firm, line, earlier)
+            except RequestFailed as error:  # Without an index, ``check_new`` refuses the rows of retired days.
+                if error.code not in (*INDEX_UNAVAILABLE_CODES, "not_entitled", "unknown_view"):
+                    raise
+        present = {line.id for line in stated.by_terms.get(terms, ())}
+        while lines := earlier.by_terms.get(terms):
+            line = lines.pop()
+            if line.id not in present and not (line.reference and trade.common_reference):
+                return True
+        return False
+
+    async def _unseen_trades(self, firm: bytes, asked: Queries) -> dict[bytes, FirmTrade]:
         """Return a firm's trades of its files' days that the search has not found, without their parts."""
         days, after = self.days[firm], b""
         lines, pieces = dict[bytes, FirmTrade](), set[bytes]()
         needs_all = self.needs_all_trades or bool(self._lists.listers[firm])
-        ask = partial(self._market.client.firm_trades, firm, min(days), max(days), all=needs_all)
+        ask = partial(asked.firm_trades, firm, min(days), max(days), all=needs_all)
         while True:
             page = (await ask(after=after)).statement
             for line in page.lines:
@@ -224,11 +275,12 @@ class Pairing:
                 # Only the ledger knows a retired trade's key.
                 self._link(_Link(row, trade.own_side(self._market)))
 
-    async def _pair_by_terms(self, row: Row, trade: Trade, terms: bytes) -> bool:
+    async def _pair_by_terms(self, row: Row, trade: Trade, terms: bytes, *, is_drafted: bool) -> bool:
         stated = self._stated[self._market.firm(trade.own)]
-        if bookings := stated.bookings.get(terms):
+        # The other firm has declared a separate booking to be none of this firm's open drafts.
+        if bookings := [each for each in stated.bookings.get(terms, ()) if not (is_drafted and each.is_separate)]:
             booking = min(bookings, key=lambda each: (each.reference != trade.common_reference, bool(each.draft)))
-            bookings.remove(booking)
+            stated.bookings[terms].remove(booking)
             stated.trades.pop(booking.deal, None)
             await self._join(row, trade, booking)
             return True
@@ -364,5 +416,6 @@ def _books_only(operations: tuple[Operation, ...], side: Trade) -> bool:
         affirm.instruction == instruct.id
         and (instruct.trade_day, instruct.settle_day) == (side.trade_day, side.settle_day)
         and instruct.legs == expected.legs
+        and not instruct.tolerance
         and side.as_both[1] in ("", instruct.calendar)
     )

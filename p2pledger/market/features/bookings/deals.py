@@ -8,6 +8,9 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.settlement.former_legs import agreed_legs
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.market.features.settlement.trade_keys import find_listing, key_of
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
@@ -55,6 +58,13 @@ def deals_in(books: Books, operations: Sequence[Operation], rules_version: int) 
                 yield deal
         elif isinstance(each, Instruct) and each.id in agreed and _is_for_both_sides(each):
             yield _trade_deal(books, each)
+
+
+def first_legs(books: Books, identifier: bytes, row: InstructionRow) -> Sequence[LegRow]:
+    """Return an instruction's legs as they were agreed. Only one with a trade key keeps them beyond a settled part."""
+    key = key_of(books, identifier, row)
+    listing = find_listing(books, key, identifier) if key else None
+    return (listing and listing[1].legs) or agreed_legs(books, identifier, row) or legs_of(books, identifier)
 
 
 def _is_for_both_sides(trade: Instruct) -> bool:

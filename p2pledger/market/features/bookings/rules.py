@@ -8,6 +8,7 @@ it cannot book equal terms, unless it declares a separate deal. A firm's own boo
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
@@ -15,11 +16,13 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.bookings.deals import Deal, deals_in
+from p2pledger.market.features.bookings.deals import Deal, deals_in, first_legs
 from p2pledger.market.features.drafts.rules import DraftObserver, DraftRow, DraftStatus
 from p2pledger.market.features.settlement.agreement import is_live
+from p2pledger.market.features.settlement.indexes import own_reference_subject, side_subjects
 from p2pledger.market.features.settlement.match_index import find_counterpart
 from p2pledger.market.features.settlement.matching import Statement
+from p2pledger.market.features.settlement.repeats import side_prefixes
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     principal_of,
@@ -32,7 +35,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.bookings import PairBooking, booking_digest
-from p2pledger.primitives.market.instructions import Instruct, own_reference_salt
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Instruct, Leg, message_salt, own_reference_salt
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
@@ -98,14 +101,33 @@ def _require_no_side(books: Books, deal: Deal, firm: bytes, other: bytes, *, is_
     """Refuse a trade that its firm has entered as a side, or for which a side of the other firm is waiting."""
     if (trade := deal.trade) is None:
         return
-    if trade.reference.isascii():  # Letter case beyond ASCII depends on the version of Python.
-        identifier = object_id(trade.code, firm, own_reference_salt(trade.reference))
-        own = books.row(InstructionRow, identifier)
-        if own and own.trade_day == trade.trade_day and holder_of(books, own.counterparty) == other:
-            if own.is_open or is_live(books, *principal_of(books, identifier)):
-                raise Refused(Reason.ALREADY_BOOKED, f"as side {identifier.hex()[:16]}")
+    account = trade.by if deal.firms[0] == firm else trade.counterparty
+    for sender in sorted({firm, account}):
+        for identifier in _sides_with_reference(books, trade, sender, is_separate=is_separate):
+            own = books.row(InstructionRow, identifier)
+            if own and own.trade_day == trade.trade_day and holder_of(books, own.counterparty) == other:
+                if own.is_open or is_live(books, *principal_of(books, identifier)):
+                    raise Refused(Reason.ALREADY_BOOKED, f"as side {identifier.hex()[:16]}")
     if not is_separate:
         _require_no_counterpart(books, trade, firm, other)
+
+
+def _sides_with_reference(books: Books, trade: Instruct, sender: bytes, *, is_separate: bool) -> Iterator[bytes]:
+    """Yield the identifiers that a sender's side of a trade may have.
+
+    In another scope, such as a FIX session, the terms must be equal too: two systems may both count from 1.
+    """
+    text = trade.reference  # Letter case beyond ASCII depends on the version of Python.
+    salt = own_reference_salt(text) if text.isascii() else message_salt(text.encode().upper().decode())
+    yield object_id(trade.code, sender, salt)
+    subject = own_reference_subject(sender, trade.trade_day, text)
+    for prefix in () if is_separate else side_prefixes(books, subject):
+        for key, row in islice(books.rows(InstructionRow, prefix), 2):
+            if subject in side_subjects(row) and row.leg_count <= MAX_CORRECTED_LEGS:
+                agreed = first_legs(books, key, row)
+                legs = {Leg(holder_of(books, x.giver), holder_of(books, x.taker), x.asset, x.amount) for x in agreed}
+                if row.settle_day == trade.settle_day and legs.issuperset(trade.legs):
+                    yield key
 
 
 def _require_no_counterpart(books: Books, trade: Instruct, firm: bytes, other: bytes) -> None:

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.bookings.deals import first_legs
 from p2pledger.market.features.bookings.rules import UnpairedBooking, is_in_force
 from p2pledger.market.features.bookings.trade_lists import TradeList
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
-from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
-from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of, principal_of
+from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, principal_of
 from p2pledger.market.reading.access import Reading, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index
@@ -42,7 +42,7 @@ def unpaired_bookings(read: Reading, fields: Fields) -> UnpairedBookings:
     pager = Pager(read, depth=32)
     rows = read.indexed(BOOKINGS_BY_FIRM, {firm}, after and UnpairedBooking.key(after))
     lines = (
-        UnpairedBookingLine(identifier, row.firm, row.deal, row.reference, row.terms, row.draft)
+        UnpairedBookingLine(identifier, row.firm, row.deal, row.reference, row.terms, row.draft, row.is_separate)
         for identifier, row in pager.rows((key[1:33], row) for key, row in rows)
         if is_in_force(read.books, row)
     )
@@ -115,7 +115,7 @@ def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: Instructio
 
     legs = tuple(
         LegLine(firm_of(x.giver), firm_of(x.taker), x.asset, read.decimals(x.asset), x.amount)
-        for x in agreed_legs(books, key, row) or legs_of(books, key)
+        for x in first_legs(books, key, row)
         if x.giver in accounts or x.taker in accounts
     )
     if not legs:

@@ -66,12 +66,17 @@ def _accounts_of(books: Books, firm: bytes, legs: Iterable[Leg | LegRow]) -> set
     return {account for leg in legs for account in (leg.giver, leg.taker) if holder_of(books, account) == firm}
 
 
+def side_prefixes(books: Books, subject: bytes) -> Iterable[bytes]:
+    """Return the identifiers, or their first bytes, of the first sides with an ``own_reference_subject``."""
+    new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
+    return islice(chain(new, key_parts(books.state, REFERENCES, subject, b"")), MAX_SIMILAR)
+
+
 def _require_not_sent_by(books: Books, place: BlockContext, operation: Instruct, sender: bytes) -> None:
     subject = own_reference_subject(sender, operation.trade_day, operation.own_reference)
     digest = operation.digest
     firm = _compared_as(books, place, operation)
-    new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
-    for part in islice(chain(new, key_parts(books.state, REFERENCES, subject, b"")), MAX_SIMILAR):
+    for part in side_prefixes(books, subject):
         place.effort.is_unusual = True
         for key, row in islice(books.rows(InstructionRow, part), 2):
             is_same = subject in side_subjects(row) and firm(row.counterparty) == firm(operation.counterparty)

@@ -1,0 +1,160 @@
+"""Two firms' blotters with daily references, corrections, closed networks and reports."""
+
+import csv
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from p2pledger import InvalidInput, sync
+from p2pledger.services.importing import Format, import_market_sync
+from p2pledger.services.importing.booking import Trade
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, entered
+from tests.services.importing.imports import TODAY, started
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def firms(tmp_path):
+    with started(tmp_path) as cluster:
+        yield Firms(cluster, tmp_path)
+
+
+def sell(firms, quantity, amount, **fields):
+    legs = f"{SELLER},{BUYER},{BOND},{quantity}; {BUYER},{SELLER},CNY@ICBC,{amount}"
+    terms = {"trade_day": str(TODAY), "settle_day": str(firms.due), "legs": legs}
+    return firms.cluster.ledger().market.instruct(by=SELLER, counterparty=BUYER, **terms, **fields).check().made
+
+
+def test_affirming_leaves_the_imported_side_of_another_day(firms):
+    path = firms.file(BUYER, "1,8,80")
+    path.write_text(path.read_text().replace(str(TODAY), str(TODAY - timedelta(1))))
+    import_market_sync(path, firms.homes[BUYER], format=Format(own_side=True, references="daily")).check()
+    target = sell(firms, 7, 70, own_reference="S")
+    with sync.connect(firms.homes[BUYER]) as ledger:
+        digest = ledger.client.instruction(bytes.fromhex(target)).statement.digest
+        with pytest.raises(InvalidInput, match="another trade date"):
+            ledger.market.affirm(instruction=target, account=BUYER, legs=digest, own_reference="1")
+
+
+def test_a_correction_does_not_repeat_the_other_firms_trade(firms):
+    firms.homes = dict.fromkeys(firms.homes, firms.cluster.directory)
+    firms.load(SELLER, "S,7,70", own_side=False).check()
+    firms.load(BUYER, "B,8,70", own_side=False).check()
+    [problem] = firms.load(BUYER, "B,7,70", own_side=False, correct=True).problems
+    assert "new reference" in problem.cause
+    firms.load(BUYER, "B2,7,70,,B", own_side=False).check()
+    assert firms.delivered() == 7
+
+
+def test_a_reload_does_not_merge_a_draft_with_a_separate_trade(firms):
+    firms.load(SELLER, "S,7,70", own_side=False).check()
+    firms.load(BUYER, "B,7,70", own_side=False, separate=["B"]).check()
+    firms.load(SELLER, "S,7,70", own_side=False).check()
+    assert firms.sign_tasks(SELLER) + firms.sign_tasks(BUYER) == []
+    assert firms.delivered() == 14
+
+
+@pytest.mark.parametrize(("own_side", "quantity"), [(True, 7), (False, 7), (False, 9)])
+def test_a_row_is_not_the_trade_that_another_row_is_linked_to(firms, own_side, quantity):
+    firms.load(SELLER, "2,7,70", own_side=False).check()
+    firms.load(BUYER, "1,7,70", own_side=own_side).check()
+    firms.load(SELLER, f"3,{quantity},70").check()
+    for new in (1, 0):
+        report = firms.load(BUYER, "1,7,70", f"2,{quantity},70", own_side=own_side)
+        assert (entered(report), report.discrepancies) == (new, ())
+    assert firms.delivered() == 7 + quantity
+
+
+def test_an_import_signs_no_draft_with_a_cash_tolerance(firms, monkeypatch):
+    instruct = Trade.instruct
+    with monkeypatch.context() as patch:
+        patch.setattr(Trade, "instruct", lambda trade: replace(instruct(trade), tolerance=10_000))
+        [draft] = firms.load(BUYER, "B,7,70", own_side=False).drafts
+    firms.load(SELLER, "S,7,70", own_side=False).check()
+    assert firms.cluster.ledger().client.posted_draft(bytes.fromhex(draft)).statement.status == "declined"
+
+
+def test_a_closed_network_settles_a_customers_trade_once(firms, p2pledger):
+    customer = firms.open_sub_account(SELLER, "ICBC")
+    assert p2pledger("network", "readers", "close", "-d", firms.cluster.directory).code == 0
+    firms.load(SELLER, "S-1,1,10", account=customer).check()
+    for _ in range(2):
+        sales = firms.load(SELLER, "S-1,1,10", "S-2,4,10", own_side=False, account=customer).check()
+        purchases = firms.load(BUYER, "B-1,1,10", "B-2,4,10", own_side=False).check()
+    assert (entered(sales), entered(purchases), sales.discrepancies, purchases.discrepancies) == (0, 0, (), ())
+    assert firms.sign_tasks(SELLER) + firms.sign_tasks(BUYER) == []
+    assert (firms.delivered(), firms.bonds_of(customer)) == (5, 95)
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_reports_show_a_linked_side_as_its_trade(tmp_path, p2pledger, is_late):
+    with started(tmp_path, index=True) as cluster:
+        firms = Firms(cluster, tmp_path)
+        firms.load(SELLER, "S-1,7,70", own_side=False).check()
+        if is_late:
+            firms.sign_tasks(BUYER)
+            firms.delivered()
+        firms.load(BUYER, "B-9,7,70", own_side=False).check()
+        assert firms.delivered() == 7
+
+        def table(*words):
+            done = p2pledger("report", *words, "--csv", "-d", cluster.directory)
+            assert done.code == 0, done
+            return list(csv.DictReader(done.data.removeprefix("\ufeff").splitlines()))
+
+        assert len(table("transactions", "--party", BUYER)) == 1
+        trail = p2pledger("audit", "trail", "B-9", "-d", cluster.directory)
+        assert (trail.code, "S-1" in trail.data, "B-9" in trail.data) == (0, True, True)
+        [trade] = table("sql", "select * from trades")
+        assert (trade["seller_reference"], trade["buyer_reference"], trade["status"]) == ("S-1", "S-1", "settled")
+        assert table("sql", "select own_reference from own_references") == [{"own_reference": "B-9"}]
+
+
+@pytest.mark.parametrize("way", ["customer", "chinese", "session"])
+def test_a_draft_is_refused_once_its_poster_has_matched_that_booking(firms, way):
+    account = firms.open_sub_account(SELLER, "ICBC") if way == "customer" else SELLER
+    reference, scope = "成交1" if way == "chinese" else "S", {"salt": bytes(range(16))} if way == "session" else {}
+    firms.load(SELLER, f"{reference},7,70", own_side=False, account=account).check()
+    legs = f"{account},{BUYER},{BOND},7; {BUYER},{account},CNY@ICBC,70"
+    terms = {"trade_day": str(TODAY), "settle_day": str(firms.due), "legs": legs}
+    theirs = terms | {"legs": legs.replace(account, SELLER)}
+    firms.cluster.ledger().market.instruct(by=BUYER, counterparty=SELLER, own_reference="B", **theirs).check()
+    with sync.connect(firms.homes[SELLER]) as ledger:
+        ledger.market.instruct(by=account, counterparty=BUYER, own_reference=reference, **terms, **scope).check()
+    assert (firms.sign_tasks(BUYER), firms.delivered()) == (["already_booked"], 7)
+
+
+def enter_venue_trade(firms):
+    (parties := firms.folder / "parties.csv").write_text("name,roles,country,lei\nV,venue,CN,9999000000000VENUE81")
+    import_market_sync(parties, firms.cluster.directory).check()
+    ledger = firms.cluster.ledger()
+    ledger.do("set_venue", by="CSDC", asset=BOND, venue="V", on=True).check()
+    for party in (SELLER, BUYER):
+        ledger.do("authorise_venue", account=party, venue="V", on=True).check()
+    legs = f"{SELLER},{BUYER},{BOND},7; {BUYER},{SELLER},CNY@ICBC,70"
+    days = {"trade_day": str(TODAY), "settle_day": str(firms.due)}
+    return ledger.do("instruct", by="V", origin="venue", reference="V7", legs=legs, **days).check().made
+
+
+def test_blotters_do_not_repeat_a_venues_partly_settled_trade(firms):
+    firms.due, market = TODAY, firms.cluster.ledger().market
+    for party in (SELLER, BUYER):
+        market.allow_partial(account=party, on=True).check()
+    market.settle_part(instruction=enter_venue_trade(firms), by=SELLER, asset=BOND, quantity=4).check()
+    for party in (SELLER, BUYER):
+        firms.load(party, f"{party},7,70", own_side=False).check()
+    assert firms.delivered() == 7
+
+
+def test_blotters_do_not_repeat_a_venues_retired_trade(tmp_path):
+    with started(tmp_path, index=True, overrides={"retention_days": 1, "duplicate_window_days": 30}) as cluster:
+        firms = Firms(cluster, tmp_path)
+        enter_venue_trade(firms)
+        assert [firms.delivered(3) for _ in range(3)] == [7] * 3
+        reports = [firms.load(party, f"{party},7,70", own_side=False) for party in (SELLER, BUYER)]
+        assert firms.delivered(1) == 7
+        assert all("retired" in each.problems[0].cause for each in reports)
+        assert len(firms.load(SELLER, "S,8,70", own_side=False).check().drafts) == 1
