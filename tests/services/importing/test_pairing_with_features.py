@@ -158,3 +158,24 @@ def test_blotters_do_not_repeat_a_venues_retired_trade(tmp_path):
         assert firms.delivered(1) == 7
         assert all("retired" in each.problems[0].cause for each in reports)
         assert len(firms.load(SELLER, "S,8,70", own_side=False).check().drafts) == 1
+
+
+def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms):
+    firms.due, ledger, new = TODAY + timedelta(4), firms.cluster.ledger(), "XS9900000019"
+    enter_venue_trade(firms)
+    (path := firms.folder / "instruments.csv").write_text(f"instrument,register,name,issuer\n{new},CSDC,New,CCDC")
+    (held := firms.folder / "holdings.csv").write_text(f"party,instrument,quantity\nCCDC,{new},1000000000000")
+    import_market_sync([path, held], firms.cluster.directory).check()
+    terms = {"kind": "merger", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{new}@CSDC,2,1"}
+    ledger.do("announce_reorganisation", by="CCDC", **terms).check()
+
+    def delivered():
+        firms.cluster.advance(timedelta(2))
+        ledger.transfer(BUYER, SELLER, "CNY@ICBC", "0.01").check()
+        return ledger.holdings(BUYER).get(f"{new}@CSDC", 0) - 2 * firms.opening
+
+    assert [delivered() for _ in range(4)][-1] == 14
+    for party in (SELLER, BUYER):
+        firms.load(party, f"{party},7,70", own_side=False)
+    firms.sign_tasks(BUYER)
+    assert delivered() == 14
