@@ -1,6 +1,6 @@
 """Every user of the finality checker refuses every wrong certificate, and no peer can move its trust backwards."""
 
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import replace
 
 import pytest
@@ -13,9 +13,10 @@ from p2pledger.cluster.status import verified_newest_header
 from p2pledger.engine.consensus.engine import BlockArrived
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.directory.trusted_header import format_trusted_block, load_trusted_header, pin_header
-from p2pledger.engine.ledger.finality import FinalityProof, check_finality
+from p2pledger.engine.ledger.finality import FinalityProof, build_validator_proof, check_finality
 from p2pledger.engine.ledger.proofs import prove
 from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.network.effects import CLIENT, Computed, Identity, SessionOpened, Started
 from p2pledger.engine.network.peer import Peer
@@ -103,10 +104,15 @@ async def catch_up(history, folder):
     return peer.node.chain.highest_final().block.height - 1
 
 
-async def state_sync(history, folder, chain=None, height=KNOWN):
+@contextmanager
+def open_state_sync(folder):
     with open_store(folder) as store, closing(Journal(folder / "log", level="info")) as journal:
         snapshots = Snapshots(folder / "snapshots", network_id=GENESIS.network_id)
-        sync = StateSync(ServerConfig(folder, "new"), GENESIS, NODE_KEYS[9], store, snapshots, journal)
+        yield StateSync(ServerConfig(folder, "new"), GENESIS, NODE_KEYS[9], store, snapshots, journal), store
+
+
+async def state_sync(history, folder, chain=None, height=KNOWN):
+    with open_state_sync(folder) as (sync, store):
         await sync._install_snapshot(Source(history), chain or ValidatorChain(GENESIS), height, 2**20)
         return store.final_height + 1
 
@@ -430,6 +436,41 @@ async def test_a_snapshot_below_or_above_the_pin_must_be_tied_to_it(tmp_path, he
     with pytest.raises(PeerFault):
         await state_sync(forged_history(), other, chain, height)
     assert await state_sync(true_history(), tmp_path, chain, height) == height + 1
+
+
+def with_late_handover():
+    """Return the true history with forged proofs, by which the founders hand over in epoch 3 instead of 2."""
+    history, forged = true_history(), forged_history()
+    with forged.states[2 * EPOCH_BLOCKS].branch() as branch:
+        branch.put(Table.VALIDATORS, validators_key(3), ValidatorsRow(SUCCESSORS.members).encode())
+        state = branch.commit()
+    header, certificate = changed(forged.header(2 * EPOCH_BLOCKS + 1), parent_state_root=state.root())
+    history.proofs[2] = forged.proofs[2]
+    history.proofs[3] = build_validator_proof(state, [header], certificate)
+    return history
+
+
+@pytest.mark.parametrize(("height", "epochs"), [(KNOWN, [2, 3, 4]), (14, [2, 3])])
+async def test_state_sync_refuses_false_sets_that_end_at_the_pinned_ones(tmp_path, height, epochs):
+    true, chain = true_history(), ValidatorChain(GENESIS)
+    chain.pin(true.header(KNOWN))
+    with open_state_sync(tmp_path) as (sync, store):
+        with pytest.raises(PeerFault, match="epoch 2 contradicts the snapshot"):
+            await sync._install_snapshot(Source(with_late_handover()), chain, KNOWN, 2**20)
+        assert (store.final_height, store.proved_epoch()) == (0, 1)
+        await sync._install_snapshot(Source(true), chain, height, 2**20)
+        assert (store.final_height, store.proved_epoch()) == (height, epochs[-1])
+        assert all(store.validator_proof(epoch) == true.proofs[epoch].encode() for epoch in epochs)
+
+
+async def test_state_sync_stores_no_proof_that_its_snapshot_is_too_old_to_confirm(tmp_path):
+    chain, lying = ValidatorChain(GENESIS), with_late_handover()
+    chain.pin(lying.header(KNOWN))
+    for height in range(2 * EPOCH_BLOCKS + 1, 3 * EPOCH_BLOCKS + 1):
+        del lying.certificates[height]
+    with open_state_sync(tmp_path) as (sync, store):
+        await sync._install_snapshot(Source(lying), chain, 5, 2**20)
+        assert (store.final_height, store.proved_epoch()) == (5, 1)
 
 
 def test_a_directory_keeps_its_highest_pin_and_reports_damage(tmp_path):

@@ -234,6 +234,11 @@ def restarted_epochs(restart: Restart, genesis: Chain) -> range:
     return range(header.epoch + (not begins_epoch), header.epoch + 2)
 
 
+def is_overwritten_by_restart(epoch: int, genesis: Chain) -> bool:
+    """Return whether a restart overwrites an epoch's validators in the state, which then cannot confirm their proof."""
+    return any(0 <= epoch - restart.header.epoch <= 1 for restart in genesis.restarts)
+
+
 def initial_header(genesis: Genesis) -> Header:
     """Return the highest header that a genesis holds: that of its last restart, or else of its own block."""
     return genesis.restarts[-1].header if genesis.restarts else genesis.block.header

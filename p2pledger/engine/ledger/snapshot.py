@@ -10,10 +10,11 @@ imported state must have the certified root, and one missing, added or altered r
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Final, cast
 
 from p2pledger import core
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import PeerFault
 
 __all__ = ["CHUNK_BYTES", "MAX_CHUNK_BYTES", "Importer", "export_chunks", "import_chunks"]
@@ -72,6 +73,15 @@ def verified_chunks(chunks: Iterable[bytes], *, root: bytes) -> Iterator[bytes]:
             _import_chunk(branch, chunk, keeps_rows=False)
             yield chunk
         _require_root(branch, root)
+
+
+def rows_in_chunk(chunk: bytes, table: Table) -> tuple[tuple[bytes, bytes], ...]:
+    """Return the keys and rows that a well-formed chunk holds of one table. Other tables' chunks are not decoded."""
+    prefix = encode((int(table), ())).removesuffix(encode(()))
+    if not chunk.startswith(prefix):
+        return ()
+    rows = decode(chunk.removeprefix(prefix), limit_bytes=MAX_CHUNK_BYTES, what="snapshot chunk")
+    return cast("tuple[tuple[bytes, bytes], ...]", rows)
 
 
 class Importer:

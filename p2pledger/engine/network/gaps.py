@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.ledger.finality import ValidatorSetProof, decode_header
+from p2pledger.engine.ledger.finality import ValidatorSetProof, decode_header, is_overwritten_by_restart
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.network.block_exchange import BlockExchange, Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
@@ -98,8 +98,8 @@ class HistoryGaps(PeerProtocol):
             if Block.decode(block).id != header.id:
                 raise PeerFault(f"a validator-set proof has a rival of block {header.height}", code="untrusted_chain")
             return True
-        if any(0 <= proved.epoch - restart.header.epoch <= 1 for restart in node.genesis.restarts):
-            return False  # A restart overwrites these sets in the state.
+        if is_overwritten_by_restart(proved.epoch, node.genesis):
+            return False
         if node.epochs.validators(node.final_version, proved.epoch).members != proved.members:
             what = f"the validator-set proof for epoch {proved.epoch} contradicts this node's state"
             raise PeerFault(what, code="untrusted_chain")

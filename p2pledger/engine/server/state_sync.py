@@ -4,7 +4,8 @@
 2. Validator-set proofs establish the validators of each epoch; their certificate proves the header above the snapshot.
 3. That header names the snapshot's block, its receipts and its state root. All three are fetched and compared.
 4. The snapshot streams to the disk. Its root is computed on the way without keeping rows, so a lie costs no memory.
-5. If the root is right, one transaction makes the snapshot's block the first of the store.
+5. Its validator sets must be the proved ones, since retired keys can forge proofs that end at the true validators.
+6. If all is right, one transaction makes the snapshot's block the first of the store.
 
 A crash before that transaction leaves an empty store, and the next start begins again. A peer that lies is named and
 not asked again. If no snapshot can be had, the log says why for each peer, and the node fetches blocks instead.
@@ -14,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from hashlib import sha256
 from statistics import median_low
 from typing import Final
 
@@ -22,8 +24,9 @@ import trio
 from p2pledger import core
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.directory.trusted_header import load_trusted_header
-from p2pledger.engine.ledger.finality import ValidatorSetProof
-from p2pledger.engine.ledger.snapshot import verified_chunks
+from p2pledger.engine.ledger.finality import ValidatorSetProof, is_overwritten_by_restart
+from p2pledger.engine.ledger.snapshot import rows_in_chunk, verified_chunks
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.connection import Endpoint, TimedOut
 from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality
@@ -97,6 +100,24 @@ def _rank_offers(sources: list[_Source]) -> list[tuple[int, int, _Source]]:
     return [(-depth, size_bytes, sources[at]) for _, _, depth, at, size_bytes in ranked]
 
 
+def _confirm_validators(chunks: Iterator[bytes], proved: ValidatorChain, epochs: range) -> Iterator[bytes]:
+    """Yield a snapshot's chunks. Then raise PeerFault unless it has the proved validators in these epochs."""
+    digests = {}
+    for chunk in chunks:
+        for key, row in rows_in_chunk(chunk, Table.VALIDATORS):
+            if (epoch := int.from_bytes(key, "big")) < epochs.stop:
+                digests[epoch] = sha256(row).digest()
+        yield chunk
+    in_force = b""
+    for epoch in range(epochs.stop):
+        in_force = digests.get(epoch, in_force)
+        if epoch not in epochs or is_overwritten_by_restart(epoch, proved.genesis):
+            continue
+        if in_force != sha256(ValidatorsRow(proved[epoch].members).encode()).digest():
+            what = f"the validator-set proof for epoch {epoch} contradicts the snapshot"
+            raise PeerFault(what, code="untrusted_chain")
+
+
 class StateSync:
     """Fills an empty store. ``run`` is called once, before the node listens."""
 
@@ -116,7 +137,6 @@ class StateSync:
         ]
         places += [Endpoint(*seed) for seed in config.seeds or ()]
         self._sources = [_Source(place, f"{place.host}:{place.port}") for place in places]
-        self._validator_proofs: list[ValidatorSetProof] = []
         self._last_report_s = -float("inf")
 
     async def run(self) -> None:
@@ -177,7 +197,8 @@ class StateSync:
             except P2PLedgerError as error:
                 self._record_failure(source, error)
             else:
-                fields = (("height", height), ("peer", source.name), ("bytes", size_bytes), ("epoch", chain.epoch))
+                epoch = chain.newest.epoch
+                fields = (("height", height), ("peer", source.name), ("bytes", size_bytes), ("epoch", epoch))
                 self._journal.write("info", "state_synced", fields)
                 return True
         return False
@@ -230,13 +251,21 @@ class StateSync:
     async def _install_snapshot(self, client: NodeQueries, chain: ValidatorChain, height: int, size_bytes: int) -> None:
         if not 0 < height < 2**62:
             raise PeerFault(f"the peer offers a snapshot of the invalid height {height}", code="malformed")
-        above = (await fetch_finality(client, chain, height + 1, self._validator_proofs.append)).header
+        # Only the trusted header passes from peer to peer, so that none is blamed for another's proofs.
+        proved, proofs = ValidatorChain(self._genesis), list[ValidatorSetProof]()
+        proved.advance(chain.newest)
+        try:
+            above = (await fetch_finality(client, proved, height + 1, proofs.append)).header
+        finally:
+            chain.advance(proved.newest)
+        epochs = range(2, min(proved.epoch, above.epoch + 1) + 1)  # The snapshot cannot confirm later sets.
         records = await self._fetch_snapshot_block(client, above)
-        records += [ValidatorProofRecord(epoch, turn.encode()) for epoch, turn in enumerate(self._validator_proofs, 2)]
+        records += [ValidatorProofRecord(epoch, proof.encode()) for epoch, proof in zip(epochs, proofs, strict=False)]
 
         def write() -> None:
             root, anchor = above.parent_state_root, self._snapshots.anchor_height
             chunks = verified_chunks(self._download(client, height, size_bytes), root=root)
+            chunks = _confirm_validators(chunks, proved, epochs)
             self._snapshots.anchor_height = height
             try:
                 self._snapshots.write(height, above.parent, root, chunks)
