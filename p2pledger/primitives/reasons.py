@@ -60,7 +60,7 @@ class Reason(IntEnum):
     ALREADY_REPORTED = 25, "This key has already been reported for this epoch."
     BAD_EPOCH = 26, "Validators can be set only for the epoch after the next, and only once."
     TOO_FEW_APPROVALS = 27, "The valid approvals are not a quorum of the current validators."
-    BAD_SEATS = 28, "One of the new validators' keys has been reported for equivocation."
+    BAD_SEATS = 28, "This change of validators is not allowed."
     WRONG_ENGINE = 29, "This network's consensus engine does not support the operation."
     INSUFFICIENT_ENCUMBERED = 30, "Fewer units than the amount are set aside under this pledge, offer or commitment."
     BAD_ACTIVATION = 31, "Rules versions must be activated in order, for the epoch after the next or a later one."

@@ -93,6 +93,8 @@ def test_the_light_client_needs_a_genesis_a_key_and_an_address(
     assert p2pledger("light", "holding", "broker-1", BOND, *far, "--json").values["free"] == proved.values["free"]
     assert "Check the spelling" in p2pledger("light", "holding", "borker-1", BOND, *far).talk
     assert p2pledger("light", "header", *files, "--node", "no port").code == 2
+    wrong_pin = f"{pruned.first}:{'0' * 64}"
+    assert "Confirm --trusted-block" in p2pledger("light", "header", *far, "--trusted-block", wrong_pin).talk
 
 
 def test_a_running_node_is_shown_and_not_pruned(p2pledger: Command, pruned: Market) -> None:

@@ -146,6 +146,8 @@ def _run(
             except PeerFault as fault:
                 fault.where = f"the answer of node {client.node.name}, key {client.node.node_key.hex()}"
                 fault.hint = "Do not rely on this node; ask another one"
+                if trusted_block and fault.code == "untrusted_chain":
+                    fault.hint = "Confirm --trusted-block with a member. If it is right, do not rely on this node"
                 raise
 
     return light, trio.run(run)

@@ -133,6 +133,7 @@ def test_no_key_that_may_have_voted_is_resumed(market):
     again = recover(market, "copy")
     assert again["code"] == "vote_needed"
     assert "24 hours" in str(again)
+    assert "equivocation" not in str(again)
 
 
 def test_earlier_rules_need_a_vote(market, monkeypatch):
