@@ -157,3 +157,9 @@ def test_bad_arguments_are_refused(arguments):
 )
 def test_a_rare_but_correct_result_is_not_a_finding(seed):
     assert not findings(replace(draw_scenario(seed), replaced=()))
+
+
+def test_a_key_that_will_be_replaced_is_never_the_only_validator():
+    scenario = draw_scenario(300_041)
+    assert scenario.replaced
+    assert all(weights.keys() - set(scenario.replaced) for weights in WalkMarket(scenario).weights)

@@ -103,7 +103,9 @@ def _draw_weights(scenario: Scenario, names: Sequence[str], chance: random.Rando
             faulty, total = sum(weights.get(name, 0) for name in scenario.faulty), sum(weights.values())
             # A lost block needs another copy within reach: nobody is shut out, and each quorum has two honest nodes.
             has_copies = len(weights) == len(names) and 3 * (faulty + max(weights.values())) <= 2 * total
-            if 3 * faulty < total and (has_copies or not _loses_blocks(scenario)):
+            # Clients and checkers do not use a node whose key is going to be replaced.
+            is_observable = bool(weights.keys() - {*scenario.faulty, *scenario.replaced})
+            if 3 * faulty < total and is_observable and (has_copies or not _loses_blocks(scenario)):
                 return weights
 
     some, everybody = draw((0, 1, 1, 2)), draw((1, 1, 2, 3))
