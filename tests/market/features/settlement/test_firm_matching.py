@@ -8,13 +8,15 @@ from p2pledger.market.features.settlement.own_references import has_retired_side
 from p2pledger.market.features.settlement.rejections import Rejection
 from p2pledger.market.features.settlement.rows import REPEATS_TRADE, InstructionRow, legs_of
 from p2pledger.market.features.settlement.trade_keys import KeyedInstruction
-from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.chain.transactions import Issue, decode_operation
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import (
+    AuthoriseVenue,
     Cancel,
     SetHold,
 )
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.responses.matching import Affirmation, TradeBreaks
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.features.corporate_actions.reorganising import Kind, announce, outturn, terms_of, with_outturns
@@ -32,7 +34,7 @@ from tests.market.features.settlement.sides import (
     venue_trade,
     with_venue,
 )
-from tests.market.market_world import BOND, CASH, SHARE, founded, in_bulk
+from tests.market.market_world import BOND, CASH, SHARE, account, founded, in_bulk
 from tests.market.reading.queries import seen
 from tests.market.trading import TODAY, affirm, leg, state
 
@@ -91,6 +93,20 @@ def test_only_the_other_party_is_asked_to_cancel():
     world.do([sold, side(BOB, BROKER, "P", BROKER), Cancel(sold.id, BROKER)], "broker", "bob")
     assert not seen(world, Tasks, "tasks", BROKER, reader="broker").lines
     assert tasks(world, BOB) == ["cancel"]
+
+
+def test_a_hold_of_the_firm_stops_a_venue_trade_of_its_account_with_other_keys():
+    world = with_venue()
+    second = world.open("broker", "second")
+    registration = RegisterAccount(second, BROKER, account("csdc"), Tier.BROKER, AccountKind.OWN)
+    world.do([registration, AuthoriseVenue(second, account("sse"), True)], "broker", "second", "csdc")
+    world.do(Issue(BOND, second, 7), "issuer")
+    sold = side(BROKER, BOB, "S", second, reference="T")
+    world.do([sold, SetHold(sold.id, BROKER, True)], "broker")
+    world.do(trade := replace(venue_trade(), legs=sold.legs), "sse")
+    assert (bought(world), state_of(world, sold)) == (0, "linked")
+    world.do(SetHold(trade.id, second, False), "broker", "second")
+    assert bought(world) == 7
 
 
 def test_a_hold_of_the_named_account_passes_to_the_chosen_one():
