@@ -53,7 +53,7 @@ class Terms(NamedTuple):
     common_reference: str = ""
     security: str = "bond"
     trade_date: int = 0
-    settlement_date: int = 2
+    settlement_date: int = 0
 
     @property
     def accounts(self):
@@ -76,6 +76,12 @@ class Terms(NamedTuple):
     def account_of(self, firm):
         return self.accounts[self.firms.index(firm)]
 
+    def counterparty_of(self, firm):
+        return self.firms[1 - self.firms.index(firm)]
+
+    def with_account(self, account):
+        return self._replace(seller=account) if firm_of(account) == self.firms[0] else self._replace(buyer=account)
+
 
 class SideId(NamedTuple):
     firm: str
@@ -84,6 +90,7 @@ class SideId(NamedTuple):
 
 class Side(NamedTuple):
     id: SideId
+    sender: str
     terms: Terms
     tolerance: int = 0
     status: Status = Status.WAITING
@@ -93,8 +100,18 @@ class Side(NamedTuple):
     was_rejected: bool = False
     was_paired: bool = False
 
+    @property
+    def account(self):
+        return self.terms.account_of(self.id.firm)
+
+    @property
+    def affirms_delivery(self):
+        return signer_of(self.account) == signer_of(self.sender)
+
 
 class Trade(NamedTuple):
+    name: str
+    """A venue's common reference, or the own references of a pair."""
     terms: Terms
     is_from_venue: bool
     unaffirmed: frozenset[str]
@@ -102,6 +119,7 @@ class Trade(NamedTuple):
     status: Status = Status.MATCHED
     holds: frozenset[str] = frozenset()
     cancellation_requests: frozenset[str] = frozenset()
+    is_failing: bool = False
     is_retired: bool = False
 
     @property
@@ -113,6 +131,7 @@ class State(NamedTuple):
     sides: tuple[Side, ...] = ()
     trades: tuple[Trade, ...] = ()
     """A trade's number is its position."""
+    today: int = 0
 
     def side(self, side_id):
         return next((side for side in self.sides if side.id == side_id), None)
@@ -128,21 +147,24 @@ class State(NamedTuple):
 
     def with_side(self, side, **changes):
         others = [other for other in self.sides if other.id != side.id]
-        return State(tuple(sorted([*others, side._replace(**changes)])), self.trades)
+        return self._replace(sides=tuple(sorted([*others, side._replace(**changes)])))
 
     def with_trade(self, number, **changes):
         trades = list(self.trades)
         trades[number] = trades[number]._replace(**changes)
-        return State(self.sides, tuple(trades))
+        return self._replace(trades=tuple(trades))
+
+    def with_new_trade(self, trade):
+        return self._replace(trades=(*self.trades, trade))
 
 
 # Steps that name a side
 
 
-def enter(state, side_id, terms, tolerance=0):
+def enter(state, side_id, terms, tolerance=0, sender=None):
     if state.side(side_id):
         raise RefusedError("identifier_used")
-    return _place(state, Side(side_id, terms, tolerance))
+    return _place(state, Side(side_id, sender or side_id.firm, terms, tolerance))
 
 
 def correct(state, side_id, terms):
@@ -160,11 +182,23 @@ def affirm(state, side_id, other_id, account=None, tolerance=0):
         raise RefusedError("not the counterparty")
     own = state.side(side_id)
     if own is None:
-        return enter(state, side_id, _with_account(terms, account or terms.account_of(firm)), tolerance)
+        return enter(state, side_id, terms.with_account(account or firm), tolerance, account)
     if _references_differ(own.terms, terms):
         raise RefusedError("the common references differ")
     terms = terms._replace(common_reference=terms.common_reference or own.terms.common_reference)
-    return correct(state, side_id, _with_account(terms, own.terms.account_of(firm)))
+    return correct(state, side_id, terms.with_account(own.account))
+
+
+def affirm_trade(state, side_id, number, account, tolerance=0):
+    """Enter or correct a side with the terms and accounts of a venue's trade."""
+    trade, own = state.trades[number], state.side(side_id)
+    if not trade.is_live or side_id.firm in state.booked_firms(number):
+        raise RefusedError("the trade needs no booking")
+    if own is None:
+        return enter(state, side_id, trade.terms, tolerance, account)
+    if _references_differ(own.terms, trade.terms):
+        raise RefusedError("the common references differ")
+    return correct(state, side_id, trade.terms)
 
 
 def hold(state, side_id, is_held=True):
@@ -173,6 +207,7 @@ def hold(state, side_id, is_held=True):
     state = state.with_side(side, is_held=is_held)
     if side.trade is None:
         return {state}
+    _require_authority(side, state.trades[side.trade])
     return hold_trade(state, side.trade, side_id.firm, is_held)
 
 
@@ -190,6 +225,8 @@ def cancel(state, side_id, by):
             raise RefusedError("the side is cancelled")
         return {state}
     if side.status in BOOKED:
+        if by == side_id.firm:
+            _require_authority(side, state.trades[side.trade])
         return cancel_trade(state, side.trade, by)
     if by != side_id.firm:
         return {state.with_side(side, status=Status.REJECTED, trade=None, was_rejected=True)}
@@ -212,12 +249,12 @@ def pass_deadline(state, side_id):
 
 def enter_from_venue(state, terms, unauthorised=()):
     """Enter a venue's trade. The accounts in ``unauthorised`` gave it no standing authority."""
+    if terms.settlement_date < state.today:
+        raise RefusedError("the settlement date has passed")
     key = terms.trade_key
-    for number in state.live_trades(key):
-        trade = state.trades[number]
-        if not trade.is_from_venue or (trade.is_retired and state.booked_firms(number)):
-            return {state}  # The instruction is rejected, which is a status and not a refusal.
-    state = State(state.sides, (*state.trades, Trade(terms, True, frozenset(unauthorised))))
+    if any(not state.trades[number].is_from_venue for number in state.live_trades(key)):
+        return {state}  # The instruction is rejected, which is a status and not a refusal.
+    state = state.with_new_trade(Trade(terms.common_reference, terms, True, frozenset(unauthorised)))
     unmatched = [side for side in state.sides if side.status in UNMATCHED and not side.was_paired]
     affected = [side for side in unmatched if key and side.terms.trade_key == key]
     outcomes = set()
@@ -255,7 +292,7 @@ def cancel_trade(state, number, by):
     if by != VENUE and _may_reject(state, number, by):
         return {_end_trade(state, number, rejected_by=by)}
     requests = trade.cancellation_requests | {by}
-    if requests == required:
+    if requests == required or (trade.is_failing and requests == required - {VENUE}):
         return {_end_trade(state, number)}
     return {state.with_trade(number, cancellation_requests=requests)}
 
@@ -266,10 +303,10 @@ def expire_trade(state, number):
 
 
 def settle(state, unfunded=()):
-    """Settle each affirmed trade that has no hold, and no account in ``unfunded``."""
+    """Settle each due, affirmed trade that has no hold, and no account in ``unfunded``."""
     for number, trade in enumerate(state.trades):
         is_funded = set(trade.terms.accounts).isdisjoint(unfunded)
-        if trade.status is Status.MATCHED and is_funded and not trade.holds and not trade.unaffirmed:
+        if _is_due(state, trade) and is_funded and not trade.holds and not trade.unaffirmed:
             state = state.with_trade(number, status=Status.SETTLED)
             for side in state.sides_of(number):
                 if side.status in BOOKED:
@@ -277,19 +314,57 @@ def settle(state, unfunded=()):
     return {state}
 
 
+def end_day(state, unfunded=()):
+    (state,) = settle(state, unfunded)
+    for number, trade in enumerate(state.trades):
+        state = state.with_trade(number, is_failing=_is_due(state, trade))
+    return {state._replace(today=state.today + 1)}
+
+
 def retire(state):
     """Retire the settled trades. Their trade keys and own references stay in use."""
     for number, trade in enumerate(state.trades):
         if trade.status is Status.SETTLED:
             state = state.with_trade(number, is_retired=True)
+            for side in state.sides_of(number):
+                if side.status is Status.CONFLICTING:
+                    state = state.with_side(side, status=Status.LAPSED, trade=None)
     return {state}
+
+
+# Tasks
+
+
+def tasks(state, unfunded=()):
+    """Yield the firm, the kind and the subject of each task."""
+    for side in state.sides:
+        firm, name = side.id
+        if side.status is Status.WAITING:
+            yield side.terms.counterparty_of(firm), "answer", name
+            if not side.affirms_delivery:
+                yield firm, "affirm", name
+            if side.is_held:
+                yield firm, "release", name
+        elif side.status in UNMATCHED:
+            yield firm, "cancel" if side.was_paired else "correct", name
+    for trade in state.trades:
+        for account in trade.terms.accounts if trade.status is Status.MATCHED else ():
+            firm = firm_of(account)
+            if account in trade.unaffirmed:
+                yield firm, "affirm", trade.name
+            if account in unfunded:
+                yield firm, "cover", trade.name
+            if firm in trade.holds:
+                yield firm, "release", trade.name
+            if trade.cancellation_requests and firm not in trade.cancellation_requests:
+                yield firm, "cancel", trade.name
 
 
 # Placement
 
 
 def _place(state, side):
-    side = side._replace(status=Status.WAITING, trade=None)
+    side = side._replace(status=Status.WAITING, trade=None, was_rejected=False)
     state = state.with_side(side)
     unbooked = _unbooked_trades(state, side)
     present = [at for at in unbooked if not state.trades[at].is_retired]
@@ -334,7 +409,7 @@ def _has_terms(side, terms):
     return (
         side.terms.mandatory_fields == terms.mandatory_fields
         and abs(side.terms.cash - terms.cash) <= side.tolerance
-        and side.terms.account_of(firm) in (terms.account_of(firm), firm)
+        and side.account in (terms.account_of(firm), firm)
     )
 
 
@@ -349,18 +424,13 @@ def _rank(side, other):
     return not is_preferred, abs(side.terms.cash - other.terms.cash)
 
 
-def _with_account(terms, account):
-    if firm_of(account) == firm_of(terms.seller):
-        return terms._replace(seller=account)
-    return terms._replace(buyer=account)
-
-
 def _pair(state, side, other):
     sale, purchase = (side, other) if side.id.firm == firm_of(side.terms.seller) else (other, side)
     reference = sale.terms.common_reference or purchase.terms.common_reference
     terms = sale.terms._replace(buyer=purchase.terms.buyer, common_reference=reference)
     number = len(state.trades)
-    state = State(state.sides, (*state.trades, Trade(terms, False, frozenset(terms.accounts))))
+    name = "+".join(sorted(half.id.own_reference for half in (sale, purchase)))
+    state = state.with_new_trade(Trade(name, terms, False, frozenset(terms.accounts)))
     for half in (sale, purchase):
         state = _book(state, half._replace(was_paired=True), number, Status.MATCHED)
     return state
@@ -371,15 +441,16 @@ def _book(state, side, number, status):
     for other in state.sides_of(number):
         if other.id.firm == side.id.firm:
             state = state.with_side(other, status=Status.LAPSED, trade=None)
-    account = side.terms.account_of(side.id.firm)
-    if signer_of(account) == side.id.firm:
-        state = state.with_trade(number, unaffirmed=trade.unaffirmed - {account})
+    if side.affirms_delivery:
+        state = state.with_trade(number, unaffirmed=trade.unaffirmed - {side.account})
     return _attach(state, side, number, Status.SETTLED if trade.status is Status.SETTLED else status)
 
 
 def _attach(state, side, number, status):
     trade = state.trades[number]
     if side.is_held and trade.status is Status.MATCHED:
+        if signer_of(side.sender) != side.id.firm:
+            _require_authority(side, trade)
         state = state.with_trade(number, holds=trade.holds | {side.id.firm})
     return state.with_side(side, status=status, trade=number)
 
@@ -395,6 +466,7 @@ def _may_reject(state, number, firm):
 
 
 def _end_trade(state, number, rejected_by=None):
+    trade = state.trades[number]
     for side in state.sides_of(number):
         if side.status is Status.CONFLICTING:
             status = Status.LAPSED
@@ -402,9 +474,16 @@ def _end_trade(state, number, rejected_by=None):
             status = Status.CANCELLED
         else:
             status = Status.REJECTED
+            side = side._replace(is_held=side.id.firm in trade.holds)
+            side = side if side.was_paired else side._replace(terms=trade.terms)
+        if rejected_by and side.status in BOOKED:
             side = side._replace(was_rejected=True)
         state = state.with_side(side, status=status, trade=None)
     return state.with_trade(number, status=Status.CANCELLED)
+
+
+def _is_due(state, trade):
+    return trade.status is Status.MATCHED and trade.terms.settlement_date <= state.today
 
 
 def _require_side(state, side_id, statuses):
@@ -414,6 +493,12 @@ def _require_side(state, side_id, statuses):
     if side.status not in statuses:
         raise RefusedError(f"the side is {side.status}")
     return side
+
+
+def _require_authority(side, trade):
+    """Assumption: a side's sender acts on a venue's trade only for an account with its keys."""
+    if trade.is_from_venue and signer_of(side.sender) != signer_of(trade.terms.account_of(side.id.firm)):
+        raise RefusedError("the sender takes no part in the trade")
 
 
 def _require_open(state, number):

@@ -1,0 +1,62 @@
+"""A clerk decides from her firm's books, its task list, and the instructions that these two name."""
+
+from tests.market.sides.books import MARKET_TOLERANCE, step
+from tests.market.sides.model import Status
+
+
+def clerk_steps(firm, bookings, seen):
+    """Yield the steps that a firm's clerk could take next. ``seen`` has the product's views, never the model's."""
+    books = {booking.id.own_reference: booking for booking in bookings if booking.id.firm == firm}
+    sides = {name: seen.sides[name] for name in books if name in seen.sides}
+    for _, kind, subject in (task for task in seen.tasks if task[0] == firm):
+        booked = [books[name] for name, side in sides.items() if side.trade == subject and not side.terms]
+        if kind == "answer":
+            yield from _answer(firm, books, sides, subject, seen.sides[subject].terms)
+        elif kind == "correct":
+            if sides[subject].status is not Status.CONFLICTING or sides[subject].terms != books[subject].terms:
+                yield step("correct", books[subject])
+        elif kind == "cancel" and subject in books:
+            yield step("cancel", books[subject])
+        elif kind == "release" and subject in books:
+            yield step("hold", books[subject], False)
+        elif kind == "release" and booked and sides[booked[0].id.own_reference].status is Status.MATCHED:
+            yield step("hold", booked[0], False)
+        elif kind == "release":
+            yield step("hold_trade", firm, subject, False)
+        elif kind == "affirm" and booked:
+            yield step("affirm_delivery", firm, subject)
+        elif kind == "affirm":
+            for name, booking in books.items():
+                if booking.terms.common_reference == subject and name not in sides:
+                    yield step("affirm_trade", booking, subject)
+    for name, booking in books.items():
+        if name not in sides:
+            yield step("enter", booking)
+
+
+def _answer(firm, books, sides, subject, terms):
+    """Affirm a side with an open booking of its terms. Reject it if the books have none."""
+    found = [name for name, booking in books.items() if is_same_trade(booking.terms, terms)]
+    found = [name for name in found if name not in sides or sides[name].terms]
+    if not found:
+        yield step("reject", firm, subject)
+    for name in found:
+        side = sides.get(name)
+        if side and _has_lasting_error(side, books[name]):
+            yield step("correct", books[name])
+        else:
+            yield step("affirm", books[name], subject)
+
+
+def is_same_trade(ours, theirs):
+    return (
+        ours.mandatory_fields == theirs.mandatory_fields
+        and ours.common_reference == theirs.common_reference
+        and abs(ours.cash - theirs.cash) <= MARKET_TOLERANCE
+    )
+
+
+def _has_lasting_error(side, booking):
+    """Affirming would keep a wrong own account or common reference."""
+    stated = side.terms.account_of(booking.id.firm), side.terms.common_reference
+    return stated != (booking.account, booking.terms.common_reference)

@@ -1,0 +1,241 @@
+"""All short sequences, and seeded long ones. After each, the clerks finish their work and the guarantee is checked."""
+
+import random
+from collections import Counter
+from copy import copy
+from operator import itemgetter
+
+from tests.market.sides.books import UNFUNDED, Booking, make_deal, step
+from tests.market.sides.clerks import clerk_steps, is_same_trade
+from tests.market.sides.comparison import Comparison
+from tests.market.sides.market import FIRMS
+from tests.market.sides.model import BOOKED, VENUE, Status, Terms
+from tests.market.sides.observation import observe_model, read_balances
+
+SALE = Terms("a", "b", 7, 700)
+MAX_CLERK_STEPS = 60
+BY_FIELDS = ("library", "desk", "command")
+"""The interfaces that can state a tolerance."""
+
+SCENARIOS = {
+    "customers": {
+        make_deal(1, Terms("a/1", "b/1", 7, 700, "T-1"), ("library", "iso")): ({"buyer": "c"}, {"trade_date": -1}),
+    },
+    "venue": {
+        make_deal(1, Terms("a/1", "b", 7, 700, "T-1"), ("import", "fix"), is_on_venue=True): ({}, {"quantity": 70}),
+    },
+    "equal-trades": {
+        make_deal(1, SALE, ("import", "fix")): ({}, {"cash": 707}),
+        make_deal(2, SALE._replace(seller="a/1"), ("iso", "desk")): ({}, {}),
+    },
+}
+"""Each scenario's trades, with the error that the seller and the buyer may make."""
+
+
+def bookings_of(deals):
+    return [booking for deal in deals for booking in deal.bookings]
+
+
+def possible_steps(run, deals, mistakes):
+    """Yield each step on an instruction that exists, allowed or not. ``mistakes`` has each booking's wrong terms."""
+    yield step("settle")
+    for booking in bookings_of(deals):
+        firm, name = booking.id
+        versions = booking, booking._replace(terms=mistakes[booking])
+        for other, entry in run.entries.items():
+            if entry.id.firm != firm:
+                yield step("affirm", booking, other)
+        if name not in run.entries:
+            yield from (step("enter", version) for version in versions)
+            continue
+        first = run.entries[name]
+        for version in versions:
+            yield step("enter", first._replace(terms=version.terms.with_account(first.account)))
+            yield step("correct", version)
+        yield step("hold", booking, True)
+        yield step("hold", booking, False)
+        yield step("cancel", booking)
+        yield step("reject", run.market.read_terms(run.statements[name]).counterparty_of(firm), name)
+    for deal in deals:
+        name = deal.terms.common_reference
+        if deal.is_on_venue and name not in run.identifiers:
+            yield step("report", deal.terms)
+        elif deal.is_on_venue and name in run.seen.trades:
+            yield step("cancel_trade", VENUE, name)
+            yield from (step("affirm_trade", booking, name) for booking in deal.bookings)
+            for firm in deal.terms.firms:
+                yield step("cancel_trade", firm, name)
+                yield step("affirm_delivery", firm, name)
+                yield step("hold_trade", firm, name, firm not in run.seen.trades[name].holds)
+
+
+def work_of(run, deals):
+    return [each for firm in FIRMS for each in clerk_steps(firm, bookings_of(deals), run.seen)]
+
+
+def key_of(run):
+    """Return everything on which the rest of a run depends."""
+    scopes = frozenset((entry.id, entry.interface, entry.account, entry.sender) for entry in run.entries.values())
+    return run.state, run.market.fingerprint(), scopes
+
+
+def outline_of(state):
+    """Return a state of the model without the order of its trades, or the terms of sides that have no say any more."""
+    seen = observe_model(state)
+    return frozenset(seen.sides.items()), frozenset(seen.trades.items())
+
+
+async def finish(run, deals, choose, finished):
+    """Let the clerks work until they are idle. ``finished`` has the states from which they already have."""
+    visited, rejected = set(), set()
+    for _ in range(MAX_CLERK_STEPS):
+        if (key := outline_of(run.state)) in finished:
+            break
+        visited.add(key)
+        if not (work := [each for each in work_of(run, deals) if each not in rejected]):
+            before = run.state
+            await run.take(step("pass_deadlines"))
+            check_guarantee(run, deals, before)
+            break
+        await run.take(chosen := choose(work))
+        if chosen.action == "reject":  # If the side comes back from the sender's books, the firms disagree.
+            rejected.add(chosen)
+    else:
+        run.fail("the clerks never finish")
+    finished |= visited
+
+
+def check_guarantee(run, deals, before):
+    """Count the settled trades of each booking. A venue's trade counts whether or not a side is linked to it."""
+    for deal in deals:
+        for booking in deal.bookings:
+            names = {run.seen.sides[booking.id.own_reference].trade}
+            if deal.is_on_venue:
+                names.add(deal.terms.common_reference)
+            count = len(names & run.seen.trades.keys())
+            outcome = "settled once" if count == 1 else _explain(deal, booking, deals, before, count)
+            if not outcome:
+                run.fail(f"a booking settled {count} times\n  {booking}")
+            run.counts["bookings", outcome] += 1
+
+
+def _explain(deal, booking, deals, state, count):
+    """Return the condition of the guarantee that the firms have not met, or ""."""
+    peers = [each for each in deals if is_same_trade(deal.terms, each.terms)]
+    for each in bookings_of(peers):
+        side = state.side(each.id)
+        if side.status is Status.CANCELLED and not count:
+            return "cancelled"
+    for each in bookings_of(deals):
+        side = state.side(each.id)
+        if side.status not in BOOKED:
+            continue
+        terms = state.trades[side.trade].terms
+        if count:
+            if each == booking and terms.trade_key != deal.terms.trade_key:
+                return "twice, without the venue's trade key"
+            if each.id.firm == booking.id.firm and each != booking and terms.trade_key == deal.terms.trade_key:
+                return "twice, after another booking took the venue's trade key"
+        elif each == booking and set(terms.accounts) & set(UNFUNDED):
+            return "unfunded"
+        elif not is_same_trade(each.terms, terms) and state.side(booking.id).status is not Status.MATCHED:
+            if each in bookings_of(peers) or is_same_trade(deal.terms, terms):
+                return "counterpart used for another trade"
+    return ""
+
+
+async def explore(market, scenario, length, counts):
+    """Take every sequence of up to ``length`` steps.
+
+    Sequences that reach the same state are continued once. The key has the ledger's Merkle roots, so no hidden row can
+    differ. The height and the clock stand still, or the times of entry would make all states distinct.
+    """
+    deals, mistakes = SCENARIOS[scenario], {}
+    for deal, errors in deals.items():
+        for booking, error in zip(deal.bookings, errors, strict=True):
+            mistakes[booking] = booking.terms._replace(**error)
+    market.is_clock_stopped = True
+    start = Comparison(market, await read_balances(market), counts)
+    layer = Counter([key_of(start)])
+    runs, successors, finished = {key_of(start): (start, market.save())}, {}, set()
+
+    async def follow(key, each, is_last):
+        run, world = copy(runs[key][0]), runs[key][1]
+        market.restore(world)
+        await run.take(each)
+        if (after := key_of(run)) not in runs:
+            runs[after] = None if is_last else (copy(run), market.save())
+            await finish(run, deals, itemgetter(0), finished)
+        return after
+
+    for number in range(1, length + 1):
+        earlier, layer = layer, Counter()
+        for key, paths in earlier.items():
+            if key not in successors:
+                steps = dict.fromkeys(possible_steps(runs[key][0], deals, mistakes))
+                successors[key] = [await follow(key, each, number == length) for each in steps]
+            for after in successors[key]:
+                layer[after] += paths
+        counts["sequences", scenario] += layer.total()
+    counts["states", scenario] = len(runs)
+
+
+def draw_deal(generator, number, interfaces):
+    accounts = [firm + generator.choice([""] * 9 + ["/1"] * 8 + [":1"] * 2 + ["/2"]) for firm in "ab"]
+    if generator.random() < 0.2:
+        accounts.reverse()
+    is_on_venue = generator.random() < 0.4
+    reference = f"T-{number}" if is_on_venue or generator.random() < 0.4 else ""
+    quantity = generator.choice((7, 7, 9))
+    terms = Terms(*accounts, quantity, 100 * quantity, reference, settlement_date=generator.choice((0, 0, 1)))
+    used = [generator.choice(interfaces) for _ in accounts]
+    tolerances = [generator.choice((None, 0, 5)) if each in BY_FIELDS else None for each in used]
+    return make_deal(number, terms, used, is_on_venue=is_on_venue, tolerances=tolerances)
+
+
+def draw_mistake(generator, booking):
+    terms, firm = booking.terms, booking.id.firm
+    while terms == booking.terms or generator.random() < 0.2:
+        own, other = ("seller", "buyer") if terms.firms[0] == firm else ("buyer", "seller")
+        errors = (
+            {"quantity": generator.choice((7, 9, 70))},
+            {"cash": terms.cash + generator.choice((-3, -2, 1, 2, 3, 5, 70))},
+            {"security": "share"},
+            {"trade_date": -1},
+            {"settlement_date": 1 - terms.settlement_date},
+            {"common_reference": generator.choice(("", "T-1", "T-2", "T-9"))},
+            {"seller": terms.buyer, "buyer": terms.seller},
+            {own: firm + generator.choice(("", "/1", "/2"))},
+            {other: generator.choice(("c", booking.terms.counterparty_of(firm) + "/1"))},
+        )
+        terms = terms._replace(**generator.choice(errors))
+    return terms
+
+
+WEIGHTS = {"enter": 8, "report": 6, "correct": 4, "hold": 4, "affirm": 2, "reject": 2, "cancel_trade": 2, "work": 3}
+WEIGHTS |= {"repeat": 2, "end_day": 0.5}
+"""The relative frequency of each kind of step. The default is 1."""
+
+
+async def play_seed(market, seed, counts):
+    generator = random.Random(seed)
+    deals = [draw_deal(generator, number + 1, market.interfaces) for number in range(generator.choice((2, 2, 3)))]
+    run = Comparison(market, await read_balances(market), counts)
+    earlier_work = []
+    for _ in range(generator.randint(6, 16)):
+        mistakes = {booking: draw_mistake(generator, booking) for booking in bookings_of(deals)}
+        earlier_work += [each for each in work_of(run, deals) if each.action != "enter"]  # Task lists go out of date.
+        choices = {"work": earlier_work[-8:], "repeat": list(_repeats(run)), "end_day": [step("end_day")]}
+        for each in possible_steps(run, deals, mistakes):
+            choices.setdefault(each.action, []).append(each)
+        kinds = [kind for kind, steps in choices.items() if steps]
+        (kind,) = generator.choices(kinds, [WEIGHTS.get(kind, 1) for kind in kinds])
+        await run.take(generator.choice(choices[kind]))
+    await finish(run, deals, generator.choice, set())
+
+
+def _repeats(run):
+    """Yield each side's present terms through each interface. With other terms, that would be another scope."""
+    for side in run.state.sides:
+        for interface in run.market.interfaces if side.sender in (side.id.firm, side.account) else ():
+            yield step("enter", Booking(side.id, side.terms, interface))

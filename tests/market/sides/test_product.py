@@ -1,0 +1,51 @@
+"""The product agrees with the model. ``python -m tests.market.sides`` runs the full sizes."""
+
+from collections import Counter
+
+import pytest
+
+from tests.market.sides.model import Status
+from tests.market.sides.node_market import NodeMarket, open_node_market
+from tests.market.sides.runs import SCENARIOS, explore, play_seed
+from tests.market.sides.world_market import WorldMarket, open_world_market
+from tests.sizes import sized
+
+
+async def play_seeds(seeds):
+    counts = Counter()
+    async with open_world_market() as market:
+        start = market.save()
+        for seed in seeds:
+            market.restore(start)
+            await play_seed(market, seed, counts)
+    return counts
+
+
+async def test_a_seeded_sequence():
+    assert (await play_seeds([1]))["bookings", "settled once"]
+
+
+@pytest.mark.slow
+async def test_seeded_sequences_reach_each_interface():
+    counts = await play_seeds(range(1, 1 + sized(60, full=2_000)))
+    assert all(counts["entries", interface] for interface in WorldMarket.interfaces)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenario", SCENARIOS)
+async def test_all_short_sequences(scenario):
+    counts = Counter()
+    async with open_world_market() as market:
+        await explore(market, scenario, sized(3, full=5), counts)
+    assert counts["bookings", "settled once"]
+    if scenario == "venue":
+        assert all(counts["sides became", status] for status in Status)
+
+
+@pytest.mark.slow
+async def test_seeded_sequences_against_a_node():
+    counts = Counter()
+    for seed in range(1, 1 + sized(3, full=20)):
+        async with open_node_market() as market:
+            await play_seed(market, seed, counts)
+    assert all(counts["entries", interface] for interface in NodeMarket.interfaces)
