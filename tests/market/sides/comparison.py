@@ -73,6 +73,10 @@ class Comparison:
 
     async def enter(self, booking):
         self.counts["entries", booking.interface] += 1
+        first = self.entries.get(booking.id.own_reference)
+        if first and first.interface == booking.interface == "fix" and not self.market.runs_services:
+            # Only the gateway's store refuses a TradeReportID that comes again with another account.
+            booking = booking._replace(terms=booking.terms.with_account(first.account))
         if not (refusal := await self.market.enter(booking)):
             await self._note_entry(booking)
         if self._is_resent(booking):

@@ -8,6 +8,7 @@ Each step takes an immutable ``State`` and returns the set of states that the pa
 
 A trade is one delivery against payment between two firms, and a firm has one scope of own references. The model has no
 fees, calendars, locks, parts, allocations, corporate actions, duplicate window or instructions without own references.
+Among equal counterparts it allows any, although the page prefers one whose account the new side names.
 Comments that begin with "Assumption" decide what the page leaves open.
 """
 

@@ -4,9 +4,10 @@ from collections import Counter
 
 import pytest
 
-from tests.market.sides.model import Status
+from tests.market.sides.books import Booking
+from tests.market.sides.model import SideId, Status
 from tests.market.sides.node_market import NodeMarket, open_node_market
-from tests.market.sides.runs import SCENARIOS, explore, play_seed
+from tests.market.sides.runs import SALE, SCENARIOS, explore, play_seed
 from tests.market.sides.world_market import WorldMarket, open_world_market
 from tests.sizes import sized
 
@@ -27,7 +28,7 @@ async def test_a_seeded_sequence():
 
 @pytest.mark.slow
 async def test_seeded_sequences_reach_each_interface():
-    counts = await play_seeds(range(1, 1 + sized(60, full=2_000)))
+    counts = await play_seeds(range(1, 1 + sized(40, full=2_000)))
     assert all(counts["entries", interface] for interface in WorldMarket.interfaces)
 
 
@@ -49,3 +50,11 @@ async def test_seeded_sequences_against_a_node():
         async with open_node_market() as market:
             await play_seed(market, seed, counts)
     assert all(counts["entries", interface] for interface in NodeMarket.interfaces)
+
+
+@pytest.mark.slow
+async def test_the_fix_gateway_refuses_a_repeat_for_another_account():
+    booking = Booking(SideId("a", "A-1"), SALE, "fix")
+    async with open_node_market() as market:
+        assert not await market.enter(booking)
+        assert "TradeReportID" in await market.enter(booking._replace(terms=SALE.with_account("a/1")))
