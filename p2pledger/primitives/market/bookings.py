@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Annotated, ClassVar, Final
+from collections.abc import Container, Sequence
+from typing import Annotated, ClassVar, Final, NamedTuple
 
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.deferred import dataclass
@@ -21,10 +21,20 @@ def booking_digest(*values: Value) -> bytes:
     return tagged_hash(MATCHING_TAG, encode(("booking", *values)))
 
 
-def trade_terms(trade_day: int, settle_day: int, legs: Iterable[Leg]) -> bytes:
-    """Return the digest by which two bookings of a trade are compared. The legs name firms, in any order."""
-    movements = sorted((leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs)
-    return booking_digest(Instruct.code, trade_day, settle_day, tuple(movements))
+class DealTerms(NamedTuple):
+    """The terms by which two bookings are compared: the cash amount, and a digest of those that must be equal."""
+
+    digest: bytes
+    cash: int = 0
+
+
+def trade_terms(trade_day: int, settle_day: int, legs: Sequence[Leg], moneys: Container[bytes]) -> DealTerms:
+    """Return a trade's terms. The legs name firms, in any order. Only a single payment counts as its cash amount."""
+    payments = [leg for leg in legs if leg.asset in moneys]
+    payment = payments[0] if len(payments) == 1 else None
+    movements = sorted((leg.giver, leg.taker, leg.asset, 0 if leg is payment else leg.amount) for leg in legs)
+    digest = booking_digest(Instruct.code, trade_day, settle_day, tuple(movements))
+    return DealTerms(digest, payment.amount if payment else 0)
 
 
 @dataclass(frozen=True, slots=True)

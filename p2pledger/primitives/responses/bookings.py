@@ -8,7 +8,10 @@ from p2pledger.primitives.responses.views import LegLine
 
 @dataclass(frozen=True, slots=True)
 class UnpairedBookingLine:
-    """A deal that only ``firm`` has booked. ``terms`` is their digest, and ``draft`` is empty once it is executed."""
+    """A deal that only ``firm`` has booked. ``draft`` is empty once it is executed.
+
+    ``terms`` is the digest of its terms other than ``cash``.
+    """
 
     id: bytes
     firm: bytes
@@ -17,6 +20,7 @@ class UnpairedBookingLine:
     terms: bytes
     draft: bytes
     is_separate: bool
+    cash: int
 
 
 @dataclass(frozen=True, slots=True)

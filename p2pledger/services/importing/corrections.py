@@ -16,6 +16,7 @@ from typing import Final
 from p2pledger.client.api.client import Outcome, Refused
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, SetHold, Settle
+from p2pledger.primitives.reasons import Reason
 from p2pledger.services.importing.booking import CORRECT, Plan, Trade, reference_salt
 from p2pledger.services.importing.instructions import CANCELLED, PENDING, Options
 from p2pledger.services.importing.market import Market, Position
@@ -23,6 +24,11 @@ from p2pledger.services.importing.report import MAX_LISTED, Correction
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import Row, Staging, State
 
+_REBOOK: Final = (
+    "If that is this trade, cancel yours with the action cancel, and import the new terms under a new reference. "
+    "Otherwise give --separate"
+)
+_HELD: Final = "it is on hold with its former terms. 'instruction hold --on off' releases it"
 _STATES: Final = {State.DRAFTED: "drafted", State.WAITING: "waiting", State.FAILED: "failed", State.ENTERED: "done"}
 
 
@@ -64,7 +70,10 @@ class Corrections:
 
         def done(job: Job, outcome: Outcome) -> None:
             if not outcome.ok:
-                return staging.fail(job.row, "", f"the trade is unchanged: {refusal(outcome)}")
+                cause = f"the trade is unchanged: {refusal(outcome)}"
+                if outcome.code == Reason.ALREADY_BOOKED:
+                    cause += f". {_REBOOK} {Trade(*job.row.data).reference}"
+                return staging.fail(job.row, "", cause)
             if not sender.is_dry_run:
                 trade = Trade(*job.row.data)
                 is_cancelled = trade.is_cancellation and job.row.id not in requested
@@ -79,9 +88,13 @@ class Corrections:
                     "the trade may settle before it is cancelled, because it could not be put on hold: "
                     f"{refusal(outcome)}",
                 )
+            elif job.row.state == State.FAILED and not sender.is_dry_run:
+                [hold] = job.operations
+                assert isinstance(hold, SetHold)
+                staging.note_discrepancy(job.row, "changed", Trade(*job.row.data).reference, _HELD, hold.instruction)
 
         await sender.enter(([self._job(*each) for each in page] for page in self._pages(State.NEW)), done)
-        waiting = self._pages(State.DRAFTED, State.WAITING)
+        waiting = self._pages(State.DRAFTED, State.WAITING, State.FAILED)
         await sender.enter(([job for each in page if (job := self._hold(*each))] for page in waiting), held)
         for row, plan in self.plans(State.DRAFTED, State.WAITING, State.FAILED):
             is_held = row.state != State.FAILED and (plan.is_held or self._hold(row, plan) is not None)

@@ -43,7 +43,7 @@ CANCELLED: Final = "cancelled"
 RETIRED: Final = "retired"
 """The status of a trade of which the ledger keeps only the identifier. It is assumed settled; its terms are unknown."""
 CANCELLING: Final = "cancelling"
-"""The status of a pending trade that must not be settled, because its row cancels it."""
+"""The status of a pending trade that must not be settled, because its row or a participant cancels it."""
 NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
 _NEEDS_INDEX: Final = "Only an index shows how it ended: ask a node with one, or remove the row"
 _SEARCHED: Final = (State.NEW, State.PRESENT, State.ENTERED)
@@ -110,6 +110,8 @@ class Search:
         """Whether holdings are reconciled, for which a side's own amount within its tolerance is not enough."""
         self.positions: set[Position] = set()
         """The holdings that the corrected trades change."""
+        self.due_links: dict[int, bytes] = {}
+        """The rows that an import has linked to a due trade without a calendar, each with its account in that trade."""
         self._own = set(market.own)
         self.lacks_history = False
         """Whether trades have retired from the ledger's state, and no index is available to look them up."""
@@ -200,7 +202,9 @@ class Search:
         trade = Trade(*row.data)
         status = _status(found.processing.name.lower(), found.settlement.name.lower())
         is_first = not trade.action and not trade.version and identifier == trade.id
-        is_first &= not trade.by or found.reference == trade.common_reference
+        if trade.by and found.reference != trade.common_reference:  # An import may have paired it.
+            is_first &= bool(found.pair) and not self._awaits_import(trade, status, found.calendar)
+        is_first &= not (status == PENDING and found.cancels)
         is_first &= bool(trade.by) or not found.links  # A linked side may be another row of this firm.
         is_first &= not found.conflict and not (self._needs_exact_cash and found.pair)
         if is_first and status != CANCELLED and (found.stated_digest or found.legs_digest) == trade.instruct().digest:
@@ -208,6 +212,10 @@ class Search:
             self._present(row, status)
         else:
             self._staging.note_namesake(row, identifier)
+
+    def _awaits_import(self, trade: Trade, status: str, calendar: str) -> bool:
+        """Return whether a trade is due, and has no market that settles it."""
+        return status == PENDING and not calendar and trade.settle_day <= self._market.now_ms // DAY_MS
 
     def _note_seen(self, trade: Trade, *instructions: bytes) -> None:
         for each in instructions:
@@ -327,8 +335,15 @@ class Search:
         return True
 
     def _note_ending(self, row: Row, trade: Trade, booking: Booking) -> None:
-        """Report a trade that will not settle in full, although its row stands."""
+        """Report a trade that may not settle in full, although its row stands. Call it after ``_present``."""
         line = booking.found.line
+        cancellers = [
+            each.name or each.account.hex()[:16] for each in booking.found.participants if each.wants_to_cancel
+        ]
+        if cancellers and booking.status == PENDING and not trade.is_cancellation:
+            detail = f"{cancellers[0]} has asked to cancel it. No import settles it, but only a hold stops the ledger"
+            self._staging.note_discrepancy(row, CANCELLING, trade.reference, detail, line.id)
+            self._staging.set_status(row, CANCELLING, booking.changes)
         if booking.status != CANCELLED or trade.is_cancellation:
             return
         kind = "rejected" if line.rule == REJECTED_BY_PARTICIPANT or line.processing == "rejected" else CANCELLED

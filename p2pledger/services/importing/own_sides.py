@@ -186,8 +186,11 @@ class OwnSideSearch(Search):
         else:
             is_done = not was and not (is_stranded and is_correcting and self._may_plan)
         if is_done:
-            self._note_state(row, trade, booking, side)
-            return self._present(row, booking.status, booking.changes)
+            is_paired = side.state == "linked" and line.reference != trade.common_reference
+            if is_paired and not trade.is_cancellation and self._awaits_import(trade, booking.status, found.calendar):
+                self.due_links[row.id] = side.participant
+            self._present(row, booking.status, booking.changes)
+            return self._note_state(row, trade, booking, side)
         booking = booking._replace(was=was, status=PENDING if is_rejected else booking.status)
         if cause := self._side_obstacle(trade, booking, side, is_original=is_original):
             self._note_change(row, trade, was, booking)

@@ -7,26 +7,29 @@ A row that would book both sides enters as the firm's own side instead, if the l
     a venue's trade or affirmed side of equal terms     the side is linked to it
     the other firm's waiting side of equal terms        the ledger matches them
 
-The second line also applies to own sides. Each trade serves one row. If the other firm books in the meantime, the
-ledger refuses the row (``bookings/rules.py``), which is then *deferred* and compared again.
+Own sides meet bookings and venues' trades in the same way. Cash may differ by the row's tolerance, and each trade
+serves one row. If the other firm books in the meantime, the ledger refuses the row (``bookings/rules.py``), which is
+then *deferred* and compared again. A draft cannot carry a common reference, so a row that has one is never drafted.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from bisect import bisect_left, bisect_right, insort
+from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, Generic, NamedTuple, TypeVar
 
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, open_history
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
-from p2pledger.primitives.market.bookings import PairBooking, trade_terms
+from p2pledger.primitives.market.bookings import DealTerms, PairBooking, trade_terms
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
 from p2pledger.primitives.text.dates import day_text
@@ -37,6 +40,8 @@ from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, PairedR
 from p2pledger.services.importing.sending import ENTERED_AS_SIDE, Job, Sender, refusal
 from p2pledger.services.importing.staging import PAGE, Row, Staging, State
 from p2pledger.services.importing.trade_lists import TradeLists
+
+_T = TypeVar("_T")
 
 _BLOCKED_BY_SIDES: Final = (Reason.ALREADY_BOOKED, Reason.AMBIGUOUS_AFFIRMATION)
 _OVERTAKEN: Final = (Reason.UNKNOWN_BOOKING, Reason.DRAFT_ENDED)
@@ -55,14 +60,35 @@ class _Link(NamedTuple):
     fallback: _Link | None = None
 
 
+class _ByTerms(Generic[_T]):
+    """Lists of trades by their terms."""
+
+    def __init__(self) -> None:
+        self.lists: dict[DealTerms, list[_T]] = {}
+        self._amounts: defaultdict[bytes, list[int]] = defaultdict(list)
+
+    def add(self, terms: DealTerms, trade: _T) -> None:
+        if terms not in self.lists:
+            insort(self._amounts[terms.digest], terms.cash)
+        self.lists.setdefault(terms, []).append(trade)
+
+    def within(self, terms: DealTerms, tolerance: int) -> Iterator[list[_T]]:
+        """Yield the non-empty lists whose cash differs by at most ``tolerance``, the nearest first."""
+        amounts = self._amounts.get(terms.digest, [])
+        near = amounts[bisect_left(amounts, terms.cash - tolerance) : bisect_right(amounts, terms.cash + tolerance)]
+        for cash in sorted(near, key=lambda each: abs(each - terms.cash)):
+            if trades := self.lists[DealTerms(terms.digest, cash)]:
+                yield trades
+
+
 class _Stated:
     """The trades of one firm that no row is known to be."""
 
     def __init__(self) -> None:
         self.trades: dict[bytes, FirmTrade] = {}
-        self.bookings: defaultdict[bytes, list[UnpairedBookingLine]] = defaultdict(list)
-        self.by_terms: defaultdict[bytes, list[FirmTrade]] = defaultdict(list)
-        self.listed: defaultdict[bytes, list[FirmTrade]] = defaultdict(list)
+        self.bookings = _ByTerms[UnpairedBookingLine]()
+        self.by_terms = _ByTerms[FirmTrade]()
+        self.listed = _ByTerms[FirmTrade]()
         self.by_reference: defaultdict[str, list[FirmTrade]] = defaultdict(list)
         self.own_sides: dict[bytes, FirmTrade] = {}
         self.separate: set[bytes] = set()
@@ -79,6 +105,8 @@ class Pairing:
         """The trade dates in each firm's rows."""
         self.paired: dict[int, PairedRow] = {}
         self.has_sides = False
+        self.has_common_references = False
+        self._moneys: set[bytes] = set()
         self.needs_all_trades = False
         """Whether the rows must be compared with every trade of their days, which costs more."""
         self._lists = TradeLists(market, staging)
@@ -86,42 +114,47 @@ class Pairing:
         self._links: dict[int, _Link] = {}
         self._named: set[int] = set()
         """The rows whose common reference names an instruction."""
+        self._repeating: list[Row] = []
         self._shared: list[Job] = []
 
     async def plan(self, sender: Sender, retired_day: int) -> None:
         """Decide how each new row enters. The rows that ``enter`` will send are no longer ``NEW``."""
         self._shared.clear()
+        self._moneys = {asset for asset, row in self._market.assets.items() if row.kind == AssetKind.MONEY}
         self._stated = {firm: await self._load(firm, sender) for firm in self.days}
-        has_rivals = len(self.days) > 1 or any(each.trades or each.bookings for each in self._stated.values())
+        has_rivals = len(self.days) > 1 or any(each.trades or each.bookings.lists for each in self._stated.values())
         has_rivals |= any(min(days) <= retired_day + 1 for days in self.days.values())
-        if not (self._market.has_bookings and has_rivals):
-            return
+        if self._market.has_bookings and has_rivals:
+            await self._pair(sender, retired_day)
+        if self._market.has_bookings and self.has_common_references:
+            self._keep_common_references(sender)
+
+    async def _pair(self, sender: Sender, retired_day: int) -> None:
         for row, trade in self._new_rows():
             self._pair_by_reference(row, trade, retired_day)
-        unpaired = Counter[tuple[bytes, bytes]]()
-        for row, trade in self._new_rows():
+        for row, trade in self._unpaired_rows(sender):  # A near amount must not take another row's exact one.
+            await self._pair_by_terms(row, trade, 0, sender)
+        unpaired = defaultdict[bytes, _ByTerms[int]](_ByTerms)
+        for row, trade in self._unpaired_rows(sender):
             firm, other = map(self._market.firm, (trade.own, trade.other))
-            if self._options.is_separate(trade) or trade.both_sides().id in self._stated[firm].separate:
-                continue
-            terms = self._terms(trade)
-            if row.id in self._named or self._is_shared(row, sender):
-                continue
-            is_drafted = sender.has_draft(trade.salt) and sender.has_open_draft(trade.salt, trade.operations())
-            if await self._pair_by_terms(row, trade, terms, is_drafted=is_drafted):
+            tolerance = self._tolerance(trade)
+            if tolerance and await self._pair_by_terms(row, trade, tolerance, sender):
                 continue
             if other in self._lists.listers[firm] and trade.settle_day <= retired_day:
                 self.refuse(row, trade, "it may repeat a retired trade from the counterparty's file")
-            elif not trade.by and trade.settle_day <= retired_day + 1 and await self._take_retired(trade, terms):
+            elif trade.settle_day <= retired_day + 1 and await self._take_retired(trade, self._terms(trade)):
                 self.refuse(row, trade, "a retired trade has these terms. If it is that, remove the row")
-            elif unpaired[other, terms]:  # The files have the blotters of both firms.
-                unpaired[other, terms] -= 1
-                self._staging.mark(row, State.DEFERRED)
-            elif other in self.days and not trade.by:
-                unpaired[firm, terms] += 1
-        self._refuse_repeating_corrections(unpaired)
+            elif other in self.days:  # The files have the blotters of both firms.
+                terms = self._terms(trade)
+                if rows := next(unpaired[other].within(terms, tolerance), None):
+                    rows.pop()
+                    self._staging.mark(row, State.DEFERRED)
+                elif not trade.by:
+                    unpaired[firm].add(terms, row.id)
+        self._find_repeating_corrections(unpaired)
 
-    def _refuse_repeating_corrections(self, unpaired: Counter[tuple[bytes, bytes]]) -> None:
-        """Refuse to rebook both sides with terms that another party has stated, on the ledger or in these files."""
+    def _find_repeating_corrections(self, unpaired: defaultdict[bytes, _ByTerms[int]]) -> None:
+        """Find the rebookings of both sides whose terms another party has stated, on the ledger or in these files."""
         for row, _ in (each for page in self._staging.plans() for each in page):
             trade = Trade._make(row.data)
             if row.state != State.NEW or trade.by or not trade.own or trade.is_cancellation:
@@ -130,12 +163,36 @@ class Pairing:
             stated, terms = self._stated[firm], self._terms(trade)
             if firm == other or self._options.is_separate(trade) or trade.id in stated.separate:
                 continue
-            lines = *stated.listed.get(terms, ()), *stated.by_terms.get(terms, ())
-            if stated.bookings.get(terms) or unpaired[other, terms] or any(x.id in stated.trades for x in lines):
-                advice = "If it is that, cancel this trade, and give the row a new reference"
-                self.refuse(row, trade, f"another party has stated the corrected terms. {advice}")
+            near = terms, self._tolerance(trade)
+            lines = (x for each in (*stated.listed.within(*near), *stated.by_terms.within(*near)) for x in each)
+            is_booked = any(stated.bookings.within(*near)) or any(unpaired[other].within(*near))
+            if is_booked or any(x.id in stated.trades for x in lines):
+                self._repeating.append(row)
             else:
-                unpaired[firm, terms] += 1
+                unpaired[firm].add(terms, row.id)
+
+    def refuse_repeating_corrections(self) -> None:
+        """Fail these rows only once sending begins, so that their wrong trades still go on hold."""
+        for row in self._repeating:
+            advice = "If it is that, cancel this trade, and give the row a new reference"
+            self.refuse(row, Trade._make(row.data), f"another party has stated the corrected terms. {advice}")
+
+    def _keep_common_references(self, sender: Sender) -> None:
+        """Turn each row with a common reference into a side, if it would become a new draft."""
+        for row, trade in self._new_rows():
+            if trade.by or not trade.common_reference or self._market.keys_of(trade.other):
+                continue
+            if DERIVED_REFERENCE.fullmatch(trade.reference) or sender.has_open_draft(trade.salt, trade.operations()):
+                continue
+            self._staging.set_data(row, tuple(trade.own_side(self._market)))
+            self.has_sides = True
+
+    def _unpaired_rows(self, sender: Sender) -> Iterator[tuple[Row, Trade]]:
+        for row, trade in self._new_rows():
+            separate = self._stated[self._market.firm(trade.own)].separate
+            is_separate = self._options.is_separate(trade) or (separate and trade.both_sides().id in separate)
+            if not (is_separate or row.id in self._named or self._is_shared(row, sender)):
+                yield row, trade
 
     def _new_rows(self) -> Iterator[tuple[Row, Trade]]:
         for row in self._staging.rows("trades", State.NEW):
@@ -148,8 +205,15 @@ class Pairing:
         firm = self._market.firm
         return [Leg(firm(leg.giver), firm(leg.taker), leg.asset, leg.amount) for leg in trade.legs]
 
-    def _terms(self, trade: Trade) -> bytes:
-        return trade_terms(trade.trade_day, trade.settle_day, self._legs(trade))
+    def _terms(self, trade: Trade) -> DealTerms:
+        return trade_terms(trade.trade_day, trade.settle_day, self._legs(trade), self._moneys)
+
+    def _tolerance(self, trade: Trade) -> int:
+        if trade.tolerance is not None:
+            return trade.tolerance
+        market = self._market
+        calendar = market.calendars[trade.calendar] if trade.calendar else market.register_calendar(trade.asset)
+        return next((each.amount for each in calendar.cash_tolerances if each.asset == trade.money), 0)
 
     async def _load(self, firm: bytes, sender: Sender) -> _Stated:
         stated = _Stated()
@@ -176,9 +240,9 @@ class Pairing:
         lister = self._lists.other_lister(firm, line.id)
         for other in {each for leg in line.legs for each in (leg.giver, leg.taker)} - {firm}:
             if is_one_sided or line.source == "venue" or other == lister:
-                legs = (Leg(x.giver, x.taker, x.asset, x.amount) for x in line.legs if other in (x.giver, x.taker))
+                legs = [Leg(x.giver, x.taker, x.asset, x.amount) for x in line.legs if other in (x.giver, x.taker)]
                 kind = stated.listed if other == lister else stated.by_terms
-                kind[trade_terms(line.trade_day, line.settle_day, legs)].append(line)
+                kind.add(trade_terms(line.trade_day, line.settle_day, legs, self._moneys), line)
 
     async def _load_bookings(self, firm: bytes, stated: _Stated, sender: Sender) -> None:
         for line in (await fetch_all_pages(partial(self._market.client.unpaired_bookings, firm))).statement.lines:
@@ -188,14 +252,14 @@ class Pairing:
                 by = self._market.signer(Trade._make(row.data).own)
                 self._shared.append(Job(row, b"", (PairBooking(line.id, by),), (by,)))
             else:
-                stated.bookings[line.terms].append(line)
+                stated.bookings.add(DealTerms(line.terms, line.cash), line)
 
     def _row_of(self, firm: bytes, line: UnpairedBookingLine) -> Row | None:
         """Return a firm's row that has the reference and the terms of another firm's booking."""
         for salt in {self._options.salt(line.reference, day) for day in self.days[firm]}:
             if row := self._staging.find("trades", salt) or self._staging.find("trades", side_key(firm, salt)):
                 trade = Trade._make(row.data) if row.state != State.FAILED else None
-                if trade and self._market.firm(trade.own) == firm and self._terms(trade) == line.terms:
+                if trade and self._market.firm(trade.own) == firm and self._terms(trade) == (line.terms, line.cash):
                     return row
         return None
 
@@ -208,7 +272,7 @@ class Pairing:
             return True
         return sender.has_drafts and sender.drafted_by_others(trade.salt, trade.operations()) is not None
 
-    async def _take_retired(self, trade: Trade, terms: bytes) -> bool:
+    async def _take_retired(self, trade: Trade, terms: DealTerms) -> bool:
         """Return whether another party's trade of equal terms has retired since the end of its settlement date."""
         client, firm, register = self._market.client, self._market.firm(trade.own), trade.asset[12:]
         if firm in self._market.absent:
@@ -225,11 +289,13 @@ class Pairing:
             except RequestFailed as error:  # Without an index, ``check_new`` refuses the rows of retired days.
                 if error.code not in (*INDEX_UNAVAILABLE_CODES, "not_entitled", "unknown_view"):
                     raise
-        present = {line.id for line in stated.by_terms.get(terms, ())}
-        while lines := earlier.by_terms.get(terms):
-            line = lines.pop()
-            if line.id not in present and not (line.reference and trade.common_reference):
-                return True
+        near = terms, self._tolerance(trade)
+        present = {line.id for lines in stated.by_terms.within(*near) for line in lines}
+        for lines in earlier.by_terms.within(*near):
+            for line in lines:
+                if line.id not in present and _may_repeat(trade, line):
+                    lines.remove(line)
+                    return True
         return False
 
     async def _unseen_trades(self, firm: bytes, asked: Queries) -> dict[bytes, FirmTrade]:
@@ -263,40 +329,50 @@ class Pairing:
         if own and self._has_key(own, trade) and not self._options.is_separate(trade):
             where = f"as instruction {own.id.hex()[:16]} of {self._market.name(own.by)}"
             self.refuse(row, trade, f"your firm has entered it {where}. Correct or cancel that one")
-        elif trade.common_reference or not trade.by:  # A row of both sides gives its trade its own reference.
+        else:
             lines = stated.by_reference.get(trade.common_reference or trade.reference, [])
-            lines = [each for each in lines if trade.common_reference or each.status == "unmatched"]
+            lines = [each for each in lines if trade.common_reference or self._shares_reference(trade, each)]
             if line := next((x for x in lines if x.id in stated.trades and self._has_key(x, trade)), None):
-                booked = stated.bookings.get(self._terms(trade), [])
-                booked[:] = [each for each in booked if each.deal != line.id]
+                for booked in stated.bookings.within(self._terms(trade), self._tolerance(trade)):
+                    booked[:] = [each for each in booked if each.deal != line.id]
                 self._named.add(row.id)
                 self._take(row, trade, line)
             elif trade.common_reference and not trade.by and trade.settle_day <= retired_day:
                 # Only the ledger knows a retired trade's key.
                 self._link(_Link(row, trade.own_side(self._market)))
 
-    async def _pair_by_terms(self, row: Row, trade: Trade, terms: bytes, *, is_drafted: bool) -> bool:
-        stated = self._stated[self._market.firm(trade.own)]
-        # The other firm has declared a separate booking to be none of this firm's open drafts.
-        if bookings := [each for each in stated.bookings.get(terms, ()) if not (is_drafted and each.is_separate)]:
+    def _shares_reference(self, trade: Trade, line: FirmTrade) -> bool:
+        """Return whether a row's own reference serves as the common one of an instruction that has it."""
+        if line.source == "venue":
+            return not self._options.is_separate(trade)
+        return not trade.by and line.status == "unmatched"  # A row of both sides gives its trade its own reference.
+
+    async def _pair_by_terms(self, row: Row, trade: Trade, tolerance: int, sender: Sender) -> bool:
+        stated, terms = self._stated[self._market.firm(trade.own)], self._terms(trade)
+        is_drafted = sender.has_draft(trade.salt) and sender.has_open_draft(trade.salt, trade.operations())
+        for booked in stated.bookings.within(terms, tolerance):
+            # The other firm has declared a separate booking to be none of this firm's open drafts.
+            if not (bookings := [each for each in booked if not (is_drafted and each.is_separate)]):
+                continue
             booking = min(bookings, key=lambda each: (each.reference != trade.common_reference, bool(each.draft)))
-            stated.bookings[terms].remove(booking)
+            booked.remove(booking)
             stated.trades.pop(booking.deal, None)
             await self._join(row, trade, booking)
             return True
-        while listed := stated.listed.get(terms):
-            if (line := listed.pop()).id in stated.trades:
-                self._take(row, trade, line)
-                return True
+        for listed in stated.listed.within(terms, tolerance):
+            while listed:
+                if (line := listed.pop()).id in stated.trades:
+                    self._take(row, trade, line)
+                    return True
         lines = [
             each
-            for each in stated.by_terms.get(terms, ())
-            if each.id in stated.trades and not (each.reference and trade.common_reference)
+            for equals in stated.by_terms.within(terms, tolerance)
+            for each in equals
+            if each.id in stated.trades and _may_repeat(trade, each)
         ]
-        if trade.by or not lines:
-            return False
-        self._take(row, trade, min(lines, key=lambda each: each.status == "unmatched"))
-        return True
+        if lines:
+            self._take(row, trade, min(lines, key=lambda each: each.status == "unmatched"))
+        return bool(lines)
 
     def _take(self, row: Row, trade: Trade, line: FirmTrade) -> None:
         self._stated[self._market.firm(trade.own)].trades.pop(line.id, None)
@@ -304,8 +380,10 @@ class Pairing:
         if line.status != "unmatched" and not line.reference:
             self.refuse(row, trade, f"instruction {line.id.hex()[:16]} has these terms. If it is that, remove the row")
         elif side != trade:
-            calendar = trade.calendar or line.calendar
-            self._link(_Link(row, side._replace(calendar=calendar)), line.id, line.own_reference or line.reference)
+            side = side._replace(calendar=trade.calendar or line.calendar)
+            if trade.amount:  # The other instruction may have no calendar, and so no market.
+                side = side._replace(tolerance=self._tolerance(trade))
+            self._link(_Link(row, side), line.id, line.own_reference or line.reference)
 
     async def _join(self, row: Row, trade: Trade, booking: UnpairedBookingLine) -> None:
         """Plan a row as the second booking of a trade."""
@@ -320,7 +398,7 @@ class Pairing:
             if signer is None or len(draft.missing) > 1 or tuple(map(type, operations)) != (Instruct, Affirm):
                 return self.refuse(row, trade, f"draft {draft.id.hex()[:16]} has these terms. Sign or decline it")
             declining = _Link(row, side, (DeclineDraft(draft.id, signer, ENTERED_AS_SIDE),))
-            if _books_only(operations, side):
+            if _books_only(operations, side._replace(amount=booking.cash or side.amount)):
                 signing = Job(row, draft.id[:16], (ExecuteDraft(draft.id, signer), *operations), (signer,))
                 link = link._replace(signing=signing, fallback=declining)
             else:
@@ -399,6 +477,11 @@ class Pairing:
                     detail = f"{line.status}, traded on {day_text(line.trade_day)}: {legs}"
                     found.append(Discrepancy("missing", line.own_reference or line.reference, detail, line.id.hex()))
         return sorted(found, key=lambda each: each.reference)
+
+
+def _may_repeat(trade: Trade, line: FirmTrade) -> bool:
+    """Return whether equal terms pair a row with an instruction. The ledger compares references, and two sides."""
+    return not (line.reference and trade.common_reference) and (line.source == "venue" or not trade.by)
 
 
 def _pages(jobs: list[Job]) -> Iterator[list[Job]]:

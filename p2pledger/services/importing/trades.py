@@ -27,7 +27,7 @@ from p2pledger.services.importing.arithmetic import StatedAmounts, resolve_legs
 from p2pledger.services.importing.booking import REPLACE, Trade, reference_salt, side_key
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
-from p2pledger.services.importing.instructions import CANCELLED, PENDING, RETIRED, SETTLED, Options
+from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, RETIRED, SETTLED, Options
 from p2pledger.services.importing.mapping import BY_CONTENT, Format
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.own_sides import OwnSideSearch
@@ -151,6 +151,7 @@ class Trades:
         if self._format.cash_tolerance and trade.amount:
             tolerance = units("cash_tolerance", self._format.cash_tolerance, self._market.assets[trade.money])
         common = plain_reference(row.data[15])
+        self.pairing.has_common_references |= bool(common) and not self._format.own_side
         if common or self._market.signer(own) != self._market.firm(own):
             self.pairing.needs_all_trades = True
         return trade._replace(own=own, common_reference=common, is_daily=self._options.is_daily, tolerance=tolerance)
@@ -385,11 +386,12 @@ class Trades:
     def _pending(self) -> Iterator[list[Row]]:
         """Yield pages of the trades that are on the ledger and could settle now."""
         for page in self._staging.with_status(PENDING):
-            yield [row for row, _, _ in page if self._is_due(Trade._make(row.data))]
+            yield [row for row, _, _ in page if row.id in self.search.due_links or self._is_due(Trade._make(row.data))]
 
     async def enter(self, sender: Sender) -> None:
         """Send the corrections and the new trades. Rows that the other firm books meanwhile are compared again."""
         staging, pairing = self._staging, self.pairing
+        pairing.refuse_repeating_corrections()
         await pairing.list_trades(sender)
         await self.corrections.enter(sender)
         for rounds_left in reversed(range(_MAX_ROUNDS)):
@@ -478,7 +480,8 @@ class Trades:
         jobs = []
         for row in page:
             trade = Trade._make(row.data)
-            if by := next(filter(self._market.keys_of, (trade.seller, trade.buyer)), None):
+            local = filter(self._market.keys_of, (trade.seller, trade.buyer))
+            if by := self.search.due_links.get(row.id) or next(local, None):
                 jobs.append(Job(row, b"", (Settle(trade.id, by),), (by,)))
         return jobs
 
@@ -503,7 +506,7 @@ class Trades:
     async def moved(self) -> Counter[Position]:
         """Return the net change of each holding by the trades, and parts of trades, that have settled."""
         moved = Counter[Position]()
-        for page in self._staging.with_status(SETTLED, RETIRED, PENDING, CANCELLED):
+        for page in self._staging.with_status(SETTLED, RETIRED, PENDING, CANCELLING, CANCELLED):
             for row, status, changes in page:
                 if changes is None and status in (SETTLED, RETIRED):
                     changes = Trade._make(row.data).changes()

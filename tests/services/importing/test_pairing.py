@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from p2pledger import InvalidInput
-from p2pledger.services.importing import import_market_sync
+from p2pledger.services.importing import Format, import_market_sync
 from p2pledger.services.importing.pairing import Pairing
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
 from tests.services.importing.imports import TODAY, started
@@ -144,8 +144,7 @@ def test_a_row_meets_a_side_with_the_same_reference(firms):
     assert_settled_once(firms, {SELLER: ["T,7,70"], BUYER: ["T,7,70"]}, 7)
 
 
-@pytest.mark.slow
-def test_blotters_repeat_the_trades_of_a_venue(firms):
+def enter_trades_of_a_venue(firms):
     (parties := firms.folder / "parties.csv").write_text(
         "name,roles,country,lei\nVENUE-A,venue,CN,9999000000000VENUE81"
     )
@@ -158,6 +157,22 @@ def test_blotters_repeat_the_trades_of_a_venue(firms):
         legs = f"{SELLER},{BUYER},{BOND},{units}; {BUYER},{SELLER},CNY@ICBC,10; {BUYER},VENUE-A,CNY@ICBC,1"
         days = {"trade_day": str(TODAY), "settle_day": str(firms.due)}
         ledger.do("instruct", by="VENUE-A", origin="venue", reference=f"V{units}", legs=legs, **days).check()
+
+
+@pytest.mark.slow
+def test_own_sides_repeat_a_venue_without_a_common_reference(firms):
+    enter_trades_of_a_venue(firms)
+    blotters = {x: [f"{x}a,1,10", "V4,4,10", "V16,16,10", "further,1,10"] for x in (SELLER, BUYER)}
+    for party, rows in blotters.items():
+        assert not firms.load(party, rows[3], separate=["further"]).check().paired
+        assert len(firms.load(party, *rows[:2], "V16,17,10").check().paired) == 3
+        assert entered(firms.load(party, *rows, correct=True)) == 1
+    assert_settled_once(firms, blotters, 22)
+
+
+@pytest.mark.slow
+def test_blotters_repeat_the_trades_of_a_venue(firms):
+    enter_trades_of_a_venue(firms)
     blotters = {x: [f"{x}a,1,10", f"{x}b,4,10,,,V4", f"{x}c,16,10,,,V16"] for x in (SELLER, BUYER)}
     for new in (3, 0):
         report = firms.load(SELLER, *blotters[SELLER][:2], f"{SELLER}c,17,10,,,V16", own_side=False)
@@ -197,3 +212,48 @@ def test_a_retired_trade_is_not_entered_again(tmp_path, keys):
         report = firms.load(BUYER, "B-1,1,10", "B-2,4,10", own_side=False)
         assert ([each.row for each in report.problems], report.tables["trades"].present) == ([3], 1)
         assert (report.drafts, firms.delivered()) == ({}, 5)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("own_side", [False, True])
+def test_a_default_import_keeps_common_references(firms, own_side):
+    assert not firms.load(SELLER, "S-1,7,70,,,C", "S-2,1,10,,,X1", own_side=False).check().drafts
+    assert not firms.load(BUYER, "B-1,7,77,,,C", "B-2,1,10,,,X2", own_side=own_side).check().drafts
+    assert entered(firms.load(BUYER, "B-1,7,70,,,C", own_side=own_side, correct=True)) == 1
+    assert firms.delivered() == 7
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("own_sides", [(False, False), (False, True), (True, False)])
+def test_cash_within_the_tolerance_is_equal(firms, own_sides):
+    blotters = {SELLER: ["S-1,7,70.00", "S-2,7,70.03"], BUYER: ["B-2,7,70.01", "B-1,7,70.00"]}
+    for (party, rows), own_side in zip(blotters.items(), own_sides, strict=True):
+        format = Format(own_side=own_side, cash_tolerance="0.02")
+        report = import_market_sync(firms.file(party, *rows), firms.homes[party], format=format).check()
+    assert {each.reference: each.their_reference for each in report.paired} == {"B-1": "S-1", "B-2": "S-2"}
+    assert_settled_once(firms, blotters, 14)
+
+
+@pytest.mark.slow
+def test_a_refused_correction_holds_the_wrong_trade(firms):
+    firms.load(BUYER, "B,7,77", own_side=False).check()
+    assert firms.sign_tasks(SELLER) == []
+    firms.load(SELLER, "S,7,70").check()
+    report = firms.load(BUYER, "B,7,70", own_side=False, correct=True)
+    assert "a new reference" in report.problems[0].cause
+    assert (discrepancies(report), firms.delivered()) == ({"B": "changed"}, 0)
+    firms.load(BUYER, "B,7,77,cancel", "B-2,7,70", own_side=False).check()
+    assert (firms.sign_tasks(SELLER), firms.delivered()) == ([], 7)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("party", [SELLER, BUYER])
+def test_either_reload_settles_a_drafted_trade_unless_it_is_being_cancelled(firms, party):
+    firms.due = TODAY
+    blotters = {x: [f"{x}a,1,10", f"{x}b,4,10"] for x in (SELLER, BUYER)}
+    firms.load(SELLER, *blotters[SELLER], own_side=False).check()
+    paired = firms.load(BUYER, *blotters[BUYER]).check().paired
+    firms.cluster.ledger().do("cancel", instruction=paired[1].instruction, by=BUYER).check()
+    report = firms.load(party, *blotters[party], own_side=party == BUYER).check()
+    assert discrepancies(report) == {f"{party}b": "cancelling"}
+    assert firms.cluster.ledger().holdings(BUYER)[BOND] == firms.opening + 1

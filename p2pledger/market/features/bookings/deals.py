@@ -9,9 +9,11 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.settlement.former_legs import agreed_legs
+from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
 from p2pledger.market.features.settlement.trade_keys import find_listing, key_of
-from p2pledger.primitives.codec import Value
+from p2pledger.market.reading.days import find_calendar
+from p2pledger.primitives.codec import U64_MAX, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -19,8 +21,10 @@ from p2pledger.primitives.market.bookings import booking_digest, trade_terms
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Affirm, Instruct, Leg, Origin, Settle
 from p2pledger.primitives.market.repos import OpenRepo
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation
 
+_MAX_CALENDARS: Final = 64
 _SECOND_ROLES: Final = ("RPL", "PFL", "PF", "SEL")
 _OWN_TERMS: Final = ("contractRole", "contractID", "creatorID", "counterpartyID", "contractDealDate", "statusDate")
 """The terms of a contract that depend on who books it, and when."""
@@ -30,20 +34,43 @@ _OWN_TERMS: Final = ("contractRole", "contractID", "creatorID", "counterpartyID"
 class Deal:
     """A trade, repo or contract of two firms.
 
-    A repo's ``start_day`` is no part of the digest ``terms``, because 0 stands for the day of its execution.
-    ``trade`` has only the legs between the firms, and names these instead of their accounts.
+    The digest ``terms`` omits ``cash``, which may differ by the market's ``tolerance``, and a repo's ``start_day``.
+    For a repo, 0 in either stands for the value at its execution.
+
+    ``trade`` and its ``statement`` have only the legs between the firms, which replace their accounts.
+    ``market_calendar`` is the calendar that a side of this trade has by default.
     """
 
     id: bytes
     firms: tuple[bytes, bytes]
     terms: bytes
+    cash: int = 0
     start_day: int = 0
     trade: Instruct | None = None
+    statement: Statement | None = None
+    market_calendar: str = ""
+    tolerance: int = 0
+
+    @property
+    def subject(self) -> bytes:
+        """A digest of a trade's firms, securities, direction and trade date; of another deal's terms."""
+        return subject_of(self.statement) if self.statement else self.terms
+
+    @property
+    def cash_ranges(self) -> list[range]:
+        """The cash amounts that count as equal."""
+        if self.trade:
+            return [range(max(0, self.cash - self.tolerance), self.cash + self.tolerance + 1)]
+        return [range(1), range(self.cash, self.cash + 1)] if self.cash else [range(U64_MAX + 1)]
 
     def other_firm(self, firm: bytes) -> bytes | None:
         """Return a firm's counterparty; None unless the firm is exactly one of the two."""
         others = [each for each in self.firms if each != firm]
         return others[0] if len(others) == 1 else None
+
+
+def subject_of(statement: Statement) -> bytes:
+    return booking_digest(statement.trade_day, statement.securities if statement.quantities else statement.cash)
 
 
 def deals_in(books: Books, operations: Sequence[Operation], rules_version: int) -> Iterator[Deal]:
@@ -76,13 +103,30 @@ def _trade_deal(books: Books, trade: Instruct) -> Deal:
     firms = holder_of(books, trade.by), holder_of(books, trade.counterparty)
     by_firm = (Leg(holder_of(books, x.giver), holder_of(books, x.taker), x.asset, x.amount) for x in trade.legs)
     legs = tuple(leg for leg in by_firm if {leg.giver, leg.taker} == set(firms))
-    return Deal(trade.id, firms, trade_terms(trade.trade_day, trade.settle_day, legs), trade=replace(trade, legs=legs))
+    kinds = [(leg, asset.kind) for leg in legs if (asset := books.asset(leg.asset))]
+    moneys = {leg.asset for leg, kind in kinds if kind is AssetKind.MONEY}
+    terms = trade_terms(trade.trade_day, trade.settle_day, legs, moneys)
+    statement = Statement.of(
+        by=firms[0],
+        counterparty=firms[1],
+        reference="",
+        trade_day=trade.trade_day,
+        settle_day=trade.settle_day,
+        calendar=trade.calendar,
+        tolerance=0,
+        legs=kinds,
+    )
+    default = find_calendar(books, legs[0].asset[12:] if legs else b"", _MAX_CALENDARS)
+    tolerance = next((each.amount for each in default.cash_tolerances if {each.asset} == moneys), 0)
+    return Deal(
+        trade.id, firms, terms.digest, terms.cash, 0, replace(trade, legs=legs), statement, default.name, tolerance
+    )
 
 
 def _repo_deal(books: Books, repo: OpenRepo) -> Deal:
     seller, buyer = holder_of(books, repo.seller), holder_of(books, repo.buyer)
-    common = replace(repo, seller=seller, buyer=buyer, salt=bytes(16), start_day=0, largest_piece=0)
-    return Deal(repo.id, (seller, buyer), booking_digest(*common.values()), repo.start_day)
+    common = replace(repo, seller=seller, buyer=buyer, salt=bytes(16), cash=0, start_day=0, largest_piece=0)
+    return Deal(repo.id, (seller, buyer), booking_digest(*common.values()), repo.cash, repo.start_day)
 
 
 def _contract_deal(books: Books, contract: AgreeContract, rules_version: int) -> Deal | None:

@@ -21,7 +21,6 @@ from p2pledger.market.features.drafts.rules import DraftObserver, DraftRow, Draf
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.indexes import own_reference_subject, side_subjects
 from p2pledger.market.features.settlement.match_index import find_counterpart
-from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.repeats import side_prefixes
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -29,7 +28,6 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.market.reading.days import find_calendar
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
@@ -42,7 +40,6 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 KEPT_MS: Final = 45 * DAY_MS
 """How long a booking outlasts its entry and its open trade. A trade can be entered up to 20 business days late."""
-_MAX_CALENDARS: Final = 64
 MAX_COMPARED: Final = 64
 """The limit on bookings of equal terms that are read and do not count, such as those of cancelled trades."""
 
@@ -59,18 +56,23 @@ class UnpairedBooking(PartRow):
     deal: bytes
     reference: str
     terms: bytes
+    cash: int
     start_day: int
     draft: bytes
     is_separate: bool
     due_ms: int
 
 
-def _group(firm: bytes, terms: bytes) -> bytes:
-    return booking_digest(firm, terms)[:16]
+def subject_prefix(firm: bytes, subject: bytes) -> bytes:
+    return booking_digest(firm, subject)[:10]
+
+
+def _group(firm: bytes, deal: Deal) -> bytes:
+    return subject_prefix(firm, deal.subject) + deal.terms[:6]
 
 
 def _booking_id(firm: bytes, deal: Deal) -> bytes:
-    return _group(firm, deal.terms) + deal.id[:16]
+    return _group(firm, deal) + deal.cash.to_bytes(8, "big") + deal.id[:8]
 
 
 def _find(books: Books, identifier: bytes) -> UnpairedBooking | None:
@@ -107,9 +109,9 @@ def _require_no_side(books: Books, deal: Deal, firm: bytes, other: bytes, *, is_
             own = books.row(InstructionRow, identifier)
             if own and own.trade_day == trade.trade_day and holder_of(books, own.counterparty) == other:
                 if own.is_open or is_live(books, *principal_of(books, identifier)):
-                    raise Refused(Reason.ALREADY_BOOKED, f"as side {identifier.hex()[:16]}")
+                    raise Refused(Reason.ALREADY_BOOKED, f"its poster has entered it as side {identifier.hex()[:16]}")
     if not is_separate:
-        _require_no_counterpart(books, trade, firm, other)
+        _require_no_counterpart(books, deal, firm, other, deal.tolerance)
 
 
 def _sides_with_reference(books: Books, trade: Instruct, sender: bytes, *, is_separate: bool) -> Iterator[bytes]:
@@ -130,39 +132,57 @@ def _sides_with_reference(books: Books, trade: Instruct, sender: bytes, *, is_se
                     yield key
 
 
-def _require_no_counterpart(books: Books, trade: Instruct, firm: bytes, other: bytes) -> None:
+def _require_no_counterpart(books: Books, deal: Deal, firm: bytes, other: bytes, tolerance: int) -> None:
     """Refuse a trade if ``other`` has a waiting side of equal terms."""
-    legs = [(leg, asset.kind) for leg in trade.legs if (asset := books.asset(leg.asset))]
-    if not legs:
+    if deal.statement is None:
         return
-    default = find_calendar(books, legs[0][0].asset[12:], _MAX_CALENDARS)
-    for calendar in sorted({trade.calendar, default.name}):
-        statement = Statement.of(
-            by=firm,
-            counterparty=other,
-            reference="",
-            trade_day=trade.trade_day,
-            settle_day=trade.settle_day,
-            calendar=calendar,
-            tolerance=0,
-            legs=legs,
-        )
+    for calendar in sorted({deal.statement.calendar, deal.market_calendar}):
+        statement = replace(deal.statement, by=firm, counterparty=other, calendar=calendar, tolerance=tolerance)
         if (side := find_counterpart(books, statement)) and require_instruction(books, side).is_side:
-            raise Refused(Reason.ALREADY_BOOKED, f"as side {side.hex()[:16]}")
+            raise Refused(Reason.ALREADY_BOOKED, f"side {side.hex()[:16]} waits for the other side")
+
+
+def _with_equal_cash(books: Books, deal: Deal, firm: bytes) -> Iterator[UnpairedBooking]:
+    group = _group(firm, deal)
+    for amounts in deal.cash_ranges:
+        after = None
+        if amounts.start:
+            after = UnpairedBooking.key(group + (amounts.start - 1).to_bytes(8, "big") + b"\xff" * 8)
+        for _, row in books.rows(UnpairedBooking, UnpairedBooking.prefix(group), after):
+            if row.cash not in amounts:
+                break
+            yield row
 
 
 def _require_unbooked(books: Books, place: BlockContext, deal: Deal, other: bytes) -> None:
     """Refuse a deal whose terms the other firm has booked."""
     latest_today = place.time_ms // DAY_MS + 1  # Somewhere it is tomorrow already.
-    rows = books.rows(UnpairedBooking, UnpairedBooking.prefix(_group(other, deal.terms)))
-    for count, (_, row) in enumerate(rows):
+    for count, row in enumerate(_with_equal_cash(books, deal, other)):
         if count == MAX_COMPARED:
-            raise Refused(Reason.ALREADY_BOOKED, "too many bookings to compare")
+            raise Refused(Reason.ALREADY_BOOKED, "there are too many bookings to compare")
         earlier, later = sorted((row.start_day, deal.start_day))
         is_same_start = earlier == later or (not earlier and later <= latest_today)
-        if row.deal != deal.id and is_same_start and is_in_force(books, row):  # One identifier enters only once.
-            where = f"in draft {row.draft.hex()[:16]}" if row.draft else f"and entered as {row.deal.hex()[:16]}"
-            raise Refused(Reason.ALREADY_BOOKED, where)
+        is_equal = is_same_start and (row.firm, row.terms) == (other, deal.terms)
+        if row.deal != deal.id and is_equal and is_in_force(books, row):  # One identifier enters only once.
+            where = f"in draft {row.draft.hex()[:16]}" if row.draft else f"entered as {row.deal.hex()[:16]}"
+            raise Refused(Reason.ALREADY_BOOKED, f"it is {where}")
+
+
+def require_new(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> None:
+    """Refuse a deal that ``firm`` could not post without declaring it separate. Nothing is written."""
+    _require_unbooked(books, place, deal, other)
+    _require_no_side(books, deal, firm, other, is_separate=False)
+
+
+def require_executable(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> UnpairedBooking:
+    """Return the booking of a deal that ``firm`` has posted, or refuse its execution. Nothing is written."""
+    booking = _find(books, _booking_id(firm, deal))
+    if booking is None:  # It was posted under earlier rules.
+        booking = _book(books, place, deal, firm, other, is_separate=False)
+    _require_no_side(books, deal, firm, other, is_separate=booking.is_separate)
+    if deal.firms[0] == other:  # It would match the side of another booking of the poster.
+        _require_no_counterpart(books, deal, other, firm, 0)
+    return booking
 
 
 def _book(
@@ -173,7 +193,9 @@ def _book(
         _require_unbooked(books, place, deal, other)
     reference = deal.trade.reference if deal.trade else ""
     due_ms = place.time_ms + KEPT_MS
-    return UnpairedBooking(firm, other, deal.id, reference, deal.terms, deal.start_day, b"", is_separate, due_ms)
+    return UnpairedBooking(
+        firm, other, deal.id, reference, deal.terms, deal.cash, deal.start_day, b"", is_separate, due_ms
+    )
 
 
 class DraftBookings(DraftObserver):
@@ -188,12 +210,7 @@ class DraftBookings(DraftObserver):
 
     def on_execute(self, books: Books, place: BlockContext, row: DraftRow) -> None:
         for identifier, deal, other in self._deals(books, place, row):
-            booking = _find(books, identifier)
-            if booking is None:  # It was posted under earlier rules.
-                booking = _book(books, place, deal, row.party, other, is_separate=False)
-            _require_no_side(books, deal, row.party, other, is_separate=booking.is_separate)
-            if deal.trade and deal.firms[0] == other:  # It would match the side of another booking of the poster.
-                _require_no_counterpart(books, deal.trade, other, row.party)
+            booking = require_executable(books, place, deal, row.party, other)
             _put(books, identifier, replace(booking, draft=b"", due_ms=place.time_ms + KEPT_MS))
 
     def on_decline(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow) -> None:

@@ -42,7 +42,9 @@ def unpaired_bookings(read: Reading, fields: Fields) -> UnpairedBookings:
     pager = Pager(read, depth=32)
     rows = read.indexed(BOOKINGS_BY_FIRM, {firm}, after and UnpairedBooking.key(after))
     lines = (
-        UnpairedBookingLine(identifier, row.firm, row.deal, row.reference, row.terms, row.draft, row.is_separate)
+        UnpairedBookingLine(
+            identifier, row.firm, row.deal, row.reference, row.terms, row.draft, row.is_separate, row.cash
+        )
         for identifier, row in pager.rows((key[1:33], row) for key, row in rows)
         if is_in_force(read.books, row)
     )

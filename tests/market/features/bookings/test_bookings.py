@@ -9,6 +9,7 @@ from p2pledger.market.features.bookings.rules import UnpairedBooking
 from p2pledger.market.features.bookings.trade_lists import TradeList
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
+from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft
 from p2pledger.primitives.market.instructions import Affirm, Cancel, own_reference_salt
@@ -21,7 +22,7 @@ from tests.market.features.drafts.drafts import posting
 from tests.market.features.repo.repos import ALICE, BOB, CAROL, TITLE
 from tests.market.features.repo.repos import world as world
 from tests.market.market_world import BOND, CASH, account, founded
-from tests.market.trading import TODAY, dvp, instruct, salt
+from tests.market.trading import TODAY, calendar, dvp, instruct, salt
 
 
 def trade(by, size=10):
@@ -132,3 +133,25 @@ def test_bookings_and_lists_leave_the_state(world):
     for days, count in ((44, 1), (2, 0)):
         world.pass_days(days)
         assert [len([*world.books.rows(kind)]) for kind in (UnpairedBooking, TradeList)] == [count, count]
+
+
+def priced(by, cash):
+    delivery, payment = dvp()
+    made = instruct("alice", (delivery, replace(payment, amount=cash)), "bob", reference=by, settle_day=TODAY + 1)
+    return made, Affirm(made.id, BOB, made.digest)
+
+
+def test_cash_within_the_markets_tolerance_is_equal():
+    world = founded()
+    world.do(replace(calendar("X", by="csdc"), cash_tolerances=(CashTolerance(CASH, 5),)), "csdc")
+    book(world, priced, "alice", 700)
+    for cash in (695, 705):
+        world.refuse("already_booked", posting(world, *priced("bob", cash), by="bob"), "bob")
+    for cash in (694, 706):
+        book(world, priced, "bob", cash)
+
+
+@pytest.mark.parametrize(("first", "second"), [(0, 9), (9, 0), (9, 9)])
+def test_a_repo_may_spell_out_its_cash(world, first, second):
+    world.do(posting(world, replace(*repo("alice"), cash=first), by="alice"), "alice")
+    world.refuse("already_booked", posting(world, replace(*repo("bob"), cash=second), by="bob"), "bob")
