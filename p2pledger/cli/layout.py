@@ -523,7 +523,7 @@ AFTER_REFUSAL: Final = {
         "First add a stake a tenth as large as this one on a running node ('p2pledger network stake add'), and wait"
     ),
     "already_booked": (
-        "If it is in a draft, sign that: p2pledger draft sign ID WHO. If it is a side, the draft's poster imports its "
+        "If it is in a draft, sign or decline that draft. If it is a side, the draft's poster imports its "
         "file again. If it is entered, nothing is left to do. Post a further deal with --separate"
     ),
     "ambiguous_affirmation": "Name your booking with --own-reference. If you have none, reject their instruction",

@@ -13,7 +13,7 @@ from p2pledger.market.features.accounts.feature import ACCOUNTS
 from p2pledger.market.features.approvals.feature import APPROVALS
 from p2pledger.market.features.ballots.feature import BALLOTS
 from p2pledger.market.features.board.feature import BOARD
-from p2pledger.market.features.bookings.feature import BOOKINGS, DRAFT_BOOKINGS
+from p2pledger.market.features.bookings.feature import BOOKINGS, DRAFT_BOOKINGS, DRAFT_TASKS
 from p2pledger.market.features.calendars.feature import CALENDARS
 from p2pledger.market.features.cap_table.feature import CAP_TABLE
 from p2pledger.market.features.channels.feature import CHANNELS
@@ -57,7 +57,7 @@ CATALOGUE: Final = Catalogue(
     RECOVERY,
     INSTRUMENTS,
     CALENDARS,
-    partial(declare_drafts, observer=DRAFT_BOOKINGS),
+    partial(declare_drafts, observer=DRAFT_BOOKINGS, tasks=DRAFT_TASKS),
     OBLIGATIONS,
     SETTLEMENT,
     OFFERS,

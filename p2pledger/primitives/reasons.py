@@ -16,6 +16,10 @@ __all__ = ["REASONS", "WHOLE_TRANSACTION", "Reason"]
 WHOLE_TRANSACTION: Final = 65535
 """The operation index of a receipt whose reason concerns the whole transaction."""
 
+ALREADY_BOOKED_HINT: Final = (
+    "If it is in a draft, sign or decline that draft. If it is a side, the new draft's author imports its file again, "
+    "or enters its own side. If it is entered, nothing is left to do. Declare a further deal with --separate"
+)
 MAX_RULE_BYTES: Final = 64
 """The maximum length in UTF-8 bytes of the name of the refusing rule, which is stored with a receipt."""
 

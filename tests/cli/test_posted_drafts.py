@@ -15,6 +15,8 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.cli.commands import Command
 from tests.cli.market import BOND, CASH, alone
+from tests.services.importing.imports import TODAY
+from tests.services.venues.files import directory_of
 
 TRADE = {"seller": "broker-1", "buyer": "broker-2", "security": BOND, "quantity": "50", "price": f"5012.50 {CASH}"}
 
@@ -157,3 +159,30 @@ def test_an_investor_without_a_session_signs_its_registration(
     assert "Erin" in p2pledger("draft", "sign", file, "--key", key, "-d", tmp_path).data
     p2pledger("draft", "send", file, *place)
     assert ledger.names(fresh=True).accounts["Erin"].hex() == erin
+
+
+@pytest.mark.slow
+def test_a_repo_that_both_firms_write_to_files_opens_once(cluster, p2pledger, tmp_path):
+    ledger, home = cluster.ledger(), directory_of(cluster, tmp_path / "home", "broker-2")
+    sides = {"by": "broker-1", "other": "broker-2", "money": CASH}
+    ledger.do("agree_repo_terms", **sides, eligible=f"{BOND},10%", publishers="CSDC", greatest_age=30).check()
+    ledger.do("publish_value", by="CSDC", name=BOND, day=str(TODAY - timedelta(1)), value="100").check()
+    terms = f"--seller broker-1 --buyer broker-2 --asset {BOND} --units 7 --money {CASH} --kind pledged_repo".split()
+    first, second, third = files = [tmp_path / f"{name}.draft" for name in "abc"]
+    for file in files:
+        assert "--by broker-2" in p2pledger("repo", "open", *terms, "--draft", file, "-d", home).talk
+
+    def draft(*words):
+        return p2pledger("draft", *words, "-d", cluster.directory)
+
+    assert draft("sign", first, "broker-1", "broker-2").code == 0
+    assert [draft("send", first).code for _ in range(2)] == [0, 0]
+    for words in (("sign", second, "broker-1", "broker-2"), ("send", second)):
+        refused = draft(*words)
+        assert (refused.code, "it is entered as repo" in refused.talk, "--separate" in refused.talk) == (2, True, True)
+        assert draft(*words, "--separate").code == 0
+    posted = ledger.post(Draft.load(third), by="broker-1").id.hex()
+    p2pledger("repo", "open", *terms, "--draft", third, "-d", home)
+    assert "sign or decline that draft" in draft("post", third, "--by", "broker-2").talk
+    for words in (("show", posted), ("sign", posted, "broker-2")):
+        assert "signing would settle it twice" in draft(*words).talk

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -34,8 +34,8 @@ async def write_draft(
     return draft
 
 
-def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
-    """Print a draft's contents and the next step."""
+def tell_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str] = ()) -> None:
+    """Print a draft's contents and the next step, if possible for one of the ``local`` members."""
     from p2pledger.client.api.drafts import posted_drafts_signed_by
 
     body = draft.transaction
@@ -50,10 +50,11 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
     print(draft.text())
     for each in (body.operations, *agreed.values()):
         print_term_sheets(each, draft.names)
-    left = f"sign {path} {draft.missing[0]}" if draft.missing else f"send {path}"
+    signer = min(draft.missing, key=lambda name: name not in local, default="")
+    left = f"sign {path} {signer}" if draft.missing else f"send {path}"
     say(f"next: p2pledger draft {left}")
     if len(draft.missing) > 1 and not draft.signatures:
-        say(f"  or: p2pledger draft post {path} --by {draft.missing[0]}")
+        say(f"  or: p2pledger draft post {path} --by {signer}")
 
 
 def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict[str, Any]]:

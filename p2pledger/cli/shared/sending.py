@@ -314,7 +314,7 @@ def send(
                 payer, names = remote.consortium.account(signers[0]), await known_names(client, remote)
                 return await write_draft(client, todo, names, path, payer, max_fee)
 
-        tell_draft(trio.run(leave, draft), draft, as_json=as_json)
+        tell_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
         return None
 
     async def run() -> Ending:

@@ -14,6 +14,7 @@ from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption, ended
 from p2pledger.cli.trading import posted_drafts
+from p2pledger.cli.trading.booking_checks import SeparateOption, check_file
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
@@ -61,6 +62,7 @@ def sign(
     to_file: DraftOption = None,
     accept_risk: AcceptRiskOption = False,
     for_approval: ForApprovalOption = False,
+    separate: SeparateOption = False,
 ) -> None:
     """Sign a draft, in its file or on the ledger. On the ledger the last signature executes it.
 
@@ -74,6 +76,8 @@ def sign(
     from p2pledger.client.api.drafts import require_posted_contents
     from p2pledger.primitives.errors import InvalidInput
 
+    if separate and posted_drafts.identifier_in(file):
+        raise InvalidInput("--separate applies only to a draft file", hint="Give it to 'draft post'", code="usage")
     if for_approval:
         if key or to_file or not who or len(who) > 1 or not posted_drafts.identifier_in(file):
             raise InvalidInput("--for-approval takes a posted draft and one account, and no file", code="usage")
@@ -90,7 +94,7 @@ def sign(
             hint="A draft file is signed in place",
             code="usage",
         )
-    draft = _known(file, common.directory, common.node)
+    draft = _known(file, common.directory, common.node, allows_equal=separate)
     require_posted_contents(draft)
     if not who and not key:
         missing = ", ".join(draft.missing) or "nobody"
@@ -124,7 +128,9 @@ def merge(
 
 @app.command()
 @command
-def send(file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOption = False) -> None:
+def send(
+    file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOption = False, separate: SeparateOption = False
+) -> None:
     """Send a fully signed draft, and wait until it is final. Sending it again is safe.
 
     \b
@@ -142,6 +148,7 @@ def send(file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOptio
     async def run() -> Ending:
         async with remote.connect(node=sending.node) as client:
             confirm(await upgrade_risks(client, draft.transaction.operations, warn), is_accepted=accept_risk)
+            await check_file(client, draft, allows_equal=separate)
             return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
 
     ending = trio.run(run)
@@ -153,7 +160,7 @@ def send(file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOptio
         raise SystemExit(1)
 
 
-def _known(file: Path, directory: Path, node: str) -> Draft:
+def _known(file: Path, directory: Path, node: str, *, allows_equal: bool = True) -> Draft:
     """Load a draft, with names and terms from its network if a node answers. InvalidInput for another network."""
     import trio
 
@@ -168,13 +175,14 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
     async def ask(remote: RemoteNetwork) -> tuple[Names, int]:
         async with remote.connect(node=node) as client:
             names = await names_with_descriptions(client, await known_names(client, remote), draft.shown_operations)
+            await check_file(client, draft, allows_equal=allows_equal)
             return names, await client.final_height()
 
     try:
         remote = RemoteNetwork(directory)
         draft.names, height = trio.run(ask, remote)
     except P2PLedgerError as error:
-        if node:
+        if node or error.code == "already_booked":
             raise
         say(f"no ledger was asked, so amounts are smallest units: {error.what}")
         return draft

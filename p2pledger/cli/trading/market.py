@@ -315,7 +315,7 @@ def send_operation(
                 payer = account_named_by(names, sign[0]) if sign else b""
                 return await write_draft(client, [operation], names, path, payer, max_fee)
 
-        tell_draft(trio.run(leave, draft), draft, as_json=as_json)
+        tell_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
         return
 
     async def run() -> tuple[str, Ending, str, TradingOrderLine | None]:

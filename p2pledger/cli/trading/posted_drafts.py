@@ -18,6 +18,7 @@ from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 from p2pledger.cli.shared.waiting import print_waits, waits_for
+from p2pledger.cli.trading.booking_checks import warn_of_bookings
 from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import resolve_identifier
 from p2pledger.primitives.errors import InvalidInput
@@ -162,7 +163,9 @@ async def _draft_named(drafts: PostedDrafts, text: str) -> bytes:
 
 def show_posted(identifier: str, directory: Path, node: str, as_json: bool) -> None:
     async def run(drafts: PostedDrafts) -> PostedDraft:
-        return await drafts.get(await _draft_named(drafts, identifier))
+        draft = await drafts.get(await _draft_named(drafts, identifier))
+        await warn_of_bookings(drafts.client, draft.operations, draft.line.missing)
+        return draft
 
     _tell(_session(run, directory, node), as_json)
 
@@ -190,6 +193,7 @@ def sign_posted(
         accounts = [account_named_by(drafts.names, one) for one in who]
         named = await _draft_named(drafts, identifier)
         operations = (await drafts.get(named)).operations  # An executed draft has none.
+        await warn_of_bookings(drafts.client, operations, accounts)
         signed = [await drafts.sign(named, account) for account in accounts][-1]
         return signed, await waits_for(drafts.client, operations if signed.status == "executed" else ())
 

@@ -10,7 +10,7 @@ from p2pledger.primitives.responses.views import LegLine
 class UnpairedBookingLine:
     """A deal that only ``firm`` has booked. ``draft`` is empty once it is executed.
 
-    ``terms`` is the digest of its terms other than ``cash``.
+    ``terms`` is the digest of its terms other than ``cash``. ``warning`` names a similar booking of the other firm.
     """
 
     id: bytes
@@ -21,6 +21,26 @@ class UnpairedBookingLine:
     draft: bytes
     is_separate: bool
     cash: int
+    warning: str
+
+
+@dataclass(frozen=True, slots=True)
+class BookingWarning:
+    """A deal that may be booked already.
+
+    ``sentence`` names the firm's similar booking, and ``equal`` says where equal terms are. One of them may be empty.
+    """
+
+    deal: bytes
+    sentence: str
+    equal: str
+
+
+@dataclass(frozen=True, slots=True)
+class BookingWarnings:
+    """The warnings about the deals of a draft."""
+
+    lines: tuple[BookingWarning, ...]
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,6 +33,7 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
 from p2pledger.primitives.text.dates import day_text
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, side_key
 from p2pledger.services.importing.instructions import PENDING, Options
 from p2pledger.services.importing.market import Market
@@ -134,23 +135,31 @@ class Pairing:
             self._pair_by_reference(row, trade, retired_day)
         for row, trade in self._unpaired_rows(sender):  # A near amount must not take another row's exact one.
             await self._pair_by_terms(row, trade, 0, sender)
+        named: dict[bytes, bytes] = {}
         unpaired = defaultdict[bytes, _ByTerms[int]](_ByTerms)
         for row, trade in self._unpaired_rows(sender):
             firm, other = map(self._market.firm, (trade.own, trade.other))
             tolerance = self._tolerance(trade)
             if tolerance and await self._pair_by_terms(row, trade, tolerance, sender):
                 continue
-            if other in self._lists.listers[firm] and trade.settle_day <= retired_day:
+            if self._lists.has_common_reference(trade):
+                cause = f"the counterparty's file has booked {trade.common_reference} with other terms"
+                self.refuse(row, trade, f"{cause}. Correct the row that is wrong")
+            elif other in self._lists.listers[firm] and trade.settle_day <= retired_day:
                 self.refuse(row, trade, "it may repeat a retired trade from the counterparty's file")
             elif trade.settle_day <= retired_day + 1 and await self._take_retired(trade, self._terms(trade)):
                 self.refuse(row, trade, "a retired trade has these terms. If it is that, remove the row")
             elif other in self.days:  # The files have the blotters of both firms.
                 terms = self._terms(trade)
-                if rows := next(unpaired[other].within(terms, tolerance), None):
+                if trade.common_reference and named.get(self._lists.key_mark(trade)) == other:
+                    self._staging.mark(row, State.DEFERRED)
+                elif rows := next(unpaired[other].within(terms, tolerance), None):
                     rows.pop()
                     self._staging.mark(row, State.DEFERRED)
                 elif not trade.by:
                     unpaired[firm].add(terms, row.id)
+                    if trade.common_reference:
+                        named[self._lists.key_mark(trade)] = firm
         self._find_repeating_corrections(unpaired)
 
     def _find_repeating_corrections(self, unpaired: defaultdict[bytes, _ByTerms[int]]) -> None:
@@ -360,8 +369,9 @@ class Pairing:
             await self._join(row, trade, booking)
             return True
         for listed in stated.listed.within(terms, tolerance):
-            while listed:
-                if (line := listed.pop()).id in stated.trades:
+            for at, line in enumerate(listed):
+                if line.id in stated.trades and self._lists.may_pair(trade, line.id):
+                    del listed[at]
                     self._take(row, trade, line)
                     return True
         lines = [
@@ -463,12 +473,23 @@ class Pairing:
         """Pair the bookings that both firms have under one reference. If one is refused, the next import does it."""
         await sender.enter(_pages(self._shared), lambda job, outcome: None)
 
+    async def warnings(self) -> list[str]:
+        """Return the warnings about other firms' bookings that no row has paired, but that resemble one."""
+        found: list[str] = []
+        for firm, stated in self._stated.items():
+            if any(stated.bookings.lists.values()):
+                bookings = (await fetch_all_pages(partial(self._market.client.unpaired_bookings, firm))).statement
+                found += (escape_invisible(line.warning) for line in bookings.lines if line.warning)
+        return found[:MAX_LISTED]
+
     async def missing(self) -> list[Discrepancy]:
         """Return the firms' trades and sides of the files' trade dates that no row is."""
         market, found = self._market, list[Discrepancy]()
         for stated in self._stated.values():
+            named = {_trade_key(x) for x in stated.trades.values() if x.source == "own" and x.status == "unmatched"}
             for line in stated.trades.values():
-                if line.source == "own" or line.status != "unmatched":
+                is_disputed = bool(line.reference) and _trade_key(line) in named  # Its conflicting side is listed.
+                if line.source == "own" or (line.status != "unmatched" and not is_disputed):
                     await market.look_up(account for leg in line.legs for account in (leg.giver, leg.taker))
                     legs = ", ".join(
                         f"{market.amount(x.asset, x.amount)} from {market.name(x.giver)} to {market.name(x.taker)}"
@@ -482,6 +503,11 @@ class Pairing:
 def _may_repeat(trade: Trade, line: FirmTrade) -> bool:
     """Return whether equal terms pair a row with an instruction. The ledger compares references, and two sides."""
     return not (line.reference and trade.common_reference) and (line.source == "venue" or not trade.by)
+
+
+def _trade_key(line: FirmTrade) -> tuple[object, ...]:
+    delivery = line.legs[0]
+    return line.reference, line.trade_day, delivery.asset, frozenset((delivery.giver, delivery.taker))
 
 
 def _pages(jobs: list[Job]) -> Iterator[list[Job]]:

@@ -216,6 +216,9 @@ class _Run:
         await self._sender.withdraw_superseded()
         if isinstance(self._sender, ApprovalSender):
             await self._sender.finish(is_correcting=self._is_correcting)
+        for warning in await trades.pairing.warnings():
+            self._warnings += (warning,)
+            self._progress(f"warning: {warning}", 0, 0)
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
 
     async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:

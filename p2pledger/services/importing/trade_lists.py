@@ -1,6 +1,8 @@
 """Tells whose file a trade came from, if it entered with both firms' keys and so without a draft.
 
 A firm's trades are listed on the ledger before they are sent, so that a crash leaves none unlisted.
+Such a trade cannot carry its row's common reference, so the list also gets three *marks*, which are digests: of the
+trade key, of the trade with that reference, and of the trade alone.
 """
 
 from __future__ import annotations
@@ -10,7 +12,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.primitives.market.bookings import MAX_LIST_BYTES, PREFIX_BYTES, ListBookedTrades
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.market.bookings import MAX_LIST_BYTES, PREFIX_BYTES, ListBookedTrades, booking_digest
 from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import Job, Sender
@@ -43,6 +46,22 @@ class TradeLists:
         """Return the other firm that has listed a trade, unless this firm has too."""
         return self._theirs[firm].get(trade[:PREFIX_BYTES])
 
+    def key_mark(self, trade: Trade) -> bytes:
+        firms = sorted(map(self._market.firm, (trade.seller, trade.buyer)))
+        return _mark(trade.common_reference, *firms, trade.asset, trade.trade_day)
+
+    def has_common_reference(self, trade: Trade) -> bool:
+        """Return whether a row's counterparty has listed a trade with its common reference."""
+        firm, other = map(self._market.firm, (trade.own, trade.other))
+        return bool(trade.common_reference) and self.other_lister(firm, self.key_mark(trade)) == other
+
+    def may_pair(self, trade: Trade, listed: bytes) -> bool:
+        """Return whether the common references allow that a row is a trade which its counterparty has listed."""
+        firm, other = map(self._market.firm, (trade.own, trade.other))
+        if self.has_common_reference(trade):
+            return self.other_lister(firm, _mark(listed, trade.common_reference)) == other
+        return not trade.common_reference or self.other_lister(firm, _mark(listed)) != other
+
     async def enter(self, sender: Sender) -> None:
         """List the new trades, and those that the other firm has under the same reference. Raises ``Refused``."""
         market = self._market
@@ -61,6 +80,8 @@ class TradeLists:
             if is_needed and firm != other and market.absent.isdisjoint((firm, other)):
                 key = market.signer(trade.own), other
                 lists[key] += prefix
+                if trade.common_reference:
+                    lists[key] += self.key_mark(trade) + _mark(trade.id, trade.common_reference) + _mark(trade.id)
                 days[key].update((trade.trade_day, trade.settle_day))
                 rows[key] = row
         jobs = [
@@ -69,6 +90,10 @@ class TradeLists:
             for part in _split(bytes(prefixes), MAX_LIST_BYTES)
         ]
         await sender.enter([jobs], lambda job, outcome: outcome.check())
+
+
+def _mark(*values: Value) -> bytes:
+    return booking_digest(*values)[:PREFIX_BYTES]
 
 
 def _split(data: bytes, size: int) -> Iterator[bytes]:

@@ -284,6 +284,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "orders": (b"",),
         "instruction_reasons": (trade.id,),
         "instruction_list": (ALICE, b"", "", b"", 100),
+        "booking_warnings": (ALICE, (too_much,)),
         "shortages": ((too_much,),),
         "order_records": (b"",),
         "party_orders": (ALICE, b""),

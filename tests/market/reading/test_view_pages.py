@@ -57,7 +57,7 @@ SINGLE = {
     "the network's or a market's settings": "capacity cash_tolerances default_calendar fail_rules money_supply "
     "netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers sub_accounts",
-    "the operations in the question": "explain present_terms shortages signers",
+    "the operations in the question": "booking_warnings explain present_terms shortages signers",
     "the accounts or instructions in the question": "own_references rivals venue_standing",
 }
 """The views that need no cursor, by their subject."""

@@ -257,3 +257,34 @@ def test_either_reload_settles_a_drafted_trade_unless_it_is_being_cancelled(firm
     report = firms.load(party, *blotters[party], own_side=party == BUYER).check()
     assert discrepancies(report) == {f"{party}b": "cancelling"}
     assert firms.cluster.ledger().holdings(BUYER)[BOND] == firms.opening + 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_one_run", [False, True])
+def test_common_references_count_for_an_operator_with_both_keys(firms, is_one_run):
+    files = [firms.file(SELLER, "S-1,7,70,,,C", "S-2,1,10,,,X1"), firms.file(BUYER, "B-1,7,77,,,C", "B-2,1,10,,,X2")]
+    for each in [files] if is_one_run else files:
+        report = import_market_sync(each, firms.cluster.directory)
+    [problem] = report.problems
+    assert "has booked C with other terms" in problem.cause
+    import_market_sync(firms.file(BUYER, "B-1,7,70,,,C", "B-2,1,10,,,X2"), firms.cluster.directory).check()
+    assert firms.delivered() == 9
+
+
+@pytest.mark.slow
+def test_a_side_beside_a_signed_draft_is_led_to_its_trade(firms):
+    firms.load(SELLER, "S,7,70", own_side=False).check()
+    assert "your unmatched side B, signing would settle it twice" in firms.load(BUYER, "B,9,99").warnings[-1]
+    assert firms.sign_tasks(BUYER) == []
+    assert "the common reference S" in firms.load(BUYER, "B,7,70", correct=True).warnings[-1]
+    assert not firms.load(BUYER, "B,7,70,,,S", correct=True).check().warnings
+    assert_settled_once(firms, {SELLER: ["S,7,70"], BUYER: ["B,7,70"]}, 7)
+
+
+@pytest.mark.slow
+def test_a_disputed_trade_is_listed_once(firms):
+    enter_trades_of_a_venue(firms)
+    rows = "a,1,10", "b,4,10", "c,17,10,,,V16"
+    firms.load(SELLER, *rows).check()
+    assert discrepancies(firms.load(SELLER, *rows)) == {"c": "conflicting"}
+    assert discrepancies(firms.load(SELLER, *rows[:2])) == {"c": "missing"}

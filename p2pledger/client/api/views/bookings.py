@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.bookings import BookedTradeLists, FirmTrades, UnpairedBookings
+from p2pledger.primitives.responses.bookings import BookedTradeLists, BookingWarnings, FirmTrades, UnpairedBookings
 from p2pledger.primitives.schema.field_types import Account, Day
 
 
@@ -30,3 +32,8 @@ class BookingViews(Views):
         Without ``all``, trades of both sides and the ordinary sides of its main account are omitted.
         """
         return await self.view(FirmTrades, "firm_trades", party, first_day, last_day, after, all)
+
+    @checks_arguments
+    async def booking_warnings(self, party: Account, operations: Sequence[bytes]) -> Viewed[BookingWarnings]:
+        """Return the deals among these operations (canonical arrays) that a firm may have booked already."""
+        return await self.view(BookingWarnings, "booking_warnings", party, tuple(operations))

@@ -5,18 +5,21 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.feature import Feature, NotApplicable, View
-from p2pledger.market.features.bookings import rules, trade_lists, views
+from p2pledger.market.features.bookings import rules, tasks, trade_lists, views
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
-from p2pledger.primitives.schema.fields import Account, Day, Reference, Switch
+from p2pledger.primitives.schema.fields import Account, Blob, Day, Reference, Switch
+from p2pledger.primitives.schema.forms import ListOf
 
 _NO_UNITS: Final = NotApplicable("a booking moves nothing; its draft or deal is reported")
 _PARTY: Final = Account("party")
 _AFTER: Final = Reference("after", optional=True)
+_OPERATIONS: Final = ListOf("operations", Blob("operation", 1, 65_536), 1, 256)
 _BY_DATES: Final = (_PARTY, Day("first_day"), Day("last_day"), _AFTER)
 
 DRAFT_BOOKINGS: Final = rules.DraftBookings()
+DRAFT_TASKS: Final = tasks.signing_tasks
 BOOKINGS: Final = Feature(
     name="bookings",
     rows=(rules.UnpairedBooking, trade_lists.TradeList),
@@ -27,13 +30,14 @@ BOOKINGS: Final = Feature(
     },
     views=(
         View("unpaired_bookings", views.unpaired_bookings, (_PARTY, _AFTER), Tells.OWN),
+        View("booking_warnings", views.booking_warnings, (_PARTY, _OPERATIONS), Tells.OWN),
         View("firm_trades", views.firm_trades, (*_BY_DATES, Switch("all")), Tells.OWN),
         View("booked_trade_lists", views.booked_trade_lists, _BY_DATES, Tells.OWN),
     ),
     indexes=(views.BOOKINGS_BY_FIRM, views.LISTS_BY_FIRM),
     invariants=(),
     encumbrancers=_NO_UNITS,
-    tasks=_NO_UNITS,
+    tasks=tasks.unlinked_side_tasks,
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,

@@ -55,6 +55,7 @@ class UnpairedBooking(PartRow):
     other: bytes
     deal: bytes
     reference: str
+    subject: bytes
     terms: bytes
     cash: int
     start_day: int
@@ -194,7 +195,7 @@ def _book(
     reference = deal.trade.reference if deal.trade else ""
     due_ms = place.time_ms + KEPT_MS
     return UnpairedBooking(
-        firm, other, deal.id, reference, deal.terms, deal.cash, deal.start_day, b"", is_separate, due_ms
+        firm, other, deal.id, reference, deal.subject, deal.terms, deal.cash, deal.start_day, b"", is_separate, due_ms
     )
 
 

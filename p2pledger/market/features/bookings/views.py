@@ -7,21 +7,24 @@ from typing import Final
 
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.bookings.deals import first_legs
+from p2pledger.market.features.bookings.rivals import Rivals
 from p2pledger.market.features.bookings.rules import UnpairedBooking, is_in_force
 from p2pledger.market.features.bookings.trade_lists import TradeList
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, principal_of
-from p2pledger.market.reading.access import Reading, optional
+from p2pledger.market.reading.access import Reading, operations_of, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Instruct, Origin, own_reference_salt
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.responses.bookings import (
     BookedTradeList,
     BookedTradeLists,
+    BookingWarnings,
     FirmTrade,
     FirmTrades,
     UnpairedBookingLine,
@@ -41,15 +44,30 @@ def unpaired_bookings(read: Reading, fields: Fields) -> UnpairedBookings:
     read.accounts_for("the bookings of", firm)
     pager = Pager(read, depth=32)
     rows = read.indexed(BOOKINGS_BY_FIRM, {firm}, after and UnpairedBooking.key(after))
+    rivals = Rivals(read, firm)
+
+    def warning(row: UnpairedBooking) -> str:
+        return rivals.of_booking(row) if row.other == firm else ""
+
     lines = (
         UnpairedBookingLine(
-            identifier, row.firm, row.deal, row.reference, row.terms, row.draft, row.is_separate, row.cash
+            identifier, row.firm, row.deal, row.reference, row.terms, row.draft, row.is_separate, row.cash, warning(row)
         )
         for identifier, row in pager.rows((key[1:33], row) for key, row in rows)
         if is_in_force(read.books, row)
     )
     page, cursor = page_of(lines, lambda line: line.id, after)
     return UnpairedBookings(page, cursor or pager.next)
+
+
+def booking_warnings(read: Reading, fields: Fields) -> BookingWarnings:
+    """The deals among some operations that may be in the books of an account's firm already."""
+    firm = holder_of(read.known, fields.binary("party", 32))
+    read.accounts_for("the bookings of", firm)
+    operations = list(operations_of(fields))
+    if not read.place.has(Gate.DEALS_BOOKED_ONCE):
+        return BookingWarnings(())
+    return BookingWarnings(tuple(Rivals(read, firm).of_draft(operations)))
 
 
 def booked_trade_lists(read: Reading, fields: Fields) -> BookedTradeLists:

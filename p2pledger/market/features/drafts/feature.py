@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from p2pledger.market.feature import (
@@ -15,7 +16,9 @@ from p2pledger.market.features.drafts import rules, views
 from p2pledger.market.features.drafts.indexes import OPEN_DRAFTS
 from p2pledger.market.features.drafts.reorganisation import FOLLOWERS
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.fields import (
     Account,
     Reference,
@@ -24,8 +27,13 @@ from p2pledger.primitives.schema.fields import (
 _NO_UNITS: Final = NotApplicable("a draft binds nobody until it is executed")
 
 
-def declare_drafts(catalogue: Catalogue, observer: rules.DraftObserver) -> Feature:
-    """Declare the feature. It needs the catalogue to find the signers of any operation in a draft."""
+def declare_drafts(
+    catalogue: Catalogue, observer: rules.DraftObserver, tasks: Callable[[Reading, set[bytes]], Iterator[TaskLine]]
+) -> Feature:
+    """Declare the feature. It needs the catalogue to find the signers of any operation in a draft.
+
+    ``tasks`` yields those of ``views.draft_tasks``, with what a later feature knows about their operations.
+    """
     return Feature(
         name="drafts",
         rows=(rules.DraftRow, rules.AccountDraft, rules.OpenDrafts),
@@ -40,7 +48,7 @@ def declare_drafts(catalogue: Catalogue, observer: rules.DraftObserver) -> Featu
         indexes=(OPEN_DRAFTS,),
         invariants=(),
         encumbrancers=_NO_UNITS,
-        tasks=views.draft_tasks,
+        tasks=tasks,
         statement=_NO_UNITS,
         exposure=_NO_UNITS,
         cash_ladder=_NO_UNITS,

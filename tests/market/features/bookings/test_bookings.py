@@ -11,11 +11,12 @@ from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
 from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.contracts import AgreeContract
-from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Affirm, Cancel, own_reference_salt
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.bookings import UnpairedBookings
+from p2pledger.primitives.responses.bookings import BookingWarnings, UnpairedBookings
+from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.dates import day_text
 from tests.market.features.corporate_actions.servicing import told
 from tests.market.features.drafts.drafts import posting
@@ -57,6 +58,11 @@ def book(world, deal, by, size=10, **fields):
 
 def execution(post, by):
     return [ExecuteDraft(post.id, account(by)), *map(decode_operation, post.operations)]
+
+
+def task_about(world, identifier):
+    [task] = [each for each in told(world, Tasks, "tasks", BOB).lines if each.reference == identifier]
+    return task
 
 
 def assert_refused(world, deal, by):
@@ -109,6 +115,7 @@ def test_a_side_overtakes_a_draft(world, sender, other):
     side = instruct(sender, dvp(), other, settle_day=TODAY + 1, salted=own_reference_salt(sender))
     world.do(replace(side, own_reference=sender), sender)
     world.refuse("already_booked", execution(post, "bob"), "bob")
+    assert task_about(world, post.id).what == "wait"
     assert_refused(world, trade, "alice")
     world.do(Cancel(side.id, side.by), sender)
     world.do(execution(post, "bob"), "bob")
@@ -155,3 +162,33 @@ def test_cash_within_the_markets_tolerance_is_equal():
 def test_a_repo_may_spell_out_its_cash(world, first, second):
     world.do(posting(world, replace(*repo("alice"), cash=first), by="alice"), "alice")
     world.refuse("already_booked", posting(world, replace(*repo("bob"), cash=second), by="bob"), "bob")
+
+
+def test_the_task_states_the_trade_and_the_signers_similar_booking(world):
+    post = book(world, trade, "alice")
+    sentence = task_about(world, post.id).sentence
+    assert f"trade alice of {day_text(TODAY)}, due {day_text(TODAY + 1)}: 10 {asset_text(BOND)} to bob" in sentence
+    assert "twice" not in sentence
+    book(world, trade, "bob", size=11)
+    assert "your booking bob, signing would settle it twice" in task_about(world, post.id).sentence
+
+
+def test_a_side_that_may_repeat_a_signed_trade_has_a_task(world):
+    signing = execution(book(world, trade, "alice"), "bob")
+    world.do(signing, "bob")
+    world.do(replace(instruct("bob", dvp(), "alice", reference=""), own_reference="B"), "bob")
+    assert "the common reference alice" in task_about(world, signing[1].id).sentence
+
+
+@pytest.mark.parametrize("deal", [repo, contract])
+def test_a_file_is_compared_with_a_deal_from_another_file(world, deal):
+    first = deal("alice")
+    world.do(list(first), "alice", "bob")
+    for party, operations, count in (
+        (BOB, deal("bob"), 1),
+        (BOB, deal("bob", 11), 0),
+        (BOB, first, 0),
+        (CAROL, deal("bob"), 0),
+    ):
+        lines = told(world, BookingWarnings, "booking_warnings", party, encode_operations(operations)).lines
+        assert [each.equal[-16:] for each in lines] == [first[0].id.hex()[:16]] * count

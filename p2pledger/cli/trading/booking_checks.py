@@ -1,0 +1,55 @@
+"""Compares a draft with the bookings of its signers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2pledger.cli.shared.risks import warn
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.drafts import Draft
+    from p2pledger.primitives.responses.bookings import BookingWarning
+    from p2pledger.primitives.schema.forms import Operation
+
+SeparateOption = Annotated[
+    bool, typer.Option("--separate", help="The file is a further deal, although equal terms are booked.")
+]
+
+
+async def warn_of_bookings(
+    client: Client, operations: Sequence[Operation], signers: Iterable[bytes]
+) -> list[BookingWarning]:
+    """Print and return the warnings for the signers whose bookings this client may read."""
+    from p2pledger.client.api.client import RequestFailed
+    from p2pledger.primitives.market.drafts import encode_operations
+    from p2pledger.primitives.schema.forms import operation_name
+
+    found: list[BookingWarning] = []
+    has_deal = any(operation_name(type(each)) in ("affirm", "open_repo", "agree_contract") for each in operations)
+    for signer in signers if has_deal else ():
+        try:
+            found += (await client.booking_warnings(signer, encode_operations(operations))).statement.lines
+        except RequestFailed as error:
+            if error.code not in ("not_entitled", "unknown_view", "unknown_account"):
+                raise
+    for sentence in dict.fromkeys(each.sentence for each in found if each.sentence):
+        warn(sentence)
+    return found
+
+
+async def check_file(client: Client, draft: Draft, *, allows_equal: bool) -> None:
+    """Warn of similar bookings, and raise InvalidInput ``already_booked`` for an equal one."""
+    from p2pledger.primitives.errors import InvalidInput
+    from p2pledger.primitives.market.drafts import ExecuteDraft
+    from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, Reason, reason_message
+
+    operations = draft.transaction.operations
+    is_posted = any(isinstance(each, ExecuteDraft) for each in operations)  # The ledger checks that itself.
+    for each in await warn_of_bookings(client, operations, draft.asked):
+        if each.equal and not (allows_equal or is_posted):
+            what = reason_message(Reason.ALREADY_BOOKED).rstrip(".")
+            raise InvalidInput(what, why=each.equal, hint=ALREADY_BOOKED_HINT, code="already_booked")

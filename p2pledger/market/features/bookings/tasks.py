@@ -1,0 +1,78 @@
+"""The tasks about drafts that book a deal, and about sides that such a deal has left unmatched."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cache, partial
+from itertools import islice
+
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.bookings.deals import Deal, deals_in
+from p2pledger.market.features.bookings.rivals import MAX_SCANNED, Rivals
+from p2pledger.market.features.bookings.rules import is_in_force, require_executable
+from p2pledger.market.features.bookings.views import BOOKINGS_BY_FIRM
+from p2pledger.market.features.drafts.rules import DraftRow
+from p2pledger.market.features.drafts.views import draft_tasks
+from p2pledger.market.reading.access import Reading
+from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text
+
+
+def signing_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the tasks of drafts, each with the terms of its first trade and its first warning."""
+    if not read.place.has(Gate.DEALS_BOOKED_ONCE):
+        yield from draft_tasks(read, accounts)
+        return
+    rivals_of = cache(partial(Rivals, read))
+    for task in draft_tasks(read, accounts):
+        row = read.books.row(DraftRow, DraftRow.key(task.reference))
+        assert row is not None
+        operations = list(map(decode_operation, row.operations))
+        deals = list(deals_in(read.books, operations, read.place.rules_version))
+        terms = next((f" ({_describe(read, each.trade)})" for each in deals if each.trade), "")
+        if obstacle := _obstacle(read, row, deals):
+            poster = read.called(row.by)
+            sentence = f"a draft of {poster}{terms} cannot be signed, because {obstacle}"
+            yield replace(
+                task, what="wait", sentence=f"{sentence}. Ask {poster} to import its file again, or decline it"
+            )
+            continue
+        warnings = rivals_of(holder_of(read.books, task.account)).of_draft(operations)
+        warning = next((f". {each.sentence}" for each in warnings if each.sentence), "")
+        yield replace(task, sentence=task.sentence + terms + warning)
+
+
+def unlinked_side_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield a notice for each signed trade that a waiting side of these accounts may repeat."""
+    rivals_of = cache(partial(Rivals, read))
+    for _, row in islice(read.indexed(BOOKINGS_BY_FIRM, accounts), MAX_SCANNED):
+        if row.other in accounts and not row.draft:
+            rivals = rivals_of(row.other)
+            if rivals.side(row.firm, row.subject) and is_in_force(read.books, row):
+                yield TaskLine("wait", row.deal, row.other, 0, rivals.of_booking(row))
+
+
+def _obstacle(read: Reading, row: DraftRow, deals: Sequence[Deal]) -> str:
+    try:
+        for deal in deals:
+            if other := deal.other_firm(row.party):
+                require_executable(read.books, read.place, deal, row.party, other)
+    except Refused as refused:
+        return refused.rule
+    return ""
+
+
+def _describe(read: Reading, trade: Instruct) -> str:
+    legs = ", ".join(
+        f"{amount_text(leg.amount, read.decimals(leg.asset))} {asset_text(leg.asset)} to {read.called(leg.taker)}"
+        for leg in trade.legs
+    )
+    name = trade.reference or trade.id.hex()[:8]
+    return f"trade {name} of {day_text(trade.trade_day)}, due {day_text(trade.settle_day)}: {legs}"
