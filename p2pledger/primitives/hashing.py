@@ -33,7 +33,6 @@ __all__ = [
     "LOOKALIKE_TAG",
     "MATCHING_TAG",
     "MODIFIER_TAG",
-    "NODE_KEY_TAG",
     "NOTE_TAG",
     "OBJECT_TAG",
     "PAYLOAD_HEAD_TAG",

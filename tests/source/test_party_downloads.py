@@ -30,6 +30,7 @@ ALLOWED = {
     "client/access/on_demand_names.py": {"_all": "a command suggests a name, or needs many parties"},
     "client/access/remote.py": {"fetch_names": "a lookup would reveal the parties of a confidential command"},
     "cli/holdings/directory.py": {"*": "lists all parties"},
+    "services/web/validator_proofs.py": {"_execute": "no download: this directory is the path of the node"},
     "services/importing/market.py": {"*": "checks a whole register against all names and LEIs, or suggests a name"},
     "services/fix/gateway/market.py": {"_fresh_names": "one round has many unknown names"},
 }

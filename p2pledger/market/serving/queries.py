@@ -27,6 +27,7 @@ from p2pledger.market.overview import views
 from p2pledger.market.reading.readers import Reader, is_private_row
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, Fields, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -182,9 +183,9 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
     while hidden := next((key for key, _ in found if is_private_row(table, key)), None):
         found, after = [line for line in found if line[0] < hidden], hidden[:1].ljust(len(hidden), b"\xff")
         found += state.final_version.scan(table, after=after, limit=limit - len(found))
-    if rules_version < 8:
+    if not Gate.FIRMS_MATCH.applies(rules_version):
         found = [(key, _as_in_version_7(table, data)) for key, data in found]
-    if rules_version < 7:
+    if not Gate.TRADES_SETTLE_ONCE.applies(rules_version):
         found = [(key, _as_in_version_6(table, data)) for key, data in found]
     return answers.RowsAnswer(state.final_height, tuple(found))
 

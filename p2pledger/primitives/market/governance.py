@@ -27,7 +27,6 @@ __all__ = [
     "PortAccount",
     "PortHolding",
     "Propose",
-    "ReplaceNodeKey",
     "WithdrawProposal",
 ]
 
