@@ -14,11 +14,13 @@ from p2pledger.market.features.bookings.rules import is_in_force, require_execut
 from p2pledger.market.features.bookings.views import BOOKINGS_BY_FIRM
 from p2pledger.market.features.drafts.rules import DraftRow
 from p2pledger.market.features.drafts.views import draft_tasks
+from p2pledger.market.features.settlement.match_index import similar_counterparts
+from p2pledger.market.features.settlement.near_matches import differing_fields, distance
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -46,6 +48,11 @@ def signing_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             continue
         warnings = rivals_of(holder_of(read.books, task.account)).of_draft(operations)
         warning = next((f". {each.sentence}" for each in warnings if each.sentence), "")
+        separate = {each.instruction for each in operations if isinstance(each, Affirm) and each.separate}
+        if any(each.id not in separate and _has_near_side(read, each) for each in deals):
+            sentence = f"a draft of {read.called(row.by)}{terms} cannot be signed while a side with similar terms waits"
+            yield replace(task, what="wait", sentence=sentence + (warning or ". Enter your own side, or decline it"))
+            continue
         yield replace(task, sentence=task.sentence + terms + warning)
 
 
@@ -67,6 +74,17 @@ def _obstacle(read: Reading, row: DraftRow, deals: Sequence[Deal]) -> str:
     except Refused as refused:
         return refused.rule
     return ""
+
+
+def _has_near_side(read: Reading, deal: Deal) -> bool:
+    """Return whether the affirmation of a drafted trade would be refused as ambiguous (``near_matches.py``)."""
+    if not (deal.trade and deal.statement) or deal.trade.tolerance or len(deal.trade.legs) < deal.trade.leg_count:
+        return False
+    drafted = replace(deal.statement, reference=deal.trade.reference)
+    near = [side for _, side in similar_counterparts(read.books, drafted) if distance(drafted, side) is not None]
+    has_same = any(side.reference and side.reference == drafted.reference for side in near)
+    has_equal = any(set(differing_fields(drafted, side)) <= {"reference"} for side in near)
+    return bool(near) and not (has_same or has_equal)
 
 
 def _describe(read: Reading, trade: Instruct) -> str:

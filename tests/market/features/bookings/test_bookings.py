@@ -192,3 +192,14 @@ def test_a_file_is_compared_with_a_deal_from_another_file(world, deal):
     ):
         lines = told(world, BookingWarnings, "booking_warnings", party, encode_operations(operations)).lines
         assert [each.equal[-16:] for each in lines] == [first[0].id.hex()[:16]] * count
+
+
+def test_no_task_asks_to_sign_beside_a_near_side(world):
+    post = book(world, trade, "alice")
+    side = instruct("bob", dvp(price=71), "alice", reference="", settle_day=TODAY + 1)
+    world.do(replace(side, own_reference="B"), "bob")
+    world.refuse("ambiguous_affirmation", execution(post, "bob"), "bob")
+    task = task_about(world, post.id)
+    assert (task.what, "your unmatched side B" in task.sentence) == ("wait", True)
+    world.do(Cancel(side.id, BOB), "bob")
+    assert task_about(world, post.id).what == "sign_draft"
