@@ -24,21 +24,9 @@ async def warn_of_bookings(
     client: Client, operations: Sequence[Operation], signers: Iterable[bytes]
 ) -> list[BookingWarning]:
     """Print and return the warnings for the signers whose bookings this client may read."""
-    from p2pledger.client.api.client import RequestFailed
-    from p2pledger.primitives.market.drafts import encode_operations
-    from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.client.api.booking_warnings import report_bookings
 
-    found: list[BookingWarning] = []
-    has_deal = any(operation_name(type(each)) in ("affirm", "open_repo", "agree_contract") for each in operations)
-    for signer in signers if has_deal else ():
-        try:
-            found += (await client.booking_warnings(signer, encode_operations(operations))).statement.lines
-        except RequestFailed as error:
-            if error.code not in ("not_entitled", "unknown_view", "unknown_account"):
-                raise
-    for sentence in dict.fromkeys(each.sentence for each in found if each.sentence):
-        warn(sentence)
-    return found
+    return await report_bookings(client, operations, signers, warn)
 
 
 async def check_file(client: Client, draft: Draft, *, allows_equal: bool) -> None:

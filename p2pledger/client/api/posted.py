@@ -6,6 +6,7 @@ signature for another.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import field
 from datetime import timedelta
@@ -13,6 +14,7 @@ from functools import partial
 from typing import TypeVar
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.booking_warnings import report_bookings
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.drafts import Draft, format_columns, operation_rows
 from p2pledger.client.api.expiry import duration_ms
@@ -317,7 +319,10 @@ class PostedDraftCalls(LedgerBase):
         Raises ``Refused`` if the ledger refuses its operations. The draft then stays open, without this signature.
         """
         drafts, account = await self._drafts_and_account(by, timeout_s)
-        return await drafts.sign(await self._draft_id(draft), account)
+        posted = await drafts.get(await self._draft_id(draft))
+        warn = logging.getLogger("p2pledger").warning
+        await self._read_with_retry(lambda: report_bookings(self.client, posted.operations, [account], warn), timeout_s)
+        return await drafts.sign(posted.id, account)
 
     @checks_arguments
     async def decline(self, draft: str | bytes, *, by: str, reason: str = "", timeout_s: float = 60.0) -> PostedDraft:

@@ -74,6 +74,7 @@ class FirmTrade:
 
     ``source`` is ``own``, ``counterparty`` or ``venue``. ``status`` is ``unmatched``, ``matched`` or ``settled``.
     ``trade`` is the instruction whose legs settle. Its ``piece_count`` parts and allocations may have lines too.
+    ``is_unattributed``: it entered for both sides before rules version 8, so either firm may have booked it.
     """
 
     id: bytes
@@ -88,6 +89,7 @@ class FirmTrade:
     legs: tuple[LegLine, ...]
     trade: bytes
     piece_count: int
+    is_unattributed: bool
 
 
 @dataclass(frozen=True, slots=True)

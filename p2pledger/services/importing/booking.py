@@ -59,6 +59,15 @@ def version_salt(salt: bytes, version: int) -> bytes:
     return salt_of("version", salt, version) if version else salt
 
 
+def reversal_id(trade: bytes, seller: bytes, buyer: bytes, reference: str, trade_day: int) -> bytes | None:
+    """Return the identifier that an instruction's reversal would have; None unless an import has entered it."""
+    for version in range(0, MAX_VERSION + 1, 2):
+        for salt in (reference_salt(reference), reference_salt(reference, trade_day)):
+            if object_id(Instruct.code, seller, version_salt(salt, version)) == trade:
+                return object_id(Instruct.code, buyer, version_salt(salt, version + 1))
+    return None
+
+
 class Trade(NamedTuple):
     """A validated row of the trades table. ``amount`` is 0 for a delivery free of payment.
 

@@ -204,6 +204,7 @@ class Search:
         is_first = not trade.action and not trade.version and identifier == trade.id
         if trade.by and found.reference != trade.common_reference:  # An import may have paired it.
             is_first &= bool(found.pair) and not self._awaits_import(trade, status, found.calendar)
+            is_first &= status != SETTLED  # The other firm's import may have reversed it.
         is_first &= not (status == PENDING and found.cancels)
         is_first &= bool(trade.by) or not found.links  # A linked side may be another row of this firm.
         is_first &= not found.conflict and not (self._needs_exact_cash and found.pair)

@@ -15,8 +15,16 @@ from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.responses.matching import SideStatus
 from p2pledger.primitives.responses.views import InstructionStatement
-from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, reference_salt, side_key
-from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, NOT_THERE, PENDING, Booking, Search
+from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, reference_salt, reversal_id, side_key
+from p2pledger.services.importing.instructions import (
+    CANCELLED,
+    CANCELLING,
+    NOT_THERE,
+    PENDING,
+    SETTLED,
+    Booking,
+    Search,
+)
 from p2pledger.services.importing.staging import Row
 from p2pledger.services.importing.vocabulary import AMEND
 
@@ -44,14 +52,15 @@ class OwnSideSearch(Search):
         if trade.own and self._market.has_bookings:
             # Under rules version 7, a sub-account sent its own sides.
             for by in {self._market.sender(trade.own, trade.other), trade.own} - {trade.by}:
-                if await self._exists(side := trade.own_side(self._market, by)):
+                side = trade.own_side(self._market, by)
+                if await self._exists(side.id):
                     row, self.has_sides = row._replace(data=tuple(side)), True
                     self._staging.set_data(row, row.data)
         await super()._look_up(row, past, by_reference=by_reference)
 
-    async def _exists(self, side: Trade) -> bool:
+    async def _exists(self, identifier: bytes) -> bool:
         try:
-            await Queries.view(self._market.client, SideStatus, "side_status", side.id)  # No index is asked.
+            await Queries.view(self._market.client, SideStatus, "side_status", identifier)  # No index is asked.
         except RequestFailed as error:
             if error.code not in NOT_THERE:
                 raise
@@ -153,11 +162,21 @@ class OwnSideSearch(Search):
             status = (await asked.view(SideStatus, "side_status", found.line.id)).statement
         is_same = status.stated_digest == trade.instruct().digest
         if found.pair and found.pair == status.trade and (status.state == "linked" or status.tolerance):
-            whole = await self._booking(matched, asked, (await asked.instruction(found.pair)).statement, 0)
+            principal = (await asked.instruction(found.pair)).statement
+            whole = await self._booking(matched, asked, principal, 0)
+            if status.state == "linked" and whole.status == SETTLED and await self._is_reversed(principal):
+                whole = whole._replace(status=CANCELLED, changes=[])
             booking = booking._replace(status=whole.status, changes=whole.changes, has_pieces=whole.has_pieces)
             is_same |= whole.is_same
         self._note_seen(trade, found.line.id, status.trade)
         return booking._replace(column="", was="") if is_same else booking, status
+
+    async def _is_reversed(self, found: InstructionStatement) -> bool:
+        line = found.line
+        if not line.counterparty:
+            return False
+        reversal = reversal_id(line.id, line.by, line.counterparty, line.reference, found.trade_day)
+        return reversal is not None and await self._exists(reversal)
 
     async def _compare(self, row: Row, trade: Trade, asked: Queries, found: InstructionStatement) -> None:
         (booking, side), line = await self._read_side(trade, asked, found), found.line

@@ -248,7 +248,7 @@ class Pairing:
         is_one_sided = line.source == "counterparty" and (line.own_reference or line.status == "unmatched")
         lister = self._lists.other_lister(firm, line.id)
         for other in {each for leg in line.legs for each in (leg.giver, leg.taker)} - {firm}:
-            if is_one_sided or line.source == "venue" or other == lister:
+            if is_one_sided or line.source == "venue" or line.is_unattributed or other == lister:
                 legs = [Leg(x.giver, x.taker, x.asset, x.amount) for x in line.legs if other in (x.giver, x.taker)]
                 kind = stated.listed if other == lister else stated.by_terms
                 kind.add(trade_terms(line.trade_day, line.settle_day, legs, self._moneys), line)
@@ -312,6 +312,7 @@ class Pairing:
         days, after = self.days[firm], b""
         lines, pieces = dict[bytes, FirmTrade](), set[bytes]()
         needs_all = self.needs_all_trades or bool(self._lists.listers[firm])
+        needs_all |= asked is not self._market.client  # A state of version 7 would omit its unattributed trades.
         ask = partial(asked.firm_trades, firm, min(days), max(days), all=needs_all)
         while True:
             page = (await ask(after=after)).statement
@@ -380,8 +381,12 @@ class Pairing:
             for each in equals
             if each.id in stated.trades and _may_repeat(trade, each)
         ]
-        if lines:
-            self._take(row, trade, min(lines, key=lambda each: each.status == "unmatched"))
+        if attributed := [each for each in lines if not each.is_unattributed]:
+            self._take(row, trade, min(attributed, key=lambda each: each.status == "unmatched"))
+        elif lines:
+            name = escape_invisible(lines[0].reference) or lines[0].id.hex()[:16]
+            cause = f"trade {name} entered with these terms before rules version 8"
+            self.refuse(row, trade, f"{cause}. If it is that, remove the row")
         return bool(lines)
 
     def _take(self, row: Row, trade: Trade, line: FirmTrade) -> None:
@@ -502,6 +507,8 @@ class Pairing:
 
 def _may_repeat(trade: Trade, line: FirmTrade) -> bool:
     """Return whether equal terms pair a row with an instruction. The ledger compares references, and two sides."""
+    if line.is_unattributed:
+        return not trade.by
     return not (line.reference and trade.common_reference) and (line.source == "venue" or not trade.by)
 
 

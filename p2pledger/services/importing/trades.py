@@ -78,6 +78,8 @@ class Trades:
             return
         written, trade_day, (action, replaces, _, party) = row.data[0], _parse_day(row.data[1]), row.data[10:14]
         if not written:
+            if row.data[15] and self._market.has_bookings:
+                raise BadCell("common_reference", "a row without its own reference cannot carry it. Ignore this column")
             written = await self.unreferenced.identify(row, await self._read_trade(row), party, action)
             same = self._staging.find("trades", self._options.salt(written, trade_day))
             if same is not None and same.source != row.source and same.state == State.NEW:

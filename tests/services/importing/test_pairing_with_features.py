@@ -10,7 +10,7 @@ from p2pledger import InvalidInput, sync
 from p2pledger.services.importing import Format, import_market_sync
 from p2pledger.services.importing.booking import Trade
 from tests.cli.conftest import p2pledger as p2pledger
-from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, entered
+from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
 from tests.services.importing.imports import TODAY, started
 
 pytestmark = pytest.mark.slow
@@ -127,7 +127,7 @@ def test_a_draft_is_refused_once_its_poster_has_matched_that_booking(firms, way)
     assert (firms.sign_tasks(BUYER), firms.delivered()) == (["already_booked"], 7)
 
 
-def enter_venue_trade(firms):
+def enter_venue_trade(firms, reference="V7"):
     (parties := firms.folder / "parties.csv").write_text("name,roles,country,lei\nV,venue,CN,9999000000000VENUE81")
     import_market_sync(parties, firms.cluster.directory).check()
     ledger = firms.cluster.ledger()
@@ -136,7 +136,7 @@ def enter_venue_trade(firms):
         ledger.do("authorise_venue", account=party, venue="V", on=True).check()
     legs = f"{SELLER},{BUYER},{BOND},7; {BUYER},{SELLER},CNY@ICBC,70"
     days = {"trade_day": str(TODAY), "settle_day": str(firms.due)}
-    return ledger.do("instruct", by="V", origin="venue", reference="V7", legs=legs, **days).check().made
+    return ledger.do("instruct", by="V", origin="venue", reference=reference, legs=legs, **days).check().made
 
 
 def test_blotters_do_not_repeat_a_venues_partly_settled_trade(firms):
@@ -179,3 +179,63 @@ def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms
         firms.load(party, f"{party},7,70", own_side=False)
     firms.sign_tasks(BUYER)
     assert delivered() == 14
+
+
+def test_a_row_is_refused_beside_a_partly_settled_trade_without_a_reference(firms):
+    firms.due, market = TODAY, firms.cluster.ledger().market
+    for party in (SELLER, BUYER):
+        market.allow_partial(account=party, on=True).check()
+    market.settle_part(instruction=enter_venue_trade(firms, ""), by=SELLER, asset=BOND, quantity=4).check()
+    for _ in ("partly settled", "settled"):
+        [problem] = firms.load(SELLER, "S,7,70", own_side=False).problems
+        assert "has these terms" in problem.cause
+        assert firms.delivered() == 7
+
+
+@pytest.mark.parametrize(("first", "second", "is_retired"), [(SELLER, BUYER, False), (BUYER, SELLER, True)])
+def test_a_row_is_refused_beside_an_equal_trade_of_version_7(tmp_path, p2pledger, first, second, is_retired):
+    retention = {"retention_days": 1, "duplicate_window_days": 30} if is_retired else {}
+    with started(tmp_path, rules=7, index=is_retired, overrides={"epoch_blocks": 16, **retention}) as cluster:
+        firms, file = Firms(cluster, tmp_path), tmp_path / "rules.json"
+        firms.load(first, "A,7,70", own_side=False).check()
+        assert firms.sign_tasks(second) == []
+        if is_retired:
+            assert [firms.delivered(3) for _ in range(3)] == [7] * 3
+        for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
+            assert p2pledger("network", "rules", *step, "-d", cluster.directory).code == 0
+        for _ in range(60):
+            cluster.ledger().transfer(BUYER, SELLER, "CNY@ICBC", 1).check()
+        assert entered(firms.load(first, "A,7,70", own_side=False)) == 0
+        [problem] = firms.load(second, "B,7,70", own_side=False).problems
+        assert ("retired" if is_retired else "before rules version 8") in problem.cause
+        assert len(firms.load(second, "B,7,70", own_side=False, separate=["B"]).check().drafts) == 1
+
+
+@pytest.mark.parametrize("is_linked_first", [False, True])
+def test_a_row_whose_trade_was_reversed_is_not_settled(firms, is_linked_first):
+    firms.load(SELLER, "S,7,70", own_side=False).check()
+    if is_linked_first:
+        firms.load(BUYER, "B,7,70", own_side=False).check()
+    assert (firms.sign_tasks(BUYER), firms.delivered()) == ([], 7)
+    firms.load(SELLER, "S,7,70,cancel", own_side=False, reverse=True).check()
+    assert firms.sign_tasks(BUYER) == []
+    for _ in range(2):
+        report = firms.load(BUYER, "B,7,70", own_side=False).check()
+        assert (discrepancies(report)["B"], report.trades.get("settled", 0)) == ("cancelled", 0)
+    assert firms.delivered() == 0
+
+
+def test_a_common_reference_needs_an_own_reference(firms):
+    path, format = firms.file(SELLER, ",7,70,,,C"), Format(references="content")
+    [problem] = import_market_sync(path, firms.homes[SELLER], format=format).problems
+    assert problem.column == "common_reference"
+    format = Format(references="content", ignore=("common_reference",))
+    assert len(import_market_sync(path, firms.homes[SELLER], format=format).check().drafts) == 1
+
+
+def test_the_library_warns_the_signer_of_a_similar_booking(firms, caplog):
+    firms.load(SELLER, "S,7,70", own_side=False).check()
+    firms.load(BUYER, "B,9,99").check()
+    caplog.clear()
+    assert firms.sign_tasks(BUYER) == []
+    assert "your unmatched side B, signing would settle it twice" in caplog.text

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from typing import Final
 
+from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.bookings.deals import first_legs
 from p2pledger.market.features.bookings.rivals import Rivals
@@ -13,12 +15,14 @@ from p2pledger.market.features.bookings.trade_lists import TradeList
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
-from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, principal_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, principal_of
+from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
 from p2pledger.market.reading.access import Reading, operations_of, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.codec import U64_MAX, Fields
+from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Instruct, Origin, own_reference_salt
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.responses.bookings import (
@@ -32,6 +36,7 @@ from p2pledger.primitives.responses.bookings import (
 )
 from p2pledger.primitives.responses.views import LegLine
 
+_MAX_SUMMED_PARTS: Final = 64
 BOOKINGS_BY_FIRM: Final = Index(
     143, UnpairedBooking, lambda books, key, row: (row.other, row.firm) if row.is_separate else (row.other,), 32
 )
@@ -89,7 +94,7 @@ def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
     """A firm's trades and unmatched instructions of up to 16 legs, within a range of trade dates.
 
     Without ``all``, it omits the trades that were entered for both sides, and the sides that the firm's main account
-    can find by their own references.
+    can find by their own references. After the upgrade to rules version 8, it keeps the unattributed trades.
     """
     firm, first_day, last_day = fields.binary("party", 32), fields.integer("first_day"), fields.integer("last_day")
     after, pager = optional(fields, "after"), Pager(read)
@@ -102,7 +107,7 @@ def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
 
     def lines() -> Iterator[FirmTrade]:
         for key, row in pager.rows(rows):
-            if first_day <= row.trade_day <= last_day and (wants_all or not _is_routine(firm, key, row)):
+            if first_day <= row.trade_day <= last_day and (wants_all or not _is_routine(read, firm, key, row)):
                 if line := _trade_line(read, accounts, key, row):
                     yield line
 
@@ -110,10 +115,31 @@ def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
     return FirmTrades(page, cursor or pager.next)
 
 
-def _is_routine(firm: bytes, key: bytes, row: InstructionRow) -> bool:
+def _is_routine(read: Reading, firm: bytes, key: bytes, row: InstructionRow) -> bool:
     if row.own_reference:
         return row.by == firm and key == object_id(Instruct.code, firm, own_reference_salt(row.own_reference))
+    if read.place.has(Gate.DEALS_BOOKED_ONCE) and _is_unattributed(read.books, row):
+        return False
     return row.origin is Origin.PARTY and not row.is_unmatched
+
+
+def _is_unattributed(books: Books, row: InstructionRow) -> bool:
+    if not row.is_bilateral or row.is_unmatched or row.own_reference or row.pair:
+        return False
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
+    return upgrade is None or row.entry.height < upgrade.height
+
+
+def _whole_legs(books: Books, key: bytes, row: InstructionRow, pieces: Pieces) -> Sequence[LegRow]:
+    """Return an instruction's agreed legs. If no trade key has kept them, its settled parts are added to the rest."""
+    legs = first_legs(books, key, row)
+    if not (row.is_principal and 0 < pieces.parts <= _MAX_SUMMED_PARTS) or list(legs) != list(legs_of(books, key)):
+        return legs
+    amounts = Counter[tuple[bytes, bytes, bytes]]()
+    for piece in (key, *(part_id(key, at + 1) for at in range(pieces.parts))):
+        for leg in legs_of(books, piece):
+            amounts[leg.giver, leg.taker, leg.asset] += leg.amount
+    return [LegRow(*route, min(amount, U64_MAX)) for route, amount in amounts.items()]
 
 
 def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: InstructionRow) -> FirmTrade | None:
@@ -133,15 +159,16 @@ def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: Instructio
         firm = holder_of(books, account)
         return firm if account in accounts or firm in (row.by, row.counterparty) else holder_of(read.known, account)
 
+    pieces = books.row(Pieces, Pieces.key(principal)) or Pieces()
     legs = tuple(
         LegLine(firm_of(x.giver), firm_of(x.taker), x.asset, read.decimals(x.asset), x.amount)
-        for x in first_legs(books, key, row)
+        for x in _whole_legs(books, key, row, pieces)
         if x.giver in accounts or x.taker in accounts
     )
     if not legs:
         return None
     source = "own" if row.by in accounts else "venue" if row.origin is Origin.VENUE else "counterparty"
     status = "unmatched" if row.is_unmatched else "settled" if row.settlement is Settlement.SETTLED else "matched"
-    pieces = books.row(Pieces, Pieces.key(principal)) or Pieces()
+    piece_count = pieces.parts + pieces.allocations
     terms = row.own_reference, row.reference, row.trade_day, row.settle_day, row.calendar
-    return FirmTrade(key, row.by, source, status, *terms, legs, principal, pieces.parts + pieces.allocations)
+    return FirmTrade(key, row.by, source, status, *terms, legs, principal, piece_count, _is_unattributed(books, row))
