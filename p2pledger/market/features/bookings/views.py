@@ -37,10 +37,16 @@ from p2pledger.primitives.responses.bookings import (
 from p2pledger.primitives.responses.views import LegLine
 
 _MAX_SUMMED_PARTS: Final = 64
+_INDEX_GATE: Final = Gate.OPEN_BUSINESS_FOLLOWS
+"""The gate from which DRAFTS is indexed. An earlier one would change the state under rules version 5."""
 BOOKINGS_BY_FIRM: Final = Index(
-    143, UnpairedBooking, lambda books, key, row: (row.other, row.firm) if row.is_separate else (row.other,), 32
+    143,
+    UnpairedBooking,
+    lambda books, key, row: (row.other, row.firm) if row.is_separate else (row.other,),
+    32,
+    gate=_INDEX_GATE,
 )
-LISTS_BY_FIRM: Final = Index(144, TradeList, lambda books, key, row: (row.terms.by, row.terms.other))
+LISTS_BY_FIRM: Final = Index(144, TradeList, lambda books, key, row: (row.terms.by, row.terms.other), gate=_INDEX_GATE)
 
 
 def unpaired_bookings(read: Reading, fields: Fields) -> UnpairedBookings:

@@ -23,7 +23,7 @@ from p2pledger.primitives.market.board import RequestQuotes, SendQuote
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import PostDraft, encode_operations
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart
-from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin, SetHold
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, LeaveMarket, PostCover
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBook, SetBookPhase, Side, TimeInForce
@@ -200,13 +200,17 @@ def unmatched(world, action):
 
     def agree():
         if action in MANDATORY:
-            assert world.refuse("instruction_closed", affirm(entered, "bob"), "bob")
-            assert state(world, entered.id).rule.endswith(" of US0378331005@CSDC: not matched in time")
+            world.refuse("bad_value_date", affirm(entered, "bob"), "bob")
+            if bought(action):
+                world.do(instruct("bob", SALE, "alice", settle_day=DUE), "bob")
+            else:  # Nothing is left to deliver.
+                world.refuse("bad_value_date", instruct("bob", SALE, "alice", settle_day=DUE), "bob")
+                world.do(Cancel(entered.id, ALICE), "alice")
         else:
             world.do(affirm(entered, "bob"), "bob")
 
     yield agree
-    assert gains(world) == ({} if action in MANDATORY else bought(action))
+    assert gains(world) == bought(action)
     assert not any(world.books.rows(Statement))
 
 
