@@ -593,7 +593,7 @@ ABOUT_TASKS: Final = {
     ),
     "correct_instruction": "'p2pledger instruction breaks WHO' shows both sides; 'instruction correct' changes yours",
     "compare": "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects",
-    "affirm": "'p2pledger instruction show ID' has the digest for 'instruction affirm --own-reference R --legs'",
+    "affirm": "'p2pledger instruction show ID' has the digest for 'instruction affirm --legs D --own-reference R'",
 }
 """The hint that is printed below a list of tasks, by the kind of task that it explains."""
 
