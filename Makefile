@@ -102,10 +102,12 @@ demo: $(INSTALL_STAMP)
 
 # A process for each core; one that has nothing left to do takes tests from another.
 PARALLEL = $(if $(findstring no:xdist,$(PYTEST_ARGS)),,-n auto --dist worksteal)
+CORES = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 
 # PYTEST_ARGS come last and win: -n 0 for one process, -m '' for long and short tests alike.
+# The quick tests get one more process, which uses the time in which the others wait for nodes and disks.
 test: $(TOOLS_STAMP)
-	$(BIN)/python -m pytest $(PARALLEL) -m 'not slow' $(PYTEST_ARGS)
+	$(BIN)/python -m pytest $(subst auto,$$(($(CORES) + 1)),$(PARALLEL)) -m 'not slow' $(PYTEST_ARGS)
 
 test-slow: $(TOOLS_STAMP)
 	$(BIN)/python -m pytest $(PARALLEL) -m slow -o faulthandler_timeout=900 $(PYTEST_ARGS)
