@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -39,12 +40,12 @@ def with_leg_count(operation: Operation, fields: Mapping[str, Any]) -> Operation
     return replace(side, leg_count=len(side.legs))
 
 
+@dataclass
 class SideDefaults:
     """Completes sides with their markets' settings, and reads each setting once."""
 
-    def __init__(self) -> None:
-        self._assets: dict[bytes, DefaultCalendar] = {}
-        self._tolerances: dict[str, list[CashTolerance]] = {"": []}
+    _assets: dict[bytes, DefaultCalendar] = field(default_factory=dict)
+    _tolerances: dict[str, list[CashTolerance]] = field(default_factory=lambda: {"": []})
 
     async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
         """Return an operation with the calendar and tolerance that its fields omit, if it has an own reference."""

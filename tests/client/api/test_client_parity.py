@@ -28,6 +28,7 @@ ONLY_IN_TRIO = {
     "Client": INTERNAL,
     "Earlier": {*INTERNAL, "connect"},
     "Cluster": {"node"},  # ``ps`` and ``log_path`` describe a node's process.
+    "LightClient": {"accept_headers", "follow_restores", "stop_saving"},  # Replicas use these; they are undocumented.
 }
 BOND = "CND100000017@CSDC"
 

@@ -58,6 +58,7 @@ REASONS = {
     "its amounts are money": {
         "validators": "Native Issued Stake Staked WithdrawnStake StakeTotal",
         "settlement": "Mandate",
+        "bookings": "UnpairedBooking",
         "payments": "Money Attestation Payment Waiting",
         "netting": "Member Debt WrittenOff",
         "rscoin": "Scheme NoteEntry RedeemedNote",

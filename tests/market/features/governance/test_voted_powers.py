@@ -227,13 +227,14 @@ def test_every_operation_and_change_is_classified():
 def test_only_classified_code_writes_the_rows_that_hold_powers():
     source = Path(__file__).parents[4] / "p2pledger"
     rows = "Party|Register|ArticleRow|OperatorRow|VotingRuleRow|ReaderRow|RulesRow|Permission"
-    writing = re.compile(rf"books\.put\(\s*(?:{rows}),|books\.put_seats\(")
+    writing = re.compile(rf"books\.put\(\s*(?:{rows}),|books\.put_seats\(|write_seats\(")
     writers = {path for path in source.rglob("*.py") if writing.search(path.read_text(encoding="utf-8"))}
     assert {"/".join(path.parts[-2:]) for path in writers} == {
         "execution/restarts.py",
         "conditions/permissions.py",
         "governance/changes.py",
         "governance/keepers.py",
+        "governance/key_replacement.py",
         "governance/members.py",
         "governance/seats.py",
         "ledger/rules_in_force.py",

@@ -74,6 +74,9 @@ def arguments_of(name, own):
     if name == "key_uses":
         return DAVE, bytes(16), b"", b"", b""
     known |= {"only": "", "instructions": (known["instruction"],)}
+    known |= {"own_reference": "mine", "common_reference": "", "first_day": 0, "last_day": 100_000}
+    if name == "affirmation":
+        known["side"] = b""
     if name == "proposals":
         return (0,)
     if name.startswith("program_"):
