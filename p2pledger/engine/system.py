@@ -370,21 +370,31 @@ def cpu_model() -> str:
 
 def busy_cores(seconds: float) -> float:
     """Sleep, and return how many of the usable cores were busy meanwhile. Without /proc it is an estimate by ps."""
-    cores = {f"cpu{number}" for number in usable_cores()}
+    cores = usable_cores()
     if not _HAS_PROC:
         time.sleep(seconds)
         rows = map(str.split, _run_ps("-A", "-o", "pid=", "-o", "pcpu=").splitlines())
         return min(len(cores), sum(float(percent) for pid, percent in rows if int(pid) != os.getpid()) / 100)
-
-    def read_ticks() -> tuple[int, int]:
-        lines = (line.split() for line in Path("/proc/stat").read_text().splitlines())
-        rows = [[int(word) for word in words[1:9]] for words in lines if words[0] in cores]
-        return sum(map(sum, rows)), sum(row[3] + row[4] for row in rows)  # All, and idle or waiting for a disk.
-
-    all_before, idle_before = read_ticks()
+    all_before, idle_before = _read_core_ticks()
     time.sleep(seconds)
-    all_after, idle_after = read_ticks()
+    all_after, idle_after = _read_core_ticks()
     return len(cores) * (1 - (idle_after - idle_before) / (all_after - all_before)) if all_after > all_before else 0.0
+
+
+def idle_core_seconds() -> float | None:
+    """Return the total idle time of the usable cores; None if the system hides it or, like some sandboxes, has none."""
+    with suppress(OSError):
+        if _HAS_PROC and (idle_ticks := _read_core_ticks()[1]):
+            return idle_ticks / os.sysconf("SC_CLK_TCK")
+    return None
+
+
+def _read_core_ticks() -> tuple[int, int]:
+    """Return all clock ticks of the usable cores, and those spent idle or waiting for a disk."""
+    cores = {f"cpu{number}" for number in usable_cores()}
+    lines = (line.split(maxsplit=9) for line in Path("/proc/stat").read_text().splitlines())
+    rows = [[int(word) for word in words[1:9]] for words in lines if words[0] in cores]
+    return sum(map(sum, rows)), sum(row[3] + row[4] for row in rows)
 
 
 class RunQueueClock:

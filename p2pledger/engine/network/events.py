@@ -157,6 +157,13 @@ class InlineBudgetSet:
 
 
 @dataclass(frozen=True, slots=True)
+class SpareCoresSet:
+    """The node has this many cores to itself (``server/spare_cores.py``). Until it is told, it assumes none."""
+
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
 class TimeSkipped:
     """The clock jumps over this period, whose scheduled tasks still run at their due times. ``TimerFired`` follows."""
 
@@ -172,5 +179,5 @@ class MetersSet:
     time_execution: Callable[[Callable[[], object]], Callable[[], object]]
 
 
-Setting = MetersSet | OperatorSettings | PortBound | InlineBudgetSet | TimeSkipped
+Setting = MetersSet | OperatorSettings | PortBound | InlineBudgetSet | SpareCoresSet | TimeSkipped
 """An event for ``Peer.configure``. It has no effects, so it need not wait in a queue, and may precede ``Started``."""

@@ -65,6 +65,7 @@ from p2pledger.engine.network.events import (
     PortBound,
     Setting,
     SignerAvailable,
+    SpareCoresSet,
     TimeSkipped,
 )
 from p2pledger.engine.network.fetch import Fetcher
@@ -201,7 +202,7 @@ class Peer:
 
         ``degree`` is the number of neighbours that messages are pushed to for relaying; 0 means a full mesh.
         ``discovery`` finds peers to dial; without it the shell does. ``traces`` emits marks for batches and blocks
-        (``tracing.py``). ``routing`` sets where votes go; None chooses by the distance and number of validators
+        (``tracing.py``). ``routing`` sets where votes go; None chooses by distance, number and spare cores
         (``routes.py``). For ``inline_us``, see ``Node.inline_us``. ``voted_view`` is the highest view in the vote log;
         if given, the node asks its peers for its last vote (``last_vote.py``). ``application`` is the securities market
         by default.
@@ -447,6 +448,9 @@ class Peer:
                     self._discovery.port = port
             case InlineBudgetSet(budget_us):
                 self.node.inline_us = budget_us
+            case SpareCoresSet(count):
+                if self._routes is not None:
+                    self._routes.set_spare_cores(count)
             case TimeSkipped(start_ms, end_ms):
                 self.skip_time(start_ms, end_ms)
             case _:

@@ -93,6 +93,7 @@ class Routes:
         self._host = host
         self._node = host.node
         self._routing = routing
+        self._spare_cores = 0
         self._leaders_ahead = 1
         self._engine: Simplex | None = None
         """The engine that was given the current collectors; None after the sessions have changed."""
@@ -123,6 +124,9 @@ class Routes:
             self._send_own_batches()
 
     # --- collectors -------------------------------------------------------------------------------------------------
+
+    def set_spare_cores(self, count: int) -> None:
+        self._spare_cores, self._engine = count, None
 
     def on_connect(self, session: PeerSession) -> None:
         self._engine = None

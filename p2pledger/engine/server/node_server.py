@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -14,9 +14,10 @@ from p2pledger.engine.network.events import (
     InlineBudgetSet,
     PortBound,
     SignerAvailable,
+    SpareCoresSet,
 )
 from p2pledger.engine.network.handshake import LocalIdentity
-from p2pledger.engine.network.transport import Sessions
+from p2pledger.engine.network.transport import Address, Sessions
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.server.driver import Driver
 from p2pledger.engine.server.monitoring import Probe
@@ -31,6 +32,7 @@ from p2pledger.engine.server.safety_stop import (
     record_stop,
     stop_in_force,
 )
+from p2pledger.engine.server.spare_cores import SpareCores
 from p2pledger.engine.server.stored_blocks import StoredBlockSignal
 from p2pledger.engine.server.timings import TimingsWriter
 from p2pledger.engine.server.tracing import clock_us
@@ -68,6 +70,9 @@ class NodeServer:
             )
             self._max_inline_us = peer.node.inline_us
             self._epoch = peer.node.validators.epoch
+        self._spare_cores = SpareCores(processor_count(), self._on_spare_cores)
+        self._on_spare_cores(self._spare_cores.count)
+        self._share_cores(config.peer_addresses)
         self._timings = TimingsWriter(config.directory, node.clock.unix_ms)
         self._driver = Driver(
             node.peer,
@@ -138,6 +143,7 @@ class NodeServer:
         await nursery.start(self._sessions.run)
         nursery.start_soon(self._transfer_record_log)
         nursery.start_soon(self._watch_files)
+        nursery.start_soon(self._spare_cores.run)
         node.start_storage_tasks(nursery)
         if node.signer is not None:
             nursery.start_soon(node.signer.watch, self._on_signer_available)
@@ -153,11 +159,20 @@ class NodeServer:
         running = RunningServer(
             port, votes, node.peer, self._sessions, self._driver, self._ready, node.clock, node.shaper
         )
+        running.on_peers = self._share_cores
         running.may_vote = node.store.may_vote and not node.config.read_only
         if (sources := node.scrubber.sources) is not None:
             configured = sources.addresses()
             sources.addresses = lambda: running.peer_addresses or configured
         return running
+
+    def _share_cores(self, addresses: Mapping[bytes, Address]) -> None:
+        own_key = self._node.keypair.public_key
+        self._spare_cores.set_peer_hosts(host for key, (host, _) in addresses.items() if key != own_key)
+
+    def _on_spare_cores(self, count: int) -> None:
+        if self._peer is not None:
+            self._peer.configure(SpareCoresSet(count))
 
     async def _transfer_record_log(self) -> None:
         """Move the record log into the databases until the store closes. If that fails, ``stop_log`` reports why."""

@@ -122,6 +122,8 @@ class RunningServer:
         self.votes = self.may_vote = votes
         self.on_epoch: Callable[[], None] = lambda: None
         """Called when a new epoch has begun, which may have other ``validators``."""
+        self.on_peers: Callable[[Mapping[bytes, Address]], None] = lambda addresses: None
+        """Called with the addresses that are passed to ``set_peers``."""
         self._clock = clock
         self._shaper = shaper
         self._peer = peer
@@ -133,6 +135,7 @@ class RunningServer:
     def set_peers(self, addresses: Mapping[bytes, Address]) -> None:
         """Replace the other nodes' addresses, by node key."""
         self.peer_addresses = addresses
+        self.on_peers(addresses)
         self._sessions.set_peers(addresses)
 
     def set_banned(self, keys: Iterable[bytes]) -> None:
