@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import field, replace
+from functools import partial
 from itertools import count
 from typing import Any, Final, Self, TypeVar
 
@@ -150,6 +151,7 @@ class Connection:
         self.is_closed = False
         """Whether the client is closed, so that no further session will be opened."""
         self._closed = trio.Event()
+        self._intercept: Callable[[Message], bool] | None = None
 
     @classmethod
     @asynccontextmanager
@@ -421,12 +423,17 @@ class Connection:
             self._end_session()
 
     async def _receive(self, payloads: list[bytes]) -> None:
+        self._dispatch(payloads)
+
+    def _dispatch(self, payloads: list[bytes]) -> None:
         for payload in payloads:
             try:
                 message = decode_message(payload)
             except PeerFault as fault:
                 self._session.end(fault.code, str(fault))
                 return
+            if self._intercept is not None and self._intercept(message):
+                continue
             if isinstance(message, Submitted | Answer | MarkedAnswer):
                 question = self._pending_requests.pop(message.request, None)
                 if question is not None:  # Else the node answers what nobody asked.
@@ -435,6 +442,20 @@ class Connection:
             elif not self._handle_notification(message):
                 self._session.end("malformed", f"a node sent {type(message).__name__} to a client")
                 return
+
+
+def intercept_messages(
+    connection: Connection, intercept: Callable[[Message], bool]
+) -> tuple[Session, Callable[[], None], trio.Event]:
+    """Offer each received message to ``intercept`` first, which returns whether it has consumed it.
+
+    Return the current session, a function that reads it without waiting, and the event of its end. From now on the
+    session writes each frame at once.
+    """
+    connection._intercept = intercept
+    session = connection._session
+    session.on_frame_queued = Session.write_nowait
+    return session, partial(session.read_nowait, connection._dispatch), connection._session_ended
 
 
 async def _retry_until_success(attempt: Callable[[], Awaitable[bool]]) -> None:

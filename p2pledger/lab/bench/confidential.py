@@ -23,9 +23,9 @@ from p2pledger.client.confidential.legs import prove_leg
 from p2pledger.client.confidential.notes import NoteContents, new_ticket, note_keypair, seal
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import AssetPlan, carry_out
-from p2pledger.lab.load.generator import Load, Session, percentile
+from p2pledger.lab.load.direct import DirectSession
+from p2pledger.lab.load.generator import Load, percentile
 from p2pledger.lab.load.orders import Order
-from p2pledger.lab.load.session import ClientSession
 from p2pledger.lab.load.trades import Trade
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.codec import encode
@@ -213,9 +213,9 @@ async def measure(
         orders = await market.open(legs)
 
         @asynccontextmanager
-        async def gateway(index: int) -> AsyncIterator[Session]:
+        async def gateway(index: int) -> AsyncIterator[DirectSession]:
             async with cluster.connect(_KEEPER, cluster.nodes[index]) as client:
-                yield ClientSession(client, client.settlements())
+                yield DirectSession(client)
 
         moments = [number / rate for number in range(trades)]
         load = Load(

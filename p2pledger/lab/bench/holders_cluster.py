@@ -26,9 +26,9 @@ from p2pledger.engine.ledger.tables import PartRow
 from p2pledger.lab.bench.register import CASH_PER_HOLDER, MONEY, SHARE, Action, Register
 from p2pledger.lab.bench.workloads import BROKERS, workload
 from p2pledger.lab.load.cluster_queries import LOOKUPS_AT_ONCE, open_world
-from p2pledger.lab.load.generator import Load, Session, State, percentile
+from p2pledger.lab.load.direct import DirectSession
+from p2pledger.lab.load.generator import Load, State, percentile
 from p2pledger.lab.load.orders import OrderDesk
-from p2pledger.lab.load.session import ClientSession
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.primitives.chain.transactions import Lock, Open, Transaction, Transfer
@@ -181,9 +181,9 @@ class _Market:
         cluster, node = self._cluster, self._cluster.node(self._cluster.nodes[0])
 
         @asynccontextmanager
-        async def gateway(index: int) -> AsyncIterator[Session]:
+        async def gateway(index: int) -> AsyncIterator[DirectSession]:
             async with cluster.connect(BROKERS[index % len(BROKERS)], cluster.nodes[index]) as client:
-                yield ClientSession(client, client.settlements())
+                yield DirectSession(client)
 
         moments = [number / rate for number in range(round(rate * (_WARM_UP_S + seconds + _PATIENCE_S)))]
         desk, nodes = OrderDesk(cluster.consortium, next(self._salts)), len(cluster.nodes)

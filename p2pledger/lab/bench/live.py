@@ -60,9 +60,9 @@ from p2pledger.lab.bench.workloads import (
 )
 from p2pledger.lab.load.chain import UNREACHABLE
 from p2pledger.lab.load.cluster_queries import look_up
-from p2pledger.lab.load.generator import Generator, Session
+from p2pledger.lab.load.direct import DirectSession
+from p2pledger.lab.load.generator import Generator
 from p2pledger.lab.load.orders import Order
-from p2pledger.lab.load.session import ClientSession
 from p2pledger.lab.load.timer import alarm
 from p2pledger.lab.load.trades import TradeSource
 from p2pledger.lab.load.workload import Request, Setup
@@ -309,6 +309,7 @@ class _Network:
                 sleep_until=sleep_until,
                 signed_ahead_s=ahead_s,
                 remembered_s=_REMEMBERED_S,
+                may_block=True,
             )
             load.on_ended, load.on_lag, load.on_forgotten = tally.add, tally.add_lag, tally.add_forgotten
             async with self.connect() as client:
@@ -355,9 +356,9 @@ class _Network:
             await trio.sleep(every_s)
 
     @asynccontextmanager
-    async def _gateway(self, index: int) -> AsyncIterator[Session]:
+    async def _gateway(self, index: int) -> AsyncIterator[DirectSession]:
         async with self.connect(self._nodes[index]) as client:
-            yield ClientSession(client, client.settlements())
+            yield DirectSession(client)
 
     async def _find_late(self, load: Generator, within_s: float) -> None:
         """Look up the transactions that were given up, until no more of them become final."""

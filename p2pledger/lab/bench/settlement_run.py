@@ -20,6 +20,7 @@ from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing, nullcontext
 from dataclasses import asdict, dataclass, field, replace
+from functools import partial
 from itertools import islice
 from math import ceil, floor, isfinite
 from pathlib import Path
@@ -50,7 +51,7 @@ from p2pledger.lab.bench.program_desk import ProgramDesk
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.propagation import BlockTimes, block_times
 from p2pledger.lab.bench.request_desk import RequestDesk, WorkloadLedger
-from p2pledger.lab.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
+from p2pledger.lab.bench.stages import Breakdown, Recorder, find_journeys, read_breakdown
 from p2pledger.lab.bench.tables import encode_histograms
 from p2pledger.lab.bench.tally import Tally
 from p2pledger.lab.bench.through.calls import Calls
@@ -63,10 +64,10 @@ from p2pledger.lab.load.arrivals import Arrivals
 from p2pledger.lab.load.books import Books
 from p2pledger.lab.load.chain import UNREACHABLE, wait_agreement
 from p2pledger.lab.load.cluster_queries import holdings_of, look_up, open_world, supply_of
-from p2pledger.lab.load.generator import Ended, Generator, Session, percentile
+from p2pledger.lab.load.direct import DirectSession
+from p2pledger.lab.load.generator import Ended, Generator, percentile
 from p2pledger.lab.load.market_flow import INVESTORS, MIN_INVESTORS
 from p2pledger.lab.load.orders import Order, OrderDesk
-from p2pledger.lab.load.session import ClientSession
 from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.timer import alarm
 from p2pledger.lab.load.trades import TradeSource, World
@@ -452,6 +453,7 @@ async def _run_on(
             slot_s=SLOT_S,
             tries_again=plan.tries_again,
             sleep_until=sleep_until,
+            may_block=meanwhile is None and not plan.has_index and plan.workload != NETTING,
         )
         tally = Tally(plan.warmup_s, plan.seconds, plan.limit_s, is_scripted=script is not None)
         waits = _Waits(cluster.genesis, load, plan.warmup_s)
@@ -586,10 +588,9 @@ class _Waits:
 
 
 @asynccontextmanager
-async def _gateway(cluster: Cluster, index: int, recorder: Recorder | None) -> AsyncIterator[Session]:
+async def _gateway(cluster: Cluster, index: int, recorder: Recorder | None) -> AsyncIterator[DirectSession]:
     async with cluster.connect(BROKERS[index % len(BROKERS)], cluster.nodes[index]) as client:
-        session = ClientSession(client, client.settlements())
-        yield session if recorder is None else RecordingSession(session, cluster.nodes[index], recorder)
+        yield DirectSession(client, None if recorder is None else partial(recorder.sent, node=cluster.nodes[index]))
 
 
 async def sample_series(

@@ -33,7 +33,7 @@ from p2pledger.client.api.client import Client
 from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.node.effects import Stage
 from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
-from p2pledger.lab.load.generator import Ended, Outcome, Session
+from p2pledger.lab.load.generator import Ended
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import quorum_of
@@ -83,22 +83,6 @@ class Recorder:
             if not code and (record := self.records.get(flight.order.data)):
                 record.due_s, record.latency_s = flight.due_s, ended.ended_s - flight.due_s
                 record.height = ended.height or 0
-
-
-class RecordingSession:
-    """A session that reports each message to a recorder."""
-
-    def __init__(self, session: Session, node: str, recorder: Recorder) -> None:
-        self._session = session
-        self._node = node
-        self._recorder = recorder
-
-    async def submit(self, transactions: Sequence[bytes]) -> tuple[Sequence[int], int]:
-        self._recorder.sent(transactions, self._node)
-        return await self._session.submit(transactions)
-
-    async def next_outcomes(self) -> Sequence[Outcome]:
-        return await self._session.next_outcomes()
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,9 +21,9 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.lab.bench.capacity_vote import vote
 from p2pledger.lab.bench.workloads import BROKERS, workload
 from p2pledger.lab.load.cluster_queries import open_world
-from p2pledger.lab.load.generator import Load, Session, percentile
+from p2pledger.lab.load.direct import DirectSession
+from p2pledger.lab.load.generator import Load, percentile
 from p2pledger.lab.load.orders import OrderDesk
-from p2pledger.lab.load.session import ClientSession
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
 
@@ -105,9 +105,9 @@ async def measure(
         await open_world(cluster, source.world, timeout_s=_PATIENCE_S)
 
         @asynccontextmanager
-        async def gateway(index: int) -> AsyncIterator[Session]:
+        async def gateway(index: int) -> AsyncIterator[DirectSession]:
             async with cluster.connect(BROKERS[index], cluster.nodes[index]) as client:
-                yield ClientSession(client, client.settlements())
+                yield DirectSession(client)
 
         desk = OrderDesk(cluster.consortium, 1)
         orders = (desk.sign(trade, parameters.replay_window) for trade in source.trades)

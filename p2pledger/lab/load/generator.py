@@ -27,6 +27,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import partial
 from heapq import heappop, heappush
 from itertools import repeat, takewhile
 from math import inf
@@ -39,8 +40,10 @@ import trio
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
+from p2pledger.lab.load.direct import DirectSession, read_for
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.timer import SleepUntil
+from p2pledger.primitives.chain.messages import Settled
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
 
@@ -54,12 +57,14 @@ _SIGNED_AHEAD: Final = 100_000
 """Orders that are signed before the window opens; further ones are signed as these are sent."""
 _MIN_SIGNED_AHEAD: Final = 1_000
 _SIGNING_SLICE_S: Final = 0.0002
-"""Time after which signing gives way to sending and listening."""
+"""Time after which signing gives way to sending and listening, unless a fifth of the slot is longer."""
 _SIGNING_PAUSE_S: Final = 0.005
 _RECONNECT_S: Final = 0.2
 """Pause before a gateway connects again."""
 _LEAD_S: Final = 0.1
 """The seconds by which the opening of the window is announced in advance."""
+_MAX_BLOCKING_S: Final = 0.025
+"""The longest time for which a generator that may block keeps the other tasks of its process waiting."""
 _MIN_PAUSE_MS: Final = 5
 _USEFUL_SHARE: Final = 2 / 3
 """The share of a client's timeout after which a backlogged order would probably be final too late."""
@@ -120,7 +125,7 @@ class Outcomes(Sequence[Outcome]):
 
 
 class Session(Protocol):
-    """The client interface that a gateway needs.
+    """A gateway's client that needs a task for each submission. ``DirectSession`` is the cheaper alternative.
 
     A lost connection raises P2PLedgerError or trio.BrokenResourceError.
     """
@@ -135,7 +140,7 @@ class Session(Protocol):
         """Waits for final outcomes of what this session submitted."""
 
 
-Connect = Callable[[int], AbstractAsyncContextManager[Session]]
+Connect = Callable[[int], AbstractAsyncContextManager[Session | DirectSession]]
 """A function that opens a session with the node of this index. It raises P2PLedgerError or OSError on failure."""
 
 
@@ -235,6 +240,8 @@ class Generator:
     ``tries_again``, orders that meet a busy node or a full block are sent again. ``sleep_until`` waits for the next due
     time. An order is taken from ``orders`` at most ``signed_ahead_s`` before it is due. One that was given up is
     forgotten after ``remembered_s`` more seconds, and passed to ``on_forgotten``.
+
+    ``may_block`` saves processor time by delaying other tasks for up to 25 ms. Use it if none of them measures time.
     """
 
     def __init__(
@@ -253,6 +260,7 @@ class Generator:
         count: int | None = None,
         signed_ahead_s: float = inf,
         remembered_s: float = inf,
+        may_block: bool = False,
     ) -> None:
         if count is None:
             moments = list(moments)
@@ -266,6 +274,9 @@ class Generator:
         self._remembered_s = remembered_s
         self._tries_again = tries_again
         self._sleep_until = sleep_until
+        self._may_block = may_block
+        self._direct_sessions: dict[int, DirectSession] = {}
+        self._is_signing = False
         self.count = count
         self._waiting: deque[Flight] = deque()
         self._signed = 0
@@ -322,8 +333,11 @@ class Generator:
             if (lacking := ahead - len(self._waiting)) > 0:
                 began_s = perf_counter()
                 signed = len(self._sign(min(step, lacking), until_s))
-                step = max(1, min(2 * step, int(signed * _SIGNING_SLICE_S / max(perf_counter() - began_s, 1e-6))))
-            await trio.sleep(0 if len(self._waiting) < ahead and self._next_due_s <= until_s else _SIGNING_PAUSE_S)
+                slice_s = max(_SIGNING_SLICE_S, self.slot_s / 5)
+                step = max(1, min(2 * step, int(signed * slice_s / max(perf_counter() - began_s, 1e-6))))
+            self._is_signing = len(self._waiting) < ahead and self._next_due_s <= until_s
+            await trio.sleep(0 if self._is_signing else _SIGNING_PAUSE_S)
+        self._is_signing = False
 
     # --- the window -------------------------------------------------------------------------------------------------
 
@@ -348,10 +362,14 @@ class Generator:
 
     async def _send_what_is_due(self) -> None:
         slot, slot_ends_s, waiting = 0, self.started_s, self._waiting
+        blocks_until_s = -inf
         while self.sent < self.count:
             while not waiting:  # noqa: ASYNC110
                 await trio.sleep(_SIGNING_SLICE_S)
-            await self._sleep_until(max(slot_ends_s, self.started_s + waiting[0].due_s))
+            sends_at_s = max(slot_ends_s, self.started_s + waiting[0].due_s)
+            if sends_at_s > blocks_until_s or not self._block_until(sends_at_s):
+                await self._sleep_until(sends_at_s)
+                blocks_until_s = sends_at_s + _MAX_BLOCKING_S
             now = trio.current_time()
             self.on_lag(now - self.started_s - waiting[0].due_s)
             # A slot's trades go through one gateway, the next slot's through the next.
@@ -367,6 +385,15 @@ class Generator:
             if gateway.send is not None:
                 gateway.send(range(first, self.sent))
             slot, slot_ends_s = slot + 1, now + self.slot_s
+
+    def _block_until(self, moment_s: float) -> bool:
+        """Serve the sessions without Trio until a moment. Return False if a task of the generator has work instead."""
+        if not self._may_block or self._is_signing or len(self._direct_sessions) < len(self.gateways):
+            return False
+        for gateway in self.gateways:
+            if gateway.unadmitted.numbers or gateway.deferred.numbers:
+                return False
+        return read_for(self._direct_sessions, moment_s - trio.current_time())
 
     def due_by(self, elapsed_s: float) -> int:
         """Return how many signed orders are due by this time, in seconds after the opening of the window."""
@@ -417,7 +444,7 @@ class Generator:
         """Record that a client has seen a trade final. A repetition changes nothing."""
         self._seen((outcome.id,), (outcome.code,), outcome.height)
 
-    def _seen_all(self, outcomes: Outcomes) -> None:
+    def _seen_all(self, outcomes: Outcomes | Settled) -> None:
         """Record that a client has seen several trades final. A repetition changes nothing."""
         ids = [identifier for (identifier,) in iter_unpack("32s", outcomes.ids)]
         self._seen(ids, [code for code, _ in iter_unpack(">HH", outcomes.codes)], outcomes.height)
@@ -476,14 +503,21 @@ class Generator:
                 gateway.node = (gateway.node + 1) % self._nodes
             await trio.sleep(_RECONNECT_S)
 
-    async def _converse(self, gateway: _Gateway, session: Session) -> None:
+    async def _converse(self, gateway: _Gateway, session: Session | DirectSession) -> None:
         """Send and listen until the session is lost."""
         gateway.begin_session()
-        backlog = gateway.unadmitted
+        backlog, flights = gateway.unadmitted, self.flights
+        if isinstance(session, DirectSession):
+            session.on_answer = partial(self._handle_answer, backlog)
+            session.on_settled = self._seen_all
 
         def submit(numbers: Sequence[int]) -> None:
             backlog.window.acquire(len(numbers))
-            nursery.start_soon(self._submit, gateway, session, numbers)  # The next group does not wait for the answer.
+            transactions = [flights[number].order.data for number in numbers]
+            if isinstance(session, DirectSession):
+                session.submit_nowait(numbers, transactions)
+            else:  # The next group does not wait for the answer.
+                nursery.start_soon(self._submit, backlog, session, numbers, transactions)
 
         def send(numbers: Sequence[int]) -> None:
             if backlog.numbers or len(numbers) > backlog.window.free_slots(_MOST_AT_ONCE):
@@ -506,7 +540,7 @@ class Generator:
                 send([number for number, flight in self.flights.items() if flight.gateway is gateway])
                 nursery.start_soon(self._drain, backlog, submit)
                 nursery.start_soon(self._drain, gateway.deferred, send_deferred)
-                await self._listen(session)
+                await (self._watch(session) if isinstance(session, DirectSession) else self._listen(session))
             finally:
                 gateway.send = None
 
@@ -529,15 +563,20 @@ class Generator:
             if not backlog.numbers:
                 backlog.is_filled, backlog.sheds = trio.Event(), False
 
-    async def _submit(self, gateway: _Gateway, session: Session, given: Sequence[int]) -> None:
-        """Submit the orders that have not ended, in their order."""
-        flights, again, retry_after_ms = self.flights, list[int](), 0
-        if numbers := [number for number in given if number in flights]:
-            codes, retry_after_ms = await session.submit([flights[number].order.data for number in numbers])
-            if any(codes) and (again := self._refused(numbers, codes)):
-                gateway.unadmitted.add(again, sheds=Reason.BUSY in codes)
+    async def _submit(
+        self, backlog: _Backlog, session: Session, numbers: Sequence[int], transactions: Sequence[bytes]
+    ) -> None:
+        self._handle_answer(backlog, numbers, *await session.submit(transactions))
+
+    def _handle_answer(
+        self, backlog: _Backlog, numbers: Sequence[int], codes: Sequence[int], retry_after_ms: int
+    ) -> None:
+        """Apply a node's admission codes, and return the orders' slots to the send window."""
+        again = self._refused(numbers, codes) if any(codes) else ()
+        if again:
+            backlog.add(again, sheds=Reason.BUSY in codes)
         accepted, pause_ms = len(numbers) - len(again), max(retry_after_ms, _MIN_PAUSE_MS)
-        gateway.unadmitted.window.release(len(given), accepted=accepted, refused=len(again), pause_ms=pause_ms)
+        backlog.window.release(len(numbers), accepted=accepted, refused=len(again), pause_ms=pause_ms)
 
     def _refused(self, numbers: Sequence[int], codes: Sequence[int]) -> list[int]:
         """Handle a partly refused submission: end the rejected orders, and return those to send again."""
@@ -553,6 +592,13 @@ class Generator:
             flights = [self.flights[number] for number in refused]
             self._end(Ended(flights, list(refused.values()), None, trio.current_time() - self.started_s))
         return again
+
+    async def _watch(self, session: DirectSession) -> None:
+        self._direct_sessions[session.fd] = session
+        try:
+            await session.watch()
+        finally:
+            self._direct_sessions.pop(session.fd, None)
 
     async def _listen(self, session: Session) -> None:
         while True:

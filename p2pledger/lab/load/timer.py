@@ -36,8 +36,7 @@ async def alarm() -> AsyncIterator[SleepUntil]:
         if not timer.start(left_s):
             await trio.sleep_until(moment)
             return
-        await trio.lowlevel.wait_readable(timer.fd)
-        os.read(timer.fd, 8)
+        await trio.lowlevel.wait_readable(timer.fd)  # It needs no read: the next start resets it.
 
     try:
         yield sleep_until

@@ -239,23 +239,26 @@ class Session:
         except CONNECTION_ERRORS as error:
             self._on_hang_up(describe_error(error))
 
+    def fileno(self) -> int:
+        return self._stream.socket.fileno()
+
+    def read_nowait(self, take: Callable[[list[bytes]], None]) -> None:
+        """Read the socket once, and pass the payloads of the complete frames to ``take``."""
+        try:
+            if payloads := self._split_frames(self._stream.receive_now()):
+                take(payloads)
+            if self._stream.has_ended():
+                self._on_hang_up(_HANG_UP_MESSAGE)
+        except PeerFault as fault:
+            self.end(fault.code, str(fault))
+        except CONNECTION_ERRORS as error:
+            self._on_hang_up(describe_error(error))
+
     async def _read_by_poller(self, poller: Poller, take: Callable[[list[bytes]], None]) -> None:
-        stream = self._stream
-
-        def read() -> None:
-            try:
-                if payloads := self._split_frames(stream.receive_now()):
-                    take(payloads)
-                if stream.has_ended():
-                    self._on_hang_up(_HANG_UP_MESSAGE)
-            except PeerFault as fault:
-                self.end(fault.code, str(fault))
-            except CONNECTION_ERRORS as error:
-                self._on_hang_up(describe_error(error))
-
+        read = partial(self.read_nowait, take)
         if self.close_reason is not None:
             return
-        poller.watch(stream.socket.fileno(), read)
+        poller.watch(self.fileno(), read)
         self._poller = poller
         try:
             read()  # The first frames may have come in the last read of the handshake.

@@ -18,9 +18,9 @@ from p2pledger.lab.bench.costs import injections
 from p2pledger.lab.bench.costs.findings import Findings, Phase, bond_totals, unreconciled
 from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.lab.load.cluster_queries import holdings_of, open_world
-from p2pledger.lab.load.generator import Load, Session
+from p2pledger.lab.load.direct import DirectSession
+from p2pledger.lab.load.generator import Load
 from p2pledger.lab.load.orders import OrderDesk
-from p2pledger.lab.load.session import ClientSession
 from p2pledger.lab.load.trades import Instrument, Trade, World
 from p2pledger.lab.sim.baseline import BONDS, BROKERS, CASH, REGISTERS, Holdings, Sale, opening_holdings
 from p2pledger.primitives.errors import P2PLedgerError
@@ -104,9 +104,9 @@ async def _run(
     """Settle trades that arrive at this interval, and add their cost to a phase. Signing is not measured."""
 
     @asynccontextmanager
-    async def connect(index: int) -> AsyncIterator[Session]:
+    async def connect(index: int) -> AsyncIterator[DirectSession]:
         async with cluster.connect(BROKERS[index % len(BROKERS)], cluster.nodes[index]) as client:
-            yield ClientSession(client, client.settlements())
+            yield DirectSession(client)
 
     async def used() -> tuple[float, int]:
         stats = [await cluster.node(name).stats() for name in cluster.nodes]
