@@ -1,7 +1,8 @@
 """Every user of the finality checker refuses every wrong certificate, and no peer can move its trust backwards."""
 
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,6 +10,7 @@ from p2pledger import LightClient
 from p2pledger.client.replica.entries import Cursor
 from p2pledger.client.replica.feed import Feed
 from p2pledger.client.replica.link import open_light_client
+from p2pledger.cluster.restart_choice import Report, choose
 from p2pledger.cluster.status import verified_newest_header
 from p2pledger.engine.consensus.engine import BlockArrived
 from p2pledger.engine.directory.config import ServerConfig
@@ -16,6 +18,7 @@ from p2pledger.engine.directory.trusted_header import format_trusted_block, load
 from p2pledger.engine.ledger.finality import FinalityProof, build_validator_proof, check_finality
 from p2pledger.engine.ledger.proofs import prove
 from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.snapshot import export_chunks
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.network.effects import CLIENT, Computed, Identity, SessionOpened, Started
@@ -36,12 +39,14 @@ from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.oversight.verification.walk import walk
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer, CertificateMessage, Chain, Query
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, P2PLedgerError, PeerFault
 from p2pledger.primitives.market.changes import LinkLedger
 from p2pledger.primitives.responses.freshness import READ_INDEX_QUERY
 from p2pledger.primitives.responses.queries import LogAnswer
 from tests.engine.network.changing_network import EPOCH_BLOCKS
 from tests.engine.network.handover import (
+    CERTIFICATES,
     FOUNDERS,
     GENESIS,
     HEIGHT,
@@ -50,13 +55,17 @@ from tests.engine.network.handover import (
     Source,
     Sources,
     certify,
+    changed,
     disconnections,
     forged_history,
     observer,
+    offered,
     open_store,
     receive,
     restarted_genesis,
+    restarted_history,
     true_history,
+    with_certificate,
 )
 from tests.engine.network.small_network import ACCOUNTS, CLIENT_KEY, CLIENT_SESSION, NODE_KEYS, MemoryDisk, SmallNetwork
 from tests.engine.server import aged_network as aged
@@ -65,30 +74,6 @@ from tests.market.features.cross_ledger.ledgers import unlinked
 
 KNOWN = HEIGHT - 2
 """Each user is offered the two blocks above this height, with a certificate of the second."""
-
-
-def changed(header, **changes):
-    header = replace(header, **changes)
-    return header, certify(header)
-
-
-CERTIFICATES = {
-    "valid": changed,
-    "retired signers": lambda header: (header, certify(header, FOUNDERS)),
-    "retired set": lambda header: changed(header, validators_hash=FOUNDERS.hash),
-    "retired epoch": lambda header: changed(header, epoch=1, validators_hash=FOUNDERS.hash),
-    "validators hash": lambda header: changed(header, validators_hash=bytes(32)),
-    "other epoch": lambda header: changed(header, epoch=header.epoch - 1),
-    "other network": lambda header: changed(header, network_id=b"another!"),
-    "other height": lambda header: (header, true_history().certificates[KNOWN]),
-    "height gap": lambda header: changed(header, height=header.height + 1),
-    "other parent": lambda header: changed(header, parent=bytes(32)),
-    "too little weight": lambda header: (header, certify(header, signers=(0, 1))),
-}
-
-
-def offered(history):
-    return tuple(block.header.encode() for block in history.blocks[-2:]), history.certificates[HEIGHT].encode()
 
 
 def segment(history, first, last):
@@ -105,10 +90,10 @@ async def catch_up(history, folder):
 
 
 @contextmanager
-def open_state_sync(folder):
+def open_state_sync(folder, genesis=GENESIS):
     with open_store(folder) as store, closing(Journal(folder / "log", level="info")) as journal:
         snapshots = Snapshots(folder / "snapshots", network_id=GENESIS.network_id)
-        yield StateSync(ServerConfig(folder, "new"), GENESIS, NODE_KEYS[9], store, snapshots, journal), store
+        yield StateSync(ServerConfig(folder, "new"), genesis, NODE_KEYS[9], store, snapshots, journal), store
 
 
 async def state_sync(history, folder, chain=None, height=KNOWN):
@@ -155,13 +140,21 @@ async def offline_proof(history, folder):
     return check_finality(proof.encode(), GENESIS).header.height
 
 
+async def restart(history, folder):
+    certificates = history.certificates[KNOWN], history.certificates[HEIGHT]
+    report = Report(GENESIS.hash, b"", "v4", True, KNOWN, (0, 0), b"", tuple(history.blocks[KNOWN:]), certificates, ())
+    path = choose(GENESIS, history.header(KNOWN), [report], {4: Validators(4, SUCCESSORS.members)}).path
+    if not path:
+        raise PeerFault("the restart keeps no block above its base")
+    return path[0].height
+
+
 @pytest.mark.parametrize("kind", CERTIFICATES)
-@pytest.mark.parametrize("user", [catch_up, state_sync, repair, verify, replica, light_client, link, offline_proof])
+@pytest.mark.parametrize(
+    "user", [catch_up, state_sync, repair, verify, replica, light_client, link, offline_proof, restart]
+)
 async def test_each_user_accepts_only_the_valid_certificate(tmp_path, user, kind):
-    history = true_history()
-    header, history.certificates[HEIGHT] = CERTIFICATES[kind](history.header(HEIGHT))
-    history.blocks[HEIGHT] = Block(header, ())
-    del history.certificates[HEIGHT - 1]
+    history = with_certificate(kind)
     if kind == "valid":
         assert await user(history, tmp_path) == KNOWN + 1
     else:
@@ -289,6 +282,11 @@ def test_a_node_stores_only_validator_proofs_that_agree_with_its_chain(source, i
     assert len(disconnections(effects)) == (not stored)
 
 
+def write_snapshot(folder, history, height):
+    snapshots, state = Snapshots(folder / "snapshots", network_id=GENESIS.network_id), history.states[height]
+    snapshots.write(height, history.header(height).id, state.root(), export_chunks(state))
+
+
 @pytest.mark.parametrize("kept", [(), (3, 4, 5)])
 @pytest.mark.parametrize(
     ("forged", "first"), [(forged_history, 1), (forged_history, KNOWN), (with_forged_proof_header, 1)]
@@ -298,6 +296,7 @@ def test_repair_stores_only_validator_proofs_that_agree_with_its_chain(tmp_path,
     with open_store(tmp_path) as store:
         if first > 1:
             store.begin_at_snapshot(first, history.records(first, first))
+            write_snapshot(tmp_path, history, first)
         store.commit([*history.records(HEIGHT, store.final_height + 1), *history.proof_records(kept)])
         sources = Sources(liar=forged(), honest=history)
         assert Repairer(GENESIS, store, sources).validators(5)[5].hash == SUCCESSORS.hash
@@ -328,13 +327,11 @@ async def test_a_bad_certificate_does_not_keep_a_replica_from_storing_new_valida
 @pytest.mark.parametrize("stored_height", [3, HEIGHT])
 async def test_a_restart_moves_trust_to_its_own_block_and_no_further_back(tmp_path, stored_height):
     await LightClient(GENESIS, tmp_path / "state").header(Source(true_history()), stored_height)
-    genesis, history = restarted_genesis(20), true_history()
+    history = restarted_history(genesis := restarted_genesis(20))
     light = open_light_client(genesis, tmp_path / "state", "", may_write=True)
     forged, certificate = changed(history.header(8), parent_state_root=bytes(32))
-    with pytest.raises(P2PLedgerError, match="height 21 is known to be final"):
+    with pytest.raises(P2PLedgerError, match="height 22 is known to be final"):
         await light.accept_headers(Source(history), [forged.encode()], certificate.encode())
-    history.blocks[21:] = genesis.restarts[0].blocks
-    del history.certificates[21]
     assert (await light.header(Source(history), 8)).header == history.header(8)
 
 
@@ -455,7 +452,7 @@ async def test_state_sync_refuses_false_sets_that_end_at_the_pinned_ones(tmp_pat
     true, chain = true_history(), ValidatorChain(GENESIS)
     chain.pin(true.header(KNOWN))
     with open_state_sync(tmp_path) as (sync, store):
-        with pytest.raises(PeerFault, match="epoch 2 contradicts the snapshot"):
+        with pytest.raises(PeerFault, match="epoch 2 contradicts the state"):
             await sync._install_snapshot(Source(with_late_handover()), chain, KNOWN, 2**20)
         assert (store.final_height, store.proved_epoch()) == (0, 1)
         await sync._install_snapshot(Source(true), chain, height, 2**20)
@@ -471,6 +468,80 @@ async def test_state_sync_stores_no_proof_that_its_snapshot_is_too_old_to_confir
     with open_state_sync(tmp_path) as (sync, store):
         await sync._install_snapshot(Source(lying), chain, 5, 2**20)
         assert (store.final_height, store.proved_epoch()) == (5, 1)
+
+
+def with_renamed_validators():
+    """Return the true history with a forged proof of the true keys under other names, which no header covers."""
+    history = true_history()
+    seats = tuple(replace(seat, name=f"not {seat.name}") for seat in SUCCESSORS.members)
+    with history.states[EPOCH_BLOCKS].branch() as branch:
+        branch.put(Table.VALIDATORS, validators_key(2), ValidatorsRow(seats).encode())
+        state = branch.commit()
+    header, certificate = changed(history.header(EPOCH_BLOCKS + 1), parent_state_root=state.root())
+    history.proofs[2] = build_validator_proof(state, [header], certificate)
+    return history
+
+
+@pytest.mark.parametrize("user", [sync, replica])
+@pytest.mark.parametrize("forged", [with_late_handover, with_renamed_validators])
+async def test_a_pinned_light_client_keeps_no_false_sets_that_end_at_the_pinned_ones(tmp_path, forged, user):
+    true = true_history()
+    light = LightClient(GENESIS, tmp_path / "state", trusted_block=format_trusted_block(true.header(KNOWN)))
+    with pytest.raises(PeerFault, match="epoch 2 contradicts"):
+        await user(forged(), tmp_path, light)
+    assert await user(true, tmp_path, light) == KNOWN + 1
+    assert LightClient(GENESIS, tmp_path / "state").validators.changes == [FOUNDERS, SUCCESSORS]
+
+
+@pytest.mark.parametrize("has_snapshot", [True, False])
+@pytest.mark.parametrize("forged", [with_late_handover, with_renamed_validators])
+def test_a_pruned_node_repairs_a_run_of_proofs_only_by_its_snapshot(tmp_path, forged, has_snapshot):
+    true = true_history()
+    sources = Sources(liar=forged(), honest=true)
+    with open_store(tmp_path) as store:
+        store.begin_at_snapshot(KNOWN, true.records(KNOWN, KNOWN))
+        store.commit(true.records(HEIGHT, KNOWN + 1))
+        repairer = Repairer(GENESIS, store, sources)
+        if not has_snapshot:
+            assert repairer.validators(4)[4].hash == SUCCESSORS.hash  # Enough to fetch a snapshot.
+            with pytest.raises(P2PLedgerError, match="no snapshot"):
+                repairer.repair("turn", 2)
+            assert store.proved_epoch() == 1
+        write_snapshot(tmp_path, true, KNOWN)
+        repairer.repair("turn", 2)
+        assert sources.liars == ["liar"]
+        assert all(store.validator_proof(epoch) == true.proofs[epoch].encode() for epoch in (2, 3, 4))
+
+
+def with_false_set_before(genesis):
+    """Return the history of a restart in epoch 2, with a forged proof of the validators that it has replaced."""
+    history = restarted_history(genesis)
+    history.proofs[2] = forged_history().proofs[2]
+    return history
+
+
+@pytest.mark.parametrize("witness", ["snapshot", "genesis", "peer"])
+async def test_state_sync_confirms_the_validators_that_a_restart_has_replaced(tmp_path, monkeypatch, witness):
+    genesis = restarted_genesis(15, true_history().blocks[15:16] if witness == "genesis" else ())
+    true, height = Source(restarted_history(genesis)), 8 if witness == "snapshot" else 16
+    with open_state_sync(tmp_path, genesis) as (sync, store):
+        if witness == "peer":
+            monkeypatch.setattr(sync, "_connect", lambda _: nullcontext(true))
+            await sync._query_offers(SimpleNamespace())
+        with pytest.raises(PeerFault) as raised:
+            await sync._install_snapshot(Source(with_false_set_before(genesis)), ValidatorChain(genesis), height, 2**20)
+        assert raised.value.code == "untrusted_chain"
+        await sync._install_snapshot(true, ValidatorChain(genesis), height, 2**20)
+        assert store.validator_proof(2) == true.history.proofs[2].encode()
+
+
+def test_repair_confirms_the_validators_that_a_restart_has_replaced(tmp_path):
+    true = restarted_history(genesis := restarted_genesis(15))
+    with open_store(tmp_path) as store:
+        store.begin_at_snapshot(14, true.records(14, 14))
+        store.commit(true.records(17, 15))
+        Repairer(genesis, store, Sources(liar=with_false_set_before(genesis), honest=true)).repair("turn", 2)
+        assert store.validator_proof(2) == true.proofs[2].encode()
 
 
 def test_a_directory_keeps_its_highest_pin_and_reports_damage(tmp_path):

@@ -11,11 +11,12 @@ from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.cluster.node_recovery import prepare_node
 from p2pledger.engine.directory.contacts import Contact
-from p2pledger.engine.directory.trusted_header import load_trusted_header
+from p2pledger.engine.directory.trusted_header import format_trusted_block, load_trusted_header
 from p2pledger.engine.ledger.finality import FinalityProof, check_finality
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
+from tests.cluster.institutions.market import p2pledger
 from tests.engine.network.handover import (
     GENESIS,
     HEIGHT,
@@ -88,10 +89,43 @@ def test_a_rival_of_the_pinned_block_is_refused(tmp_path):
     assert verdict(tmp_path, history, 15) == "untrusted_chain"
 
 
-def test_without_a_pin_an_old_proof_outlasts_pruning_with_a_warning(tmp_path, capsys):
-    joined(tmp_path, stored=(20, 22))
-    assert verdict(tmp_path, true_history(), 3) == "ok"
-    assert "block 3 is signed by former validators" in capsys.readouterr().err
+@pytest.mark.parametrize("pinned", [0, 21])
+def test_a_pruned_block_of_former_validators_needs_an_explicit_step(tmp_path, pinned):
+    def verify(history, *options):
+        proof = FinalityProof(GENESIS.encode(), (), (history.header(3).encode(),), history.certificates[3].encode())
+        (file := tmp_path / "proof").write_bytes(proof.encode())
+        return p2pledger("verify", "--certificate", file, "-d", tmp_path, "--json", *options)
+
+    joined(tmp_path, pinned, (20, 22))
+    true, forged = true_history(), forged_history()
+    for history in true, forged:
+        refused = verify(history)
+        assert (refused.code, refused.values["reason"]) == (1, "untrusted_chain")
+        assert "proof light header 3 --node" in refused.values["sentence"]
+    accepted = "--accept-block", format_trusted_block(true.header(3))
+    assert [verify(history, *accepted).code for history in (true, forged)] == [0, 1]
+    assert verify(true, "--genesis-hash", GENESIS.hash.hex()).code == 0
+    assert verify(true, "--genesis-hash", GENESIS.hash.hex(), *accepted).values["code"] == "usage"
+
+
+def test_an_accepted_block_does_not_overrule_a_stored_one(tmp_path):
+    joined(tmp_path, stored=(1, 22))
+    forged = forged_history().header(3)
+    with pytest.raises(PeerFault, match="rival"):
+        known_genesis("", tmp_path, [format_trusted_block(forged)]).require_tied(forged, forged)
+
+
+def test_a_pruned_block_passes_if_the_file_links_it_to_a_stored_one(tmp_path):
+    joined(tmp_path, 21, (5, 22))
+    true = true_history()
+    headers = tuple(true.header(height).encode() for height in (3, 4, 5))
+    proof = FinalityProof(GENESIS.encode(), (), headers, true.certificates[5].encode())
+    assert check_finality(proof.encode(), known_genesis("", tmp_path)).header == true.header(3)
+
+
+def test_a_restart_ties_its_own_blocks(tmp_path):
+    joined(tmp_path, genesis=restarted_genesis(20))
+    assert [verdict(tmp_path, true_history(), height) for height in (19, 20)] == ["untrusted_chain", "ok"]
 
 
 @pytest.mark.parametrize("last", [20, HEIGHT])

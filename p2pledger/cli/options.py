@@ -44,6 +44,12 @@ DevSeedOption = Annotated[int | None, typer.Option("--seed", help="Derive DEV KE
 GenesisHashOption = Annotated[
     str, typer.Option("--genesis", metavar="HASH", help="The genesis hash; by default the cluster's.")
 ]
+AcceptBlockOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--accept-block", metavar="HEIGHT:HASH", help="An old block that you have confirmed elsewhere; repeatable."
+    ),
+]
 HostOption = Annotated[str, typer.Option("--host", help="The address to listen on.")]
 LimitOption = Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")]
 MetricsOption = Annotated[

@@ -254,8 +254,8 @@ def _protection_of(folder: Path) -> tuple[bool, Pkcs11Token | None]:
         return False, old.token
     raise InvalidInput(
         "the node key is held by an external signer, which cannot be asked for a new one",
-        hint="Make a new key there and give its file with --node-key. Or stop using the signer: --module and --token "
-        "generate the key in a hardware module, and --encrypt writes it to an encrypted file",
+        hint="Make a new key there and give its file to 'node rekey --node-key'. Or stop using the signer: "
+        "--module and --token generate the key in a hardware module, and --encrypt writes it to an encrypted file",
         code="external_key",
     )
 

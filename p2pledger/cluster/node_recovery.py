@@ -257,7 +257,10 @@ def _intact_error(why: str, remedy: str) -> InvalidInput:
 
 
 def _no_quorum_error(why: str) -> P2PLedgerError:
-    hint = "Repeat this when they are back. If they cannot form a quorum without this node, restart the network"
+    hint = (
+        "Repeat this when they are back. If their keys or addresses have changed, first run 'p2pledger node join' with "
+        "a new invitation. If they cannot form a quorum without this node, restart the network"
+    )
     return P2PLedgerError("no quorum of other validators can seat the new key", why=why, hint=hint, code="no_quorum")
 
 

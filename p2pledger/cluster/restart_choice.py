@@ -12,8 +12,10 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.finality import check_segment, check_signatures, initial_header, require_child
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.rules_in_force import rules_version_after
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -162,16 +164,19 @@ def choose(genesis: Genesis, base: Header, reports: Sequence[Report], sets: Mapp
     voted, first_view = {report.voted for report in reports}, len(genesis.restarts) * VIEWS_PER_RESTART
     reach, path = (base.epoch, base.view), list[Block]()
     finalised = reach
-    is_base_final = base == (genesis.restarts[-1].header if genesis.restarts else genesis.block.header)
+    is_base_final = base == initial_header(genesis)
+    chain = ValidatorChain(genesis, [sets[epoch] for epoch in sorted(sets)], max(sets, default=0))
     for certificate in {certificate for report in reports for certificate in report.certificates}:
-        is_final, validators = certificate.kind is VoteKind.FINALISE, sets.get(certificate.epoch)
-        if validators is None or certificate.view <= first_view or not (is_final or certificate.block in voted):
-            continue
-        if not certificate.is_valid(genesis.network_id, validators):
+        is_final = certificate.kind is VoteKind.FINALISE
+        if (
+            certificate.epoch not in sets
+            or certificate.view <= first_view
+            or not (is_final or certificate.block in voted)
+        ):
             continue
         linked = path_between(base.id, certificate.block, blocks) or []
-        if any(block.header.epoch > certificate.epoch for block in linked):
-            continue  # Former validators must prove nothing new.
+        if not _is_certified(certificate, base, [block.header for block in linked], chain):
+            continue
         if is_final:
             is_base_final |= certificate.block == base.id
             finalised = max(finalised, (certificate.epoch, certificate.view))
@@ -188,6 +193,20 @@ def choose(genesis: Genesis, base: Header, reports: Sequence[Report], sets: Mapp
     for epoch in sorted({epochs.epoch_after(last.height), *([last.epoch] if path else [])}):
         risks += _too_few(epoch, sets.get(epoch), reports, reach)
     return Choice(tuple(path), tuple(risks))
+
+
+def _is_certified(certificate: Certificate, base: Header, linked: Sequence[Header], chain: ValidatorChain) -> bool:
+    """Return whether a certificate is valid, with the headers that lead from ``base`` to its block, if any."""
+    try:
+        if linked:
+            require_child(base, linked[0])
+        if linked or certificate.block == base.id:
+            check_segment(linked or [base], certificate, chain.genesis, chain, certificate.kind)
+        else:
+            check_signatures(certificate, chain.genesis.network_id, chain[certificate.epoch], chain)
+    except PeerFault:
+        return False
+    return True
 
 
 def _too_few(epoch: int, validators: Validators | None, reports: Sequence[Report], reach: _Position) -> list[str]:

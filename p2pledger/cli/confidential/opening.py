@@ -7,7 +7,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, GenesisHashOption, JsonOption, NodeOption
+from p2pledger.cli.options import (
+    DEFAULT_DIRECTORY,
+    AcceptBlockOption,
+    Common,
+    DirectoryOption,
+    GenesisHashOption,
+    JsonOption,
+    NodeOption,
+)
 from p2pledger.cli.output import command, counted, emit, say, short_id
 from p2pledger.cli.proofs.certificate import checked
 from p2pledger.cli.shared.views import LookOption
@@ -80,6 +88,7 @@ def verify(
     genesis: GenesisHashOption = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
+    accept_block: AcceptBlockOption = None,
 ) -> None:
     """Verify an opening offline. Exit code 1 if it is invalid, or names an owner without proof.
 
@@ -89,7 +98,7 @@ def verify(
     from p2pledger.cli.proofs.verify import known_genesis
     from p2pledger.client.confidential.opening import check_opening
 
-    schema, known = "p2pledger.confidential.verify/1", known_genesis(genesis, directory)
+    schema, known = "p2pledger.confidential.verify/1", known_genesis(genesis, directory, accept_block)
     opening = checked(path, lambda data: check_opening(data, known), schema, as_json)
     # Anybody can write another party's account into a ticket.
     is_proved = all(note.is_signed for leg in opening.legs for note in (*leg.inputs, *leg.outputs) if note.account)

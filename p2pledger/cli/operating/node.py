@@ -250,6 +250,7 @@ def status(
     institution = Institution.load(directory)
     if wait:
         trio.run(_wait_healthy, institution, wait)
+        institution = Institution.load(directory)
     health, peers = trio.run(partial(status_of, institution, compare=compare))
     is_ok = health.is_healthy and all(peer.root != "differs" for peer in peers)
     if as_json:
@@ -282,19 +283,24 @@ def status(
 async def _wait_healthy(institution: Institution, wait_s: float) -> None:
     import trio
 
+    from p2pledger.client.access.consortium import load_genesis
+    from p2pledger.client.access.institution import Institution
     from p2pledger.client.api.client import CannotConnect, ConnectionLost, NodeRefused, RequestFailed
     from p2pledger.cluster.status import status_of
+    from p2pledger.primitives.errors import BadConfiguration
 
+    load_genesis(institution.directory)  # Without a network there is nothing to wait for.
     last = ""
     with trio.move_on_after(wait_s):
         while True:
             try:
-                health, _ = await status_of(institution, compare=False)
+                # 'node recover' may be replacing the card and the node's files.
+                health, _ = await status_of(Institution.load(institution.directory), compare=False)
                 if health.is_healthy:
                     return
                 sentence = f"{health.state}: {health.sentence}"
-            except (CannotConnect, ConnectionLost, NodeRefused) as error:
-                sentence = f"{error.what}: {error.why}"
+            except (BadConfiguration, CannotConnect, ConnectionLost, NodeRefused) as error:
+                sentence = ": ".join(filter(None, (error.what, error.why)))
             except RequestFailed as error:  # A node that repairs its store at its start refuses the query.
                 sentence = error.what
             if sentence != last:

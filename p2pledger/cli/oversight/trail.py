@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, GenesisHashOption, JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, AcceptBlockOption, DirectoryOption, GenesisHashOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, say
 from p2pledger.cli.shared.report_options import (
     CsvOption,
@@ -124,6 +124,7 @@ def verify(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
     as_csv: CsvOption = False,
+    accept_block: AcceptBlockOption = None,
 ) -> None:
     """Verify the proof of a trail offline, and print the trail. Exit code 1 if the proof is invalid.
 
@@ -133,7 +134,7 @@ def verify(
     from p2pledger.cli.proofs.verify import known_genesis
     from p2pledger.oversight.reports.trail.proof import check_trail, proved_steps
 
-    form, known = one_format(as_json, as_csv), known_genesis(genesis, directory)
+    form, known = one_format(as_json, as_csv), known_genesis(genesis, directory, accept_block)
     if not path.is_file():
         raise InvalidInput(f"{path} is not a file", hint="'p2pledger audit trail --proof' writes one", code="no_file")
     with path.open("rb") as file:

@@ -7,7 +7,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, GenesisHashOption, JsonOption, NodeOption
+from p2pledger.cli.options import (
+    DEFAULT_DIRECTORY,
+    AcceptBlockOption,
+    Common,
+    DirectoryOption,
+    GenesisHashOption,
+    JsonOption,
+    NodeOption,
+)
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.proofs.certificate import checked, read_proof
 from p2pledger.cli.shared.views import LookOption, read_view
@@ -152,6 +160,7 @@ def verify_proof(
     genesis: GenesisHashOption = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
+    accept_block: AcceptBlockOption = None,
 ) -> None:
     """Verify a proof of a holding or a record offline.
 
@@ -166,7 +175,7 @@ def verify_proof(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import parse_amount
 
-    known = known_genesis(genesis, directory)
+    known = known_genesis(genesis, directory, accept_block)
     if is_record_proof(read_proof(path)):
         if amount:
             raise InvalidInput(f"{path} proves a record, not a holding", hint="Leave out --amount", code="usage")

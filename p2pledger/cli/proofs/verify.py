@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger._compat.imports import moved_names
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, AcceptBlockOption, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, say, table
 
 if TYPE_CHECKING:
@@ -38,6 +38,7 @@ def verify(
         Path | None,
         typer.Option("--export", metavar="FOLDER", help="Verify the output of 'report export' instead of stores."),
     ] = None,
+    accept_block: AcceptBlockOption = None,
 ) -> None:
     """Verify stored data offline: checksums, linkage, certificates and signatures. All blocks are re-executed.
 
@@ -52,13 +53,15 @@ def verify(
 
         if certificate is not None or node:
             raise InvalidInput("--export cannot be used with a node or with --certificate", code="usage")
-        check_export(export, known_genesis(genesis_hash, directory), as_json=as_json)
+        check_export(export, known_genesis(genesis_hash, directory, accept_block), as_json=as_json)
         return
     if certificate is not None:
         from p2pledger.cli.proofs.certificate import check_file
 
-        check_file(certificate, known_genesis(genesis_hash, directory), as_json=as_json)
+        check_file(certificate, known_genesis(genesis_hash, directory, accept_block), as_json=as_json)
         return
+    if accept_block:
+        raise InvalidInput("--accept-block needs --certificate or --export", code="usage")
     audits, unreadable, findings = audit_directory(directory, node)
     sound = [audit for audit in audits if not audit.findings]
 
@@ -111,22 +114,25 @@ def verify(
         raise SystemExit(1)
 
 
-def known_genesis(text: str, directory: Path) -> TrustedGenesis:
+def known_genesis(text: str, directory: Path, accepted: list[str] | None = None) -> TrustedGenesis:
     """Return the trust anchor for a verification: the genesis hash in ``text``, or else the directory's genesis.
 
     Unlike its hash alone, the genesis can also verify files from before a network restart. It comes with the blocks
-    that the directory has pinned or stored.
+    that the directory has pinned or stored, and those that the user has ``accepted`` as HEIGHT:HASH.
     """
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.trust_anchor import load_trust_anchor
     from p2pledger.engine.directory.config import GENESIS_FILE
+    from p2pledger.engine.directory.trusted_header import parse_trusted_block
+    from p2pledger.primitives.errors import InvalidInput
 
-    if text or not (directory / GENESIS_FILE).is_file():
-        return known_hash(text, directory)
-    genesis = load_genesis(directory)
-    if genesis.engine != "simplex":
-        return genesis
-    return load_trust_anchor(directory, genesis, lambda sentence: say(f"warning: {sentence}"))
+    genesis = None if text or not (directory / GENESIS_FILE).is_file() else load_genesis(directory)
+    if genesis is not None and genesis.engine == "simplex":
+        blocks = frozenset(map(parse_trusted_block, accepted or ()))
+        return load_trust_anchor(directory, genesis, lambda sentence: say(f"warning: {sentence}"), blocks)
+    if accepted:
+        raise InvalidInput("--accept-block needs the directory of a simplex network, and no genesis hash", code="usage")
+    return genesis or known_hash(text, directory)
 
 
 def known_hash(text: str, directory: Path) -> bytes | None:

@@ -16,7 +16,9 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import P2PLedgerError
 
 
-def load_trust_anchor(directory: Path, genesis: Genesis, warn: Callable[[str], None]) -> TrustAnchor:
+def load_trust_anchor(
+    directory: Path, genesis: Genesis, warn: Callable[[str], None], accepted: frozenset[tuple[int, bytes]]
+) -> TrustAnchor:
     """Return the anchor of an institution's or cluster's directory (simplex). Its nodes may be running."""
     pinned = load_trusted_header(directory, genesis)
     headers = [initial_header(genesis), *([pinned] if pinned else [])]
@@ -33,7 +35,7 @@ def load_trust_anchor(directory: Path, genesis: Genesis, warn: Callable[[str], N
         if newest is not None:
             headers.append(newest)
     find_header = partial(_find_header, folders, genesis, warn)
-    return TrustAnchor(genesis, tuple(headers), find_header, warn if pinned is None else None)
+    return TrustAnchor(genesis, tuple(headers), find_header, accepted)
 
 
 def _find_header(folders: list[Path], genesis: Genesis, warn: Callable[[str], None], height: int) -> Header | None:

@@ -24,10 +24,11 @@ import trio
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.engine.directory.trusted_header import parse_trusted_block
 from p2pledger.engine.ledger.finality import Finality, decode_header
-from p2pledger.engine.ledger.tables import Table, ValidatorsRow
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality, fetch_validator_proofs
 from p2pledger.engine.rpc.read_ahead import ReadAhead
+from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.proofs.holding_proof import ProvedHolding, holding_under, proved_owner, proved_row, rows_to_prove
@@ -47,6 +48,8 @@ _PINNED_FORMAT_VERSION: Final = 2
 _MAX_FILE_BYTES: Final = 16 * 1_048_576
 _MAX_ATTEMPTS: Final = 40
 _PAUSE_S: Final = 0.05
+_ROWS_PER_QUERY: Final = 16
+"""The most rows that nodes of every release prove at once."""
 
 
 class LightClient:
@@ -168,14 +171,7 @@ class LightClient:
         self, client: Client, rows: Sequence[tuple[int, bytes]]
     ) -> tuple[Finality, tuple[bytes, ...]]:
         async with self._verifying(client):
-            answer = await await_with_timeout(proofs_when_ready(client, rows))
-            header = Block.decode(answer.block).header
-            await fetch_validator_proofs(client, self.validators, header.epoch)
-            finality = self.validators.check_finality([header.encode()], answer.finalisation)
-            self.validators.require_no_conflict(header)
-            self.validators.require_current(header.height)
-            self.validators.advance(header)
-            return finality, answer.proofs
+            return await _fetch_row_proofs(client, self.validators, rows)
 
     @asynccontextmanager
     async def _verifying(self, client: Client) -> AsyncIterator[None]:
@@ -191,9 +187,32 @@ class LightClient:
                     raise PeerFault(what, why=f"its hash is {header.id.hex()}", code="untrusted_chain")
                 self.validators.pin(header)
                 self._verified_pin = header.id
+            if self.validators.epoch < self.newest.epoch:
+                await self._reach_pinned_epoch(client)
             self._has_applied_pins = True
             yield
             self._save()
+
+    async def _reach_pinned_epoch(self, client: Client) -> None:
+        """Fetch the validator sets up to the pin. Keep them only if a later state confirms each up to the last change.
+
+        The pinned validators themselves have signed the proofs after that change.
+        """
+        chain, trial = self.validators, self.validators.copy()
+        await fetch_validator_proofs(client, trial, trial.newest.epoch)
+        is_last_set = trial.changes[-1].hash == trial.newest.validators_hash  # Not so in the epoch of a restart.
+        last_change = trial.changes[-1].epoch if is_last_set else trial.epoch
+        unconfirmed = range(chain.epoch + 1, last_change + 1)
+        for start in range(0, len(unconfirmed), _ROWS_PER_QUERY):
+            epochs = unconfirmed[start : start + _ROWS_PER_QUERY]
+            rows = [(Table.VALIDATORS, validators_key(epoch)) for epoch in epochs]
+            with allow_stale():  # Any state from the pin on has the same rows.
+                finality, proofs = await _fetch_row_proofs(client, trial, rows)
+            header = finality.header
+            for epoch, proof, row in zip(epochs, proofs, rows, strict=True):
+                trial.confirm_by_row(epoch, proved_row(header.parent_state_root, proof, row), header.height - 1)
+        chain.changes, chain.epoch = trial.changes, trial.epoch
+        chain.advance(trial.newest)
 
     def _save(self) -> None:
         chain, path, state = self.validators, self._path, (self.newest, self._verified_pin)
@@ -252,6 +271,20 @@ class LightClient:
                 why=getattr(error, "strerror", "") or str(error),
                 hint="Name another file: the client then verifies again from the genesis",
             ) from None
+
+
+async def _fetch_row_proofs(
+    client: Client, chain: ValidatorChain, rows: Sequence[tuple[int, bytes]]
+) -> tuple[Finality, tuple[bytes, ...]]:
+    """Return the node's newest header, verified, and its unverified proofs of these rows."""
+    answer = await await_with_timeout(proofs_when_ready(client, rows))
+    header = Block.decode(answer.block).header
+    await fetch_validator_proofs(client, chain, header.epoch)
+    finality = chain.check_finality([header.encode()], answer.finalisation)
+    chain.require_no_conflict(header)
+    chain.require_current(header.height)
+    chain.advance(header)
+    return finality, answer.proofs
 
 
 async def proofs_when_ready(client: Client, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:

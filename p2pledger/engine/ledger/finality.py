@@ -89,8 +89,8 @@ class TrustAnchor:
     """The headers through whose validators a file's history must lead; at least one."""
     find_header: Callable[[int], Header | None]
     """Returns the verifier's stored header at a height."""
-    warn: Callable[[str], None] | None = None
-    """If set, an old block that nothing confirms or contradicts passes with this warning."""
+    accepted: frozenset[tuple[int, bytes]] = frozenset()
+    """The heights and ids of old blocks that the verifier has confirmed elsewhere."""
 
     def require_no_conflict(self, header: Header) -> None:
         """Raise PeerFault ``untrusted_chain`` for a rival of one of ``headers``."""
@@ -99,21 +99,29 @@ class TrustAnchor:
 
     def require_tied(self, header: Header, certified: Header) -> None:
         """Raise PeerFault ``untrusted_chain`` unless a block is known here, or its certifiers have not retired."""
+        newest = max(self.headers, key=attrgetter("height"))
+        if self._is_known(header) or self._is_known(certified) or has_current_validators(certified, newest):
+            return
+        raise PeerFault(
+            f"block {header.height} is signed by former validators, and nothing here ties it to the trusted block "
+            f"{newest.height}",
+            hint=f"Use the --directory of a node that has the block. Or get its hash with 'p2pledger proof light "
+            f"header {header.height} --node ARCHIVE', and add --accept-block {header.height}:HASH. With a genesis hash "
+            "instead, the former validators are trusted (see 'p2pledger docs trust')",
+            code="untrusted_chain",
+        )
+
+    def _is_known(self, header: Header) -> bool:
+        """Return whether a block is known to be in the chain. Raises PeerFault for a rival of one that is."""
+        if is_closing(header, self.genesis):
+            return False
         self.require_no_conflict(header)
         own = header if header in self.headers else self.find_header(header.height)
         if own is not None and own.id != header.id:
             raise PeerFault(f"the file has a rival of the stored block {header.height}", code="untrusted_chain")
-        newest = max(self.headers, key=attrgetter("height"))
-        if own is not None or has_current_validators(certified, newest):
-            return
-        what = (
-            f"block {header.height} is signed by former validators, and nothing here ties it to the trusted block "
-            f"{newest.height}"
-        )
-        hint = f"Check that 'p2pledger proof light header {header.height}' shows {header.id.hex()}"
-        if self.warn is None:
-            raise PeerFault(what, hint=f"{hint}, then verify by the genesis hash alone", code="untrusted_chain")
-        self.warn(f"{what}. {hint}")
+        if own is not None or (header.height, header.id) in self.accepted:
+            return True
+        return any(header.id in (each.id, each.parent) for each in restart_headers(self.genesis))
 
 
 TrustedGenesis: TypeAlias = bytes | str | Genesis | TrustAnchor | None
@@ -237,6 +245,11 @@ def restarted_epochs(restart: Restart, genesis: Chain) -> range:
 def is_overwritten_by_restart(epoch: int, genesis: Chain) -> bool:
     """Return whether a restart overwrites an epoch's validators in the state, which then cannot confirm their proof."""
     return any(0 <= epoch - restart.header.epoch <= 1 for restart in genesis.restarts)
+
+
+def restart_headers(genesis: Chain) -> list[Header]:
+    """Return the headers that are final because a restart holds them."""
+    return [block.header for restart in genesis.restarts for block in restart.blocks]
 
 
 def initial_header(genesis: Genesis) -> Header:
@@ -393,10 +406,16 @@ def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Chain, set
     return Finality(genesis.hash, headers[0], headers[-1], names, validators)
 
 
-def check_segment(headers: Sequence[Header], certificate: Certificate, genesis: Chain, sets: ValidatorSets) -> None:
+def check_segment(
+    headers: Sequence[Header],
+    certificate: Certificate,
+    genesis: Chain,
+    sets: ValidatorSets,
+    kind: VoteKind = VoteKind.FINALISE,
+) -> None:
     """Verify decoded headers, which may be closing blocks, and the last one's certificate. Raises PeerFault."""
     _check_header_chain(headers, genesis, sets)
-    _check_certificate(certificate, headers[-1], genesis, sets)
+    _check_certificate(certificate, headers[-1], genesis, sets, kind)
 
 
 def decode_header(data: bytes) -> Header:
@@ -465,9 +484,11 @@ def _check_header_chain(headers: Sequence[Header], genesis: Chain, sets: Validat
             )
 
 
-def _check_certificate(certificate: Certificate, header: Header, genesis: Chain, sets: ValidatorSets) -> None:
-    """Verify that a certificate finalises exactly this block, with a quorum of its epoch's validators."""
-    if certificate.kind is not VoteKind.FINALISE:
+def _check_certificate(
+    certificate: Certificate, header: Header, genesis: Chain, sets: ValidatorSets, kind: VoteKind = VoteKind.FINALISE
+) -> None:
+    """Verify that a certificate is of this kind and for exactly this block, by a quorum of its epoch's validators."""
+    if certificate.kind is not kind:
         raise PeerFault(
             f"the certificate is a {certificate.kind.name.lower()} certificate, not a finalisation", code="not_final"
         )
@@ -477,7 +498,11 @@ def _check_certificate(certificate: Certificate, header: Header, genesis: Chain,
         raise PeerFault("the certificate and its block have different epochs", code="wrong_epoch")
     if certificate.view != header.view:
         raise PeerFault("the certificate and its block have different consensus views", code="wrong_view")
-    validators, network_id = validators_of(header, genesis, sets), genesis.network_id
+    check_signatures(certificate, genesis.network_id, validators_of(header, genesis, sets), sets)
+
+
+def check_signatures(certificate: Certificate, network_id: bytes, validators: Validators, sets: ValidatorSets) -> None:
+    """Raise PeerFault unless a quorum of ``validators`` has signed. ``sets`` only serve to name a former signer."""
     if certificate.signers[-1] >= len(validators):
         raise PeerFault(f"epoch {certificate.epoch} has no validator {certificate.signers[-1]}", code="unknown_signer")
     weight = validators.weight_of(certificate.signers)

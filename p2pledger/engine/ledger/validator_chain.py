@@ -24,7 +24,11 @@ from p2pledger.engine.ledger.finality import (
     initial_header,
     is_closing,
     require_validators_of,
+    restart_headers,
+    restarted_epochs,
 )
+from p2pledger.engine.ledger.snapshot import rows_in_chunk
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
@@ -93,6 +97,46 @@ class ValidatorChain:
     def require_validators_of(self, trusted: Header) -> None:
         """Raise PeerFault ``untrusted_chain`` unless the proofs have led to the validators that this header names."""
         require_validators_of(trusted, self.genesis, self)
+
+    def confirm_by_row(self, epoch: int, row: bytes | None, height: int) -> None:
+        """Raise PeerFault ``untrusted_chain`` unless an epoch's set agrees with its row in the state after ``height``.
+
+        Retired keys can forge proofs that end at the true validators. An absent row means that the set has stayed, so
+        the epoch before must be confirmed too.
+        """
+        genesis = self.genesis
+        if any(epoch in restarted_epochs(restart, genesis) for restart in genesis.restarts):
+            return
+        if any(each.header.epoch == epoch and each.header.height <= height for each in genesis.restarts):
+            for header in restart_headers(genesis):  # The restart has overwritten the row.
+                if header.epoch == epoch:
+                    self.require_validators_of(header)
+            return
+        in_force = ValidatorsRow(self[epoch - 1].members).encode() if row is None else row
+        if in_force != ValidatorsRow(self[epoch].members).encode():
+            what = f"the validator-set proof for epoch {epoch} contradicts the state at height {height}"
+            raise PeerFault(what, code="untrusted_chain")
+
+    def confirm_by_snapshot(self, epochs: range, chunks: Iterable[bytes], height: int) -> Iterator[bytes]:
+        """Yield a snapshot's chunks, and apply ``confirm_by_row`` to these epochs.
+
+        A fault is raised after the last chunk, so that a wrong state root is reported first.
+        """
+        unconfirmed = set(epochs)
+        first_fault: PeerFault | None = None
+        for chunk in chunks:
+            for key, row in rows_in_chunk(chunk, Table.VALIDATORS):
+                if (epoch := int.from_bytes(key, "big")) in unconfirmed:
+                    unconfirmed.remove(epoch)
+                    try:
+                        self.confirm_by_row(epoch, row, height)
+                    except PeerFault as fault:
+                        first_fault = first_fault or fault
+            yield chunk
+        if first_fault is not None:
+            raise first_fault
+        for epoch in sorted(unconfirmed):
+            self.confirm_by_row(epoch, None, height)
 
     def require_no_conflict(self, header: Header) -> None:
         """Raise PeerFault ``finality_violated`` for a rival of ``newest``."""

@@ -55,9 +55,7 @@ from p2pledger.engine.storage.damaged_rows import is_structural, rebuild_reason,
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import VOTES_FILE, remove_durably
 from p2pledger.engine.storage.salvage import is_vote_log_damage, open_salvaging, set_aside_vote_log
-from p2pledger.engine.storage.scratch import (
-    remove_abandoned_scratch,
-)
+from p2pledger.engine.storage.scratch import remove_abandoned_scratch
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block

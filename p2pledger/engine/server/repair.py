@@ -5,7 +5,7 @@
     batch                   its digest in the block, and its maker's signature
     receipts, snapshot      their roots in the header above
     finalisation            the validators of its epoch
-    validator-set proof     the validators of the epoch before, who may have retired; so also a stored block or proof
+    validator-set proof     the validators of the epoch before, who may have retired; so also a stored block or snapshot
 
 The functions here are synchronous, and read no clock. They use only queries that earlier releases answer too, except
 ``block_parts``, which goes to a peer that reports its own copy as damaged.
@@ -28,9 +28,7 @@ from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.engine.server.anchor import check_receipts, max_start_height, scan_stored_batch
 from p2pledger.engine.storage.damaged_rows import is_structural
 from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed
-from p2pledger.engine.storage.scratch import (
-    missing_mib,
-)
+from p2pledger.engine.storage.scratch import missing_mib
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -165,6 +163,8 @@ class Repairer:
                 earlier = [each for each in known.changes[1:] if each.epoch < item]
                 self._validators = ValidatorChain(self._genesis, earlier, item - 1)
             self.validators(item)
+            if _read_if_intact(partial(self._stored_proof, item)) is None:
+                raise NoGoodCopy(f"this node has no snapshot that could confirm the validators of epoch {item}")
         else:
             block = self._repair_block(item)
             try:
@@ -302,19 +302,32 @@ class Repairer:
             chain.add_proof(self._stored_proof(chain.epoch + 1))
             return True
 
-        while (wanted := chain.epoch + 1) <= epoch:
+        while chain.epoch < epoch:
             if not _read_if_intact(add_stored_proof):
-                what = f"the validator-set proof of epoch {wanted}"
-                for proof in self._fetch_from_any_peer(what, partial(self._fetch_validator_proofs, chain)):
-                    chain.add_proof(proof)
-                    self._replace(ValidatorProofRecord(chain.epoch, proof.encode()))
+                self._repair_validator_proofs(chain)
             self._pause()
         return chain
+
+    def _repair_validator_proofs(self, chain: ValidatorChain) -> None:
+        """Extend ``chain`` by a peer's proofs, and store them if all are confirmed.
+
+        Without blocks or a snapshot, only the last set of a run is confirmed. That suffices to fetch a snapshot.
+        """
+        is_pruned = self._store.first_height > chain.epoch * self._genesis.parameters.epoch_blocks + 1
+        snapshot_height = self._usable_snapshot_height() if is_pruned else 0
+        what = f"the validator-set proof of epoch {chain.epoch + 1}"
+        proofs = self._fetch_from_any_peer(what, partial(self._fetch_validator_proofs, chain, snapshot_height))
+        for proof in proofs:
+            chain.add_proof(proof)
+            if snapshot_height or not is_pruned or len(proofs) == 1:
+                self._replace(ValidatorProofRecord(chain.epoch, proof.encode()))
 
     def _stored_proof(self, epoch: int) -> ValidatorSetProof:
         return ValidatorSetProof.decode(self._store.validator_proof(epoch) or b"")
 
-    def _fetch_validator_proofs(self, chain: ValidatorChain, ask: _QueryPeer) -> list[ValidatorSetProof]:
+    def _fetch_validator_proofs(
+        self, chain: ValidatorChain, snapshot_height: int, ask: _QueryPeer
+    ) -> list[ValidatorSetProof]:
         """Fetch the proofs that follow ``chain``, up to the first that the store confirms."""
         trial, proofs = chain.copy(), list[ValidatorSetProof]()
         while not proofs or not self._is_confirmed(proofs[-1], trial):
@@ -322,6 +335,12 @@ class Repairer:
             proofs.append(ValidatorSetProof.decode(answer.turns[0]))
             trial.add_proof(proofs[-1])
             self._pause()
+        if snapshot_height:
+            snapshot = self._snapshots.check(self._snapshots.path_of(snapshot_height), self._pause)
+            last_fixed_epoch = snapshot_height // self._genesis.parameters.epoch_blocks + 1
+            epochs = range(chain.epoch + 1, min(trial.epoch, last_fixed_epoch) + 1)
+            for _ in trial.confirm_by_snapshot(epochs, snapshot.rows(), snapshot_height):
+                self._pause()
         return proofs
 
     def _is_confirmed(self, proof: ValidatorSetProof, chain: ValidatorChain) -> bool:
@@ -341,9 +360,13 @@ class Repairer:
         return stored is not None
 
     def _stored_header_of(self, epoch: int) -> Header | None:
-        """Return a header of an epoch: that of its last stored block, or else that in the next epoch's proof."""
-        height = min(self._store.final_height, (epoch + 1) * self._genesis.parameters.epoch_blocks)
-        if height >= self._store.first_height:
+        """Return the header of an epoch's first stored block, or else that in the next epoch's proof.
+
+        A later block may have the validators of a restart.
+        """
+        epoch_blocks = self._genesis.parameters.epoch_blocks
+        height = max(self._store.first_height, epoch * epoch_blocks + 1)
+        if height <= (epoch + 1) * epoch_blocks:
             return self._repair_block(height).header
         return next(map(decode_header, self._stored_proof(epoch + 1).headers), None)
 

@@ -32,12 +32,7 @@ from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.server.resources import state_cache_bytes
 from p2pledger.engine.storage.errors import SnapshotFailed, StorageFailed
 from p2pledger.engine.storage.files import read_bounded, remove_durably, sync_directory, write_durably
-from p2pledger.engine.storage.scratch import (
-    SCRATCH_HINT,
-    choose_scratch_parent,
-    require_space,
-    total_bytes,
-)
+from p2pledger.engine.storage.scratch import SCRATCH_HINT, choose_scratch_parent, require_space, total_bytes
 from p2pledger.engine.storage.snapshots import Snapshot
 from p2pledger.primitives.errors import BadConfiguration
 

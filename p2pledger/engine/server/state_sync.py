@@ -14,8 +14,7 @@ not asked again. If no snapshot can be had, the log says why for each peer, and 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
-from hashlib import sha256
+from contextlib import asynccontextmanager, suppress
 from statistics import median_low
 from typing import Final
 
@@ -24,11 +23,10 @@ import trio
 from p2pledger import core
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.directory.trusted_header import load_trusted_header
-from p2pledger.engine.ledger.finality import ValidatorSetProof, is_overwritten_by_restart
-from p2pledger.engine.ledger.snapshot import rows_in_chunk, verified_chunks
-from p2pledger.engine.ledger.tables import Table, ValidatorsRow
+from p2pledger.engine.ledger.finality import ValidatorSetProof
+from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.rpc.connection import Endpoint, TimedOut
+from p2pledger.engine.rpc.connection import Endpoint, RequestFailed, TimedOut
 from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality
 from p2pledger.engine.rpc.queries import NodeQueries, decode_reply
 from p2pledger.engine.rpc.read_ahead import ReadAhead
@@ -36,9 +34,7 @@ from p2pledger.engine.server.anchor import check_receipts, scan_stored_batch
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.storage.errors import SnapshotFailed
-from p2pledger.engine.storage.scratch import (
-    missing_mib,
-)
+from p2pledger.engine.storage.scratch import missing_mib
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -100,24 +96,6 @@ def _rank_offers(sources: list[_Source]) -> list[tuple[int, int, _Source]]:
     return [(-depth, size_bytes, sources[at]) for _, _, depth, at, size_bytes in ranked]
 
 
-def _confirm_validators(chunks: Iterator[bytes], proved: ValidatorChain, epochs: range) -> Iterator[bytes]:
-    """Yield a snapshot's chunks. Then raise PeerFault unless it has the proved validators in these epochs."""
-    digests = {}
-    for chunk in chunks:
-        for key, row in rows_in_chunk(chunk, Table.VALIDATORS):
-            if (epoch := int.from_bytes(key, "big")) < epochs.stop:
-                digests[epoch] = sha256(row).digest()
-        yield chunk
-    in_force = b""
-    for epoch in range(epochs.stop):
-        in_force = digests.get(epoch, in_force)
-        if epoch not in epochs or is_overwritten_by_restart(epoch, proved.genesis):
-            continue
-        if in_force != sha256(ValidatorsRow(proved[epoch].members).encode()).digest():
-            what = f"the validator-set proof for epoch {epoch} contradicts the snapshot"
-            raise PeerFault(what, code="untrusted_chain")
-
-
 class StateSync:
     """Fills an empty store. ``run`` is called once, before the node listens."""
 
@@ -137,6 +115,8 @@ class StateSync:
         ]
         places += [Endpoint(*seed) for seed in config.seeds or ()]
         self._sources = [_Source(place, f"{place.host}:{place.port}") for place in places]
+        self._headers_before_restarts: dict[int, Header] = {}
+        """By height. They name the validators that a restart has overwritten in the state."""
         self._last_report_s = -float("inf")
 
     async def run(self) -> None:
@@ -221,11 +201,24 @@ class StateSync:
         try:
             async with self._connect(source) as client:
                 answer = await await_with_timeout(client.storage())
+                await self._fetch_headers_before_restarts(client)
         except P2PLedgerError as error:
             self._record_failure(source, error)
         else:
             source.first_height, source.snapshots = answer.first_height, answer.snapshots
             source.code, source.cause = "", f"it has no snapshot below its height {answer.final_height}"
+
+    async def _fetch_headers_before_restarts(self, client: NodeQueries) -> None:
+        """Every peer is asked, because one that has forged a proof would withhold the header."""
+        for restart in self._genesis.restarts:
+            height = restart.header.height - 1
+            if not height or height in self._headers_before_restarts:
+                continue
+            with suppress(RequestFailed):  # The peer may have pruned it.
+                header = Block.decode((await await_with_timeout(client.block(height))).block).header
+                if header.id != restart.header.parent:
+                    raise PeerFault(f"the peer's block {height} is not the parent of the restart", code="other_block")
+                self._headers_before_restarts[height] = header
 
     def _record_failure(self, source: _Source, error: P2PLedgerError) -> None:
         code = SignerFailed.code if isinstance(error, SignerFailed) else error.code  # The own signer is waited for.
@@ -259,13 +252,16 @@ class StateSync:
         finally:
             chain.advance(proved.newest)
         epochs = range(2, min(proved.epoch, above.epoch + 1) + 1)  # The snapshot cannot confirm later sets.
+        for header in self._headers_before_restarts.values():
+            if header.epoch in epochs:
+                proved.require_validators_of(header)
         records = await self._fetch_snapshot_block(client, above)
         records += [ValidatorProofRecord(epoch, proof.encode()) for epoch, proof in zip(epochs, proofs, strict=False)]
 
         def write() -> None:
             root, anchor = above.parent_state_root, self._snapshots.anchor_height
             chunks = verified_chunks(self._download(client, height, size_bytes), root=root)
-            chunks = _confirm_validators(chunks, proved, epochs)
+            chunks = proved.confirm_by_snapshot(epochs, chunks, height)
             self._snapshots.anchor_height = height
             try:
                 self._snapshots.write(height, above.parent, root, chunks)

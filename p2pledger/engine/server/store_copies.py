@@ -19,11 +19,7 @@ from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import apply_log_entries, logged_entries
 from p2pledger.engine.storage.pruning import clear_logging_format
-from p2pledger.engine.storage.scratch import (
-    SCRATCH_HINT,
-    scratch_directory,
-    total_bytes,
-)
+from p2pledger.engine.storage.scratch import SCRATCH_HINT, scratch_directory, total_bytes
 from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 
 

@@ -9,11 +9,7 @@ from typing import Any
 
 from p2pledger.engine.ledger.finality import TrustAnchor, TrustedGenesis, trusted_hash
 from p2pledger.engine.storage.errors import StorageFailed
-from p2pledger.engine.storage.scratch import (
-    SCRATCH_HINT,
-    scratch_directory,
-    total_bytes,
-)
+from p2pledger.engine.storage.scratch import SCRATCH_HINT, scratch_directory, total_bytes
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data.checking import check_part, indexed, ledger_parts, stored
 from p2pledger.oversight.data.export import Part, parts_in

@@ -28,7 +28,7 @@ class Pruned(InvalidInput):
         super().__init__(
             f"{what} has been pruned from this node",
             why=f"this node answers from height {first_height} on",
-            hint="Give a later height or day (--from, --at), or ask a node that keeps more history",
+            hint="Give a later height or day, or ask a node that keeps more history",
         )
         self.first_height = first_height
 

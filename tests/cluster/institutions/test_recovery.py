@@ -136,6 +136,44 @@ def test_no_key_that_may_have_voted_is_resumed(market):
     assert "equivocation" not in str(again)
 
 
+def test_a_validator_recovers_while_the_market_is_stopped(market):
+    market.init("A", *KEEPER)
+    for name, role in ("B", "regulator"), ("C", "regulator"), ("D", "bank"):
+        market.init(name, "--role", role)
+    market.found(list("ABCD"), "--set", "epoch_blocks=8")
+    market.start(*"ABCD")
+    for name in "ABCD":
+        market.healthy(name)
+    issue_cash(market)
+    shutil.copy(market.home / "C/keys/C.json", market.home / "B/keys")
+    market.at("B", "account", "orders", "stop-market", "--authority", "B", "--approver", "C", "--expires-ms", "4h")
+    lose(market, "D")
+    market.start("D", verb="recover")
+    assert market.healthy("D")["state"] == "voting"  # This begins to wait while the node has no key.
+    assert "market_stopped" in market.tried("D", "tx", "transfer", "D", "A", CASH, 1, "--json").data
+
+
+def test_after_all_other_keys_were_replaced_a_lost_disk_needs_a_new_invitation(market):
+    start(market, "ABCD", "--set", "epoch_blocks=8")
+    for name in "ABC":
+        lose(market, name, "votes.db*")
+        market.at(name, "node", "recover", "--no-run")
+        market.start(name)
+        market.healthy(name)
+    lose(market, "D")
+    refusal = recover(market, "D", "--timeout", 2)
+    assert (refusal["code"], "node join" in refusal["hint"]) == ("no_quorum", True)
+    invitation = market.at("A", "node", "invite", file := market.home / "invitation.json")
+    market.at("D", "node", "join", file, "--genesis-hash", invitation["genesis_hash"])
+    market.at("D", "node", "recover", "--no-run")
+    market.start("D")
+    assert market.healthy("D")["state"] == "voting"
+    market.stop("C")
+    pay(market, "A", "A", "B", 1)
+    header = market.at("D", "proof", "light", "header", "--state", market.home / "light.state")
+    assert len(header["changed_in_epochs"]) == 4
+
+
 def test_earlier_rules_need_a_vote(market, monkeypatch):
     def draft_under_version_7(*arguments):
         Market.draft(market, *arguments)
@@ -197,7 +235,9 @@ def test_an_interrupted_change_of_the_key_is_finished(market, monkeypatch, step)
 
 def test_a_sole_validator_follows_the_printed_restart(market, monkeypatch):
     monkeypatch.chdir(market.home)
-    start(market, "A")
+    start(market, "A", "--set", "epoch_blocks=4")
+    for _ in range(4):
+        market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)
     market.at("A", "node", "backup", "a.backup")
     lose(market, "A")
     advice = market.tried("new", "node", "restore", "a.backup", "--member-key", "A/keys/A.json").talk
@@ -212,4 +252,5 @@ def test_a_sole_validator_follows_the_printed_restart(market, monkeypatch):
         genesis_hash = result["genesis_hash"] if "propose" in words else genesis_hash
     market.start("new")
     assert market.healthy("new")["state"] == "voting"
+    assert market.at("new", "proof", "light", "header")["epoch"] > 1  # Before any business after the restart.
     market.at("new", "market", "redeem", "--asset", CASH, "--source", "A", "--amount", 100)

@@ -190,8 +190,13 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
         market.at("Beta", "certificate", "--height", height, "--out", file := f"{height}.final")
         assert ok("verify", "--certificate", file, "--genesis-hash", genesis_hash)["ok"]
     market.at("Alpha", "proof", "holdings", "Alpha", BOND, "--out", "after.proof")
-    for file in ("before.proof", "after.proof"):
-        assert market.at("Client", "proof", "verify", file)["genesis_known"]
+    assert market.at("Client", "proof", "verify", "after.proof")["genesis_known"]
+    assert market.at("Alpha", "proof", "verify", "before.proof")["genesis_known"]
+    # The lost keys could have signed it, and the client has no blocks.
+    [height] = re.findall(r"--accept-block (\d+):HASH", market.tried("Client", "proof", "verify", "before.proof").data)
+    block = market.at("Client", "proof", "light", "header", height, "--node", "Alpha")["block"]
+    accepted = market.at("Client", "proof", "verify", "before.proof", "--accept-block", f"{height}:{block}")
+    assert accepted["genesis_known"]
     market.at("Alpha", "audit", "trail", "Beta", "--proof", "beta.trail")
     assert market.at("Client", "audit", "verify", "beta.trail")["ok"]
     assert market.at("Gamma", "verify")["ok"]

@@ -9,7 +9,9 @@ from p2pledger import core
 from p2pledger.cluster.restart_choice import restart_after
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import build_validator_proof
+from p2pledger.engine.ledger.proofs import prove
 from p2pledger.engine.ledger.snapshot import export_chunks
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.network.effects import VALIDATOR, Disconnect, Identity, Received, SessionOpened, Started
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -120,6 +122,12 @@ class History:
                 return self.blocks[height].encode(), certificate.encode() if certificate else b"", self.codes[height]
             case "turns", (first, _):
                 return (tuple(proof.encode() for epoch, proof in self.proofs.items() if epoch >= first),)
+            case "proofs", (rows,):
+                height = len(self.blocks) - 2
+                proofs = tuple(prove(self.states[height], *row) for row in rows)
+                return height, proofs, self.blocks[-1].encode(), self.certificates[height + 1].encode()
+            case "storage", ():
+                return 1, len(self.blocks) - 1, ()
             case "snapshot", (height, cursor, skip):
                 return b"".join(list(export_chunks(self.states[height]))[cursor + skip :][:1]), cursor + skip + 1
         raise RequestFailed(f"no answer to {kind}", code="unknown_height")
@@ -145,7 +153,40 @@ def forged_history():
     return _histories()[1].copy()
 
 
-def restarted_genesis(height):
+def changed(header, **changes):
+    header = replace(header, **changes)
+    return header, certify(header)
+
+
+CERTIFICATES = {
+    "valid": changed,
+    "retired signers": lambda header: (header, certify(header, FOUNDERS)),
+    "retired set": lambda header: changed(header, validators_hash=FOUNDERS.hash),
+    "retired epoch": lambda header: changed(header, epoch=1, validators_hash=FOUNDERS.hash),
+    "validators hash": lambda header: changed(header, validators_hash=bytes(32)),
+    "other epoch": lambda header: changed(header, epoch=header.epoch - 1),
+    "other network": lambda header: changed(header, network_id=b"another!"),
+    "other height": lambda header: (header, true_history().certificates[HEIGHT - 2]),
+    "height gap": lambda header: changed(header, height=header.height + 1),
+    "other parent": lambda header: changed(header, parent=bytes(32)),
+    "too little weight": lambda header: (header, certify(header, signers=(0, 1))),
+}
+
+
+def offered(history):
+    return tuple(block.header.encode() for block in history.blocks[-2:]), history.certificates[HEIGHT].encode()
+
+
+def with_certificate(kind):
+    """Return the true history, whose last two blocks rest on one of ``CERTIFICATES``."""
+    history = true_history()
+    header, history.certificates[HEIGHT] = CERTIFICATES[kind](history.header(HEIGHT))
+    history.blocks[HEIGHT] = Block(header, ())
+    del history.certificates[HEIGHT - 1]
+    return history
+
+
+def restarted_genesis(height, path=()):
     """Return the genesis with a restart after this block of the true history. It seats three of the successors."""
     history = true_history()
     above = history.header(height + 1)
@@ -153,8 +194,25 @@ def restarted_genesis(height):
         version=history.states[height], state_root=above.parent_state_root, receipts_root=above.parent_receipts_root
     )
     return GENESIS.restarted(
-        restart_after(GENESIS, (), history.header(height), outcome, SUCCESSORS.members[:3], bytes(32))
+        restart_after(GENESIS, path, history.header(height), outcome, SUCCESSORS.members[:3], bytes(32))
     )
+
+
+def restarted_history(genesis):
+    """Return the true history up to the restart of a genesis, and one block of its validators."""
+    history, [restart] = true_history(), genesis.restarts
+    header = restart.header
+    with history.states[header.height - 1].branch() as branch:
+        branch.put(Table.VALIDATORS, validators_key(header.epoch), ValidatorsRow(restart.validators.members).encode())
+        state = branch.commit()
+    child = replace(
+        header, height=header.height + 1, view=header.view + 1, parent=header.id, parent_state_root=state.root()
+    )
+    history.states = [*history.states[: header.height], state]
+    history.blocks[header.height :] = restart.blocks[-1], Block(child, ())
+    del history.certificates[header.height]
+    history.certificates[child.height] = certify(child, restart.validators)
+    return history
 
 
 class Source(NodeQueries):

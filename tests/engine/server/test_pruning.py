@@ -121,6 +121,7 @@ async def test_a_running_validator_prunes_and_tells_clients_from_where_to_ask(tm
             with pytest.raises(RequestFailed, match=f"from height {first} on") as refused:
                 await ask(about)
             assert refused.value.code == "pruned"
+            assert "--" not in str(refused.value)  # The node cannot know the options of the asking command.
         assert check_holding(await fetch_holding_proof(client, GENESIS, BANK, CASH), GENESIS.hash).free > 1_000_000
     assert audit(config).findings == ()
 

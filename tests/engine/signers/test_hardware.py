@@ -227,6 +227,32 @@ def test_rekeying_and_restoring_generate_in_the_token(device: Device, tmp_path: 
         assert not [file for file in tmp_path.glob("[AB]/**/*.*") if b'seed"' in file.read_bytes()]
 
 
+@pytest.mark.parametrize("is_key_file_lost", [False, True])
+def test_a_validator_recovers_with_a_new_key_in_its_token(device: Device, tmp_path: Path, is_key_file_lost) -> None:
+    with market_in(tmp_path) as market:
+        old = market.init("A", *KEEPER, *device.options)["node_key"]
+        for name in "BCD":
+            market.init(name, "--role", "bank")
+        market.found(list("ABCD"), "--set", "epoch_blocks=8")
+        market.start(*"ABCD")
+        market.healthy("A")
+        issue_cash(market)
+        market.stop("A")
+        if is_key_file_lost:
+            shutil.rmtree(market.folder("A"))
+            market.at("A", "node", "recover", "--no-run", *device.options)
+            market.start("A")
+        else:
+            for path in market.folder("A").glob("votes.db*"):
+                path.unlink()
+            market.start("A", verb="recover")
+        assert market.healthy("A")["state"] == "voting"
+        checked = ok("keys", "check", market.folder("A") / "node.key")
+        assert (checked["token"], checked["public_key"] != old) == ("ledger", True)
+        market.stop("D")  # Now every quorum needs the new key.
+        pay(market, "A", "A", "B", 1)
+
+
 def test_a_validator_votes_from_its_token_and_survives_without_it(device: Device, tmp_path: Path) -> None:
     def health() -> dict:
         return json.loads(get(market, "A", "/health")[1])

@@ -12,6 +12,7 @@ from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.cluster.restarts import Survivors, rewritten_past, voted_by_one
 from tests.engine.ledger.certified_chain import CHAIN, GENESIS
+from tests.engine.network import handover
 from tests.polling import wait_until
 from tests.primitives.samples import mutated_bytes
 from tests.services.web.browser.conftest import Page
@@ -49,6 +50,15 @@ def test_the_page_accepts_and_refuses_the_same_files_as_the_ledger(page: Page) -
     assert set(expected) >= {1, 3, 8, 17, "refused"}
     page.driver.set_script_timeout(60)
     assert page.driver.execute_async_script(VERDICTS, [file.hex() for file in files], GENESIS.hash.hex()) == expected
+
+
+@pytest.mark.slow
+def test_the_page_accepts_only_the_valid_certificate(page: Page) -> None:
+    page.open("?proofs")
+    genesis, histories = handover.GENESIS, map(handover.with_certificate, handover.CERTIFICATES)
+    proofs = [FinalityProof(genesis.encode(), (*each.proofs.values(),), *handover.offered(each)) for each in histories]
+    found = page.driver.execute_async_script(VERDICTS, [each.encode().hex() for each in proofs], genesis.hash.hex())
+    assert found == [handover.HEIGHT - 1 if kind == "valid" else "refused" for kind in handover.CERTIFICATES]
 
 
 @pytest.mark.slow
