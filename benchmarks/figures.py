@@ -31,7 +31,7 @@ from typing import Any, Final
 
 import bench_library
 import peer_cometbft
-from against_release import REPOSITORY, cometbft_run, core_of, latency, python_in, run_in
+from against_release import FOUNDED, REPOSITORY, cometbft_run, core_of, latency, python_in, run_in
 
 from p2pledger import core
 from p2pledger.cli.output import say
@@ -39,10 +39,10 @@ from p2pledger.lab.bench.core import Amounts, measure
 from p2pledger.lab.bench.finality import why_not_sustained
 from p2pledger.lab.bench.machine import busy_cores, describe_machine
 from p2pledger.lab.bench.report import stages_plot, standalone_svg
+from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import round_rate
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.tables import histogram_of
-from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import P2PLedgerError
 
 PAGES: Final = ("README.md", "docs/operating/performance.md")
@@ -50,8 +50,6 @@ PLOT: Final = "docs/operating/plots/stages.svg"
 OURS, PEER = "p2pledger", "CometBFT"
 RATES: Final = (100, 500)
 MISSING: Final = "not measured"
-FOUNDED: Final = {name: getattr(Parameters(), name) for name in ("block_interval_ms", "batch_delay_ms")}
-"""The pace of a founded network. A local cluster makes blocks without a pause."""
 _MAX_HOLDS: Final = 4
 CORE_ROWS: Final = {
     "transfers verified and executed": ("block", "signatures not seen before"),
@@ -259,18 +257,19 @@ def blocks_of(results: Results) -> dict[str, str]:
         return title, text(f"{name} rate"), text(f"{name} p50", "ms"), text(f"{name} p99", "ms")
 
     interval, duration = f"{FOUNDED['block_interval_ms']} ms", f"{size['hold_s'] / 60:.2g} minutes"
+    local_interval = f"{Plan().cluster_parameters().block_interval_ms} ms"
     plot = "\n\n![The stages of a typical trade, from single traced runs](plots/stages.svg)"
     postgres = "one PostgreSQL server, without a replica or signatures, on the same eight accounts"
     return {
         "headline": f"Four validators and their load share {machine}. "
-        f"A founded network's block interval is {interval}, and a local cluster has none.\n\n"
+        f"A founded network's block interval is {interval}, and a local cluster's is {local_interval}.\n\n"
         + table(
             ("measurement", "block interval", "result"),
             (f"trades a second, sustained for {duration}", interval, text("trades rate")),
             (f"transactions a second of a market's daily mix with an index, sustained for {duration}", interval,
              text("market rate")),
             ("median time to finality at 100 trades a second", interval, text("founded: p50 at 100/s (ms)", "ms")),
-            ("the same", "none", beside_peer("p50 at 100/s (ms)", "ms")),
+            ("the same", local_interval, beside_peer("p50 at 100/s (ms)", "ms")),
             ("transfers a second that one core verifies and executes, without a network", "",
              text("transfers verified and executed")),
             align="---",

@@ -21,7 +21,7 @@ def most_central(names: Sequence[str], topology: Topology) -> str:
     return min(names[:0:-1], key=lambda a: sum(topology.link_shape(a, b).latency_us for b in names if b != a))
 
 
-async def run_with_outage(plan: Plan, progress: Progress) -> Run:
+async def run_with_outage(plan: Plan, progress: Progress, *, rules: int | None = None) -> Run:
     """Kill the most central validator before the window. It returns afterwards, and must agree with the others."""
 
     async def kill_and_restart(cluster: Cluster, world: World, *, task_status: trio.TaskStatus[None]) -> None:
@@ -31,4 +31,4 @@ async def run_with_outage(plan: Plan, progress: Progress) -> Run:
         await trio.sleep(plan.seconds + _DRAIN_S)
         await cluster.restart(name)
 
-    return await run_plan(plan, progress, kill_and_restart)
+    return await run_plan(plan, progress, kill_and_restart, rules=rules)

@@ -333,10 +333,11 @@ class Run:
         return {**plain, "plan": asdict(self.plan), "latencies": latencies, "nodes": nodes, "block_times": times}
 
 
-async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = None) -> Run:
+async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = None, *, rules: int | None = None) -> Run:
     """Run a plan on a new cluster. Raises P2PLedgerError if it could not be run at all.
 
     ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to completion.
+    ``rules`` is the cluster's rules version; by default the newest.
     """
     plan.check()
     count = sum(1 for _ in moments_of(plan))
@@ -363,6 +364,7 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             degree=plan.degree,
             opening=script is not None,  # A script finds the sample assets, as in 'cluster up'.
             index=plan.has_index,
+            rules=rules,
         )
         return await _run_on(cluster, plan, count, source, script, progress, meanwhile)
 

@@ -12,8 +12,12 @@ import gc
 import json
 import os
 import sys
+from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from p2pledger.lab.bench.progress import Progress
 
 __all__ = ["main"]
 
@@ -38,11 +42,14 @@ class _Told:
         _tell("show", [elapsed_s, expected_s, committed])
 
 
-def main() -> int:
-    """Return the exit code: 0 after a run, 1 after a reported error, 130 after an interruption at any point."""
+def main(execute: Callable[[dict[str, Any], Progress], object] | None = None) -> int:
+    """Return the exit code: 0 after a run, 1 after a reported error, 130 after an interruption at any point.
+
+    ``execute`` replaces the known kinds of run: it gets the task, and returns the run's values.
+    """
     try:
         # Importing takes longer than many an interruption waits.
-        _run(json.load(sys.stdin))
+        _tell("run", (execute or _run)(json.load(sys.stdin), _Told()))
     except BaseException as error:
         from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
@@ -62,7 +69,7 @@ def main() -> int:
     return 0
 
 
-def _run(task: dict[str, Any]) -> None:
+def _run(task: dict[str, Any], progress: Progress) -> object:
     import trio
 
     from p2pledger.lab.bench.gossip_run import SpreadPlan, run_spread
@@ -76,15 +83,14 @@ def _run(task: dict[str, Any]) -> None:
     # Elsewhere than at a checkpoint, Ctrl-C can hit Trio while it starts a task.
     run = partial(trio.run, restrict_keyboard_interrupt_to_checkpoints=True)
     if task["kind"] == "settling":
-        _tell("run", run(run_plan, Plan(**task["plan"]), _Told()).values())
-    elif task["kind"] == "outage":
-        _tell("run", run(run_with_outage, Plan(**task["plan"]), _Told()).values())
-    elif task["kind"] == "spreading":
-        _tell("run", run(run_spread, SpreadPlan(**task["plan"]), _Told()).values())
-    elif task["kind"] == "storage":
-        _tell("run", run(run_storage, StoragePlan(**task["plan"]), _Told()))
-    else:
-        raise AssertionError(f"no runs of kind {task['kind']!r}")
+        return run(run_plan, Plan(**task["plan"]), progress).values()
+    if task["kind"] == "outage":
+        return run(run_with_outage, Plan(**task["plan"]), progress).values()
+    if task["kind"] == "spreading":
+        return run(run_spread, SpreadPlan(**task["plan"]), progress).values()
+    if task["kind"] == "storage":
+        return run(run_storage, StoragePlan(**task["plan"]), progress)
+    raise AssertionError(f"no runs of kind {task['kind']!r}")
 
 
 if __name__ == "__main__":
