@@ -14,7 +14,7 @@ default:
     overload     the best throughput in an overload of seconds
     pretrade     20,000 pre-trade checks a second, beside 1,000 credit trades
     stages       where our side's time goes, from one traced run for each of --rates
-    hold         whether each rate of --hold is sustained for --long-seconds
+    hold         whether each rate of --hold is sustained for --long-seconds; all trades are signed beforehand
     retries      the throughput of credit trades in an overload of --long-seconds, with clients that retry
     continents   validators in Frankfurt, Virginia and Singapore
     faulty       one validator is dead or has a slow line; measured at the others, after they had time to adapt
@@ -216,7 +216,7 @@ def latency(runner: Runner, rate: int, plan: Mapping[str, Any], prefix: str = ""
 
 
 def hold(side: Side, rate: int, plan: Mapping[str, Any]) -> Figures:
-    run = side.run({**plan, "arrivals": f"fixed:{rate}"})
+    run = side.run({**plan, "arrivals": f"fixed:{rate}"}, "hold")
     why = "; ".join(why_not_sustained(run))
     say(f"        NOT HELD: {why}" if why else "        held")
     figures = {"held (1) or not (0)": float(not why), "trades/s settled": run["committed_per_s"]}
@@ -467,8 +467,8 @@ def main() -> int:
         parser.error("--rounds must be positive, and the systems need different names")
     if not all(re.fullmatch(r"dead|line:[1-9][0-9]{0,4}", fault) for fault in options.faults):
         parser.error("a fault is dead or line:MS")
-    if options.own_generator and {"pretrade", "faulty"} & set(options.rows):
-        parser.error("--own-generator needs --rows without pretrade and faulty")
+    if options.own_generator and {"pretrade", "hold", "faulty"} & set(options.rows):
+        parser.error("--own-generator needs --rows without pretrade, hold and faulty")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         for rates, seconds in (

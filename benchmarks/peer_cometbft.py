@@ -343,6 +343,7 @@ def main() -> int:
     if options.store:
         print(listing(rows, *((">" * (at > 1) + name, itemgetter(name)) for at, name in enumerate(rows[0]))))
     else:
+        print(f"Our block interval is {plans[0].cluster_parameters().block_interval_ms} ms.")
         print(table(rows))
     print(json.dumps({"software": software, "settings": peers, "rows": rows}))
     return int(options.store and any(row["system"] == OURS and not 0 < (row["ratio"] or 0) <= 0.5 for row in rows))

@@ -194,8 +194,10 @@ def main() -> int:
         return 130
     print(f"{cpu_model()}, {len(os.sched_getaffinity(0))} cores")
     print(textwrap.fill(", ".join(f"{name} {version}" for name, version in software.items()), _WIDTH))
+    interval_ms = plans[0].cluster_parameters().block_interval_ms
+    print(f"Our block interval is {interval_ms} ms; the peers have none.")
     print_rows(rows)
-    print(json.dumps({"software": software, "settings": settings, "rows": rows}))
+    print(json.dumps({"software": software, "settings": settings, "block_interval_ms": interval_ms, "rows": rows}))
     return 0
 
 

@@ -84,6 +84,8 @@ _ANSWER_WITHIN_S: Final = 5.0
 _LOOK_AGAIN_S: Final = 1.0
 _MIN_SIGNED_AHEAD_S: Final = 0.05
 _MAX_SIGNED_AHEAD_S: Final = 10.0
+_MIN_AHEAD_TO_BLOCK_S: Final = 0.5
+"""With a shorter lead, signing and the polls of the height cannot wait for a generator that blocks."""
 _REMEMBERED_S: Final = 60.0
 """The seconds for which a timed-out transaction is still tracked, in case it commits late.
 
@@ -309,7 +311,7 @@ class _Network:
                 sleep_until=sleep_until,
                 signed_ahead_s=ahead_s,
                 remembered_s=_REMEMBERED_S,
-                may_block=True,
+                may_block=ahead_s >= _MIN_AHEAD_TO_BLOCK_S,
             )
             load.on_ended, load.on_lag, load.on_forgotten = tally.add, tally.add_lag, tally.add_forgotten
             async with self.connect() as client:

@@ -333,11 +333,19 @@ class Run:
         return {**plain, "plan": asdict(self.plan), "latencies": latencies, "nodes": nodes, "block_times": times}
 
 
-async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = None, *, rules: int | None = None) -> Run:
+async def run_plan(
+    plan: Plan,
+    progress: Progress,
+    meanwhile: _Task | None = None,
+    *,
+    rules: int | None = None,
+    signs_first: bool = False,
+) -> Run:
     """Run a plan on a new cluster. Raises P2PLedgerError if it could not be run at all.
 
     ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to completion.
-    ``rules`` is the cluster's rules version; by default the newest.
+    ``rules`` is the cluster's rules version; by default the newest. With ``signs_first``, even a long run signs all
+    its trades before the window.
     """
     plan.check()
     count = sum(1 for _ in moments_of(plan))
@@ -366,7 +374,7 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             index=plan.has_index,
             rules=rules,
         )
-        return await _run_on(cluster, plan, count, source, script, progress, meanwhile)
+        return await _run_on(cluster, plan, count, source, script, progress, meanwhile, signs_first)
 
 
 def trades_for(plan: Plan, count: int) -> TradeSource:
@@ -390,6 +398,7 @@ async def _run_on(
     script: Script | None,
     progress: Progress,
     meanwhile: _Task | None,
+    signs_first: bool,
 ) -> Run:
     async with cluster, alarm() as sleep_until, AsyncExitStack() as stack:
         if script is None:
@@ -438,7 +447,7 @@ async def _run_on(
             progress.say(f"signing {count:,} orders")
         if scripted is None and count > IN_MEMORY:
             spool = stack.enter_context(closing(Spool(orders, count, cluster.directory)))
-            await spool.prepare(plan.seconds * (1 - IN_MEMORY / count), ahead=IN_MEMORY)
+            await spool.prepare(0.0 if signs_first else plan.seconds * (1 - IN_MEMORY / count), ahead=IN_MEMORY)
             orders = spool
         if calls is not None:
             orders = calls.prepared(orders)

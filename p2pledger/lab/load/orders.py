@@ -84,8 +84,8 @@ class OrderDesk:
         payer = buyer if trade.price else seller
         fee = self._least_fee * len(operations)
         transaction = Transaction(self._network_id, valid_until, salt, payer, operations, fee)
-        data = transaction.sign(self._keys[name] for name in signers)
-        return Order(trade, transaction.id, valid_until, data)
+        identifier, data = transaction.sign_with_id(self._keys[name] for name in signers)
+        return Order(trade, identifier, valid_until, data)
 
     def check(self, order: Order) -> bool:
         """Return whether the signed bytes match the order. It is for tests."""
