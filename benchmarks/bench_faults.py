@@ -44,7 +44,7 @@ from p2pledger.lab.sim.timed import Costs
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.validators import max_faulty_weight
 
-ROWS: Final = "dead hung cut disk:100 disk:500 line:400 lagging:200 signer:100 observing no-signer"
+ROWS: Final = "dead hung cut disk:100 disk:500 line:50 line:150 line:400 lagging:200 signer:100 observing no-signer"
 PAIRS: Final = "disk:100+line:400 dead+cut lagging:200+no-signer"
 REAL_ROWS: Final = "line:400 disk:100 disk:500"
 _FAULT: Final = r"dead|hung|cut|observing|no-signer|(disk|line|lagging|signer):[0-9]{1,5}"

@@ -91,7 +91,15 @@ _SETTING_BOUNDS: Final = {
     "state_cache_mib": (0, 2**24),
 }
 _STORAGE_SETTINGS: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks", "index_keep_days")
-_OPTIONAL_SETTINGS: Final = (*_STORAGE_SETTINGS, "address", "region", "read_only", "metrics", *_SETTING_BOUNDS)
+_OPTIONAL_SETTINGS: Final = (
+    *_STORAGE_SETTINGS,
+    "address",
+    "region",
+    "read_only",
+    "metrics",
+    "vote_routing",
+    *_SETTING_BOUNDS,
+)
 """Settings that are written only where they are not the default, since an earlier release does not know them."""
 SERVE_PARTIES_FILE: Final = "serve-parties"
 """The name of the empty file that lets registered parties connect as clients.
@@ -99,6 +107,7 @@ SERVE_PARTIES_FILE: Final = "serve-parties"
 It is not a setting, because earlier releases refuse a configuration with unknown settings.
 """
 _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
+_VOTE_ROUTINGS: Final = ("auto", "all-to-all", "collected")
 
 
 class _Unset(int):
@@ -179,6 +188,8 @@ class ServerConfig:
     """The maximum number of inbound sessions from one address: 1 to 1,024. The node's own machine is exempt."""
     state_cache_mib: int = 0
     """The memory for the state, and as much in the index; 0 is an eighth of the machine's or container's memory."""
+    vote_routing: str = "auto"
+    """Where Simplex votes go: all-to-all, collected by a leader, or auto, which chooses by distance and spare cores."""
 
     @property
     def serves_parties(self) -> bool:
@@ -229,6 +240,14 @@ class ServerConfig:
         if self.log_level not in _LOG_LEVELS:
             raise BadConfiguration(
                 f"log_level {self.log_level!r} is not known", hint=f"Known: {', '.join(_LOG_LEVELS)}"
+            )
+        if self.vote_routing not in _VOTE_ROUTINGS:
+            raise BadConfiguration(
+                f"vote_routing {self.vote_routing!r} is not known", hint=f"Known: {', '.join(_VOTE_ROUTINGS)}"
+            )
+        if self.vote_routing == "collected" and self.degree:
+            raise BadConfiguration(
+                "vote_routing 'collected' needs a 'degree' of 0", why="a node must be connected to every leader"
             )
         return self
 

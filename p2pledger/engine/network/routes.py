@@ -1,8 +1,16 @@
 """Chooses where a node sends its votes, and sends small batches through the leader (Simplex).
 
 With collected votes a view takes O(n) messages. The price is two more message delays before a block is final. A node
-therefore collects when its peers are near, or when there are many validators (``Routing``). Each node decides alone;
-any mixture of decisions makes progress.
+therefore collects where processor time is scarcer than time on the wire:
+
+    validators    it shares its core                 it has a core to itself
+    up to 15      collected if all peers are near    all-to-all
+    16 to 32      overlapping                        all-to-all if the nearest quorum is distant, else overlapping
+    more          overlapping                        overlapping
+
+Each node decides alone. A broadcast vote also reaches its collector, and every leader collects for the others, so a
+mixture waits for no timer. Collected and overlapping views have different collectors of finalise votes, so only the
+number of validators, which all nodes know, chooses between those two.
 
 A small batch takes the same way as the votes. Its maker sends it to the next leader, who sends it to everybody just
 before the proposal that names it. A batch that misses the proposal goes to the following leader. After eight leaders,
@@ -10,8 +18,9 @@ or half a view timeout in an idle network, the maker streams it to everybody. La
 they use the maker's uplink and not the leader's. Earlier small ones are then streamed first, to keep their order.
 
 A peer's *distance* is its shortest round trip, which a slow disk or signer does not change. It excuses a leader's delay
-(``simplex/leaders.py``), up to two fifths of the view timeout. A slow leader is pinged about once a second. If the
-answers take equally long, its line has become longer; a busy node's answers vary.
+(``simplex/leaders.py``), up to two fifths of the view timeout. It is no excuse where a quorum is much nearer, since a
+skipped view costs only a round of that quorum's votes. A slow leader is pinged about once a second. If the answers take
+equally long, its line has become longer; a busy node's answers vary.
 
 Only peers of wire version 2 collect votes and forward batches. Nodes of version 1 send to everybody, and accept the
 results like any other certificate or batch.
@@ -19,12 +28,14 @@ results like any other certificate or batch.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.consensus.simplex.leaders import quorum_time_ms
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.voting import MANY_VALIDATORS
@@ -40,6 +51,12 @@ from p2pledger.primitives.chain.messages import (
 COLLECTING_WIRE_VERSION: Final = 2
 NEAR_ROUND_TRIP_MS: Final = 5
 """The longest round trip to a peer that is near."""
+MAX_ALL_TO_ALL_VALIDATORS: Final = 32
+_DISTANT_MS_PER_VALIDATOR: Final = 1
+"""The round trip to a quorum from which views are so long that all-to-all votes leave most of a core free."""
+_OUTLIER_FACTOR: Final = 4
+_MIN_OUTLIER_MS: Final = 50
+"""A leader's distance is no excuse if it exceeds this, and ``_OUTLIER_FACTOR`` times that of the nearest quorum."""
 _MAX_PINGS: Final = 8
 """The most pings in one distance measurement. A busy peer answers late, so one quick answer proves it near."""
 _PROBE_INTERVAL_VIEWS: Final = 64
@@ -60,11 +77,11 @@ class Routing(StrEnum):
     """Where a node sends its votes."""
 
     ALL_TO_ALL = "all-to-all"
-    """Every vote goes to every validator. This suits a few validators that are far apart."""
+    """Every vote goes to every validator. This suits validators with processor time to spare."""
     COLLECTED = "collected"
     """Votes go to a leader, and each block is final before the next is proposed.
 
-    This suits a few validators that are near each other, where CPU time sets the latency.
+    This suits a few validators that are near each other and share cores, where CPU time sets the latency.
     """
     OVERLAPPING = "overlapping"
     """Votes go to a leader, and a block is proposed while its parent is being finalised.
@@ -87,13 +104,17 @@ class _OwnBatch:
 
 
 class Routes:
-    """The routing decisions of one node. ``routing`` overrides the choice by distance and number."""
+    """The routing decisions of one node.
+
+    ``routing`` overrides the automatic choice. Among many validators, ``COLLECTED`` means ``OVERLAPPING``.
+    """
 
     def __init__(self, host: Host, *, routing: Routing | None = None) -> None:
         self._host = host
         self._node = host.node
         self._routing = routing
         self._spare_cores = 0
+        self._is_quorum_distant = False
         self._leaders_ahead = 1
         self._engine: Simplex | None = None
         """The engine that was given the current collectors; None after the sessions have changed."""
@@ -144,18 +165,48 @@ class Routes:
         self._engine.leaders.distance_ms = self._excused_distance_ms
         able = [session for session in self._host.nodes.values() if self._can_collect_votes(session)]
         seated = [session for session in able if validators.signer_index(session.key) is not None]
-        routing = self._routing
-        if routing is None and len(validators) >= MANY_VALIDATORS:
-            routing = Routing.OVERLAPPING
-        elif routing is None:
-            routing = Routing.COLLECTED if all(session.is_near for session in seated) else Routing.ALL_TO_ALL
-        collects, overlaps = bool(seated) and routing is not Routing.ALL_TO_ALL, routing is Routing.OVERLAPPING
+        routing = self._choose_routing(seated)
+        collects = bool(seated) and routing is not Routing.ALL_TO_ALL
+        # Without collectors, this only stretches the timers while views are slow, which many validators need.
+        overlaps = routing is Routing.OVERLAPPING or len(validators) >= MANY_VALIDATORS
         keys = {self._node.keypair.public_key, *(session.key for session in seated)} if collects else ()
         self._node.simplex.set_collectors(frozenset(keys), announces=bool(able), overlaps=overlaps)
+        self._engine.prefers_broadcast = bool(seated) and not collects
         # A leader waits for a quorum only, so the most distant of many validators would miss every proposal.
         self._leaders_ahead = 2 if overlaps else 1
         allowance_bytes = max(_MIN_ALLOWANCE_BYTES, _MAX_FORWARDED_BYTES // len(validators) ** 2)
         self._allowance_bytes = min(allowance_bytes, MAX_SMALL_PAYLOAD_BYTES) if keys else 0
+
+    def _choose_routing(self, seated: Sequence[PeerSession]) -> Routing:
+        count = len(self._node.validators)
+        if count < MANY_VALIDATORS:
+            collects = not self._spare_cores and all(session.is_near for session in seated)
+            return self._routing or (Routing.COLLECTED if collects else Routing.ALL_TO_ALL)
+        if self._routing is not None:
+            return Routing.OVERLAPPING if self._routing is Routing.COLLECTED else self._routing
+        if not self._can_afford_all_to_all:
+            return Routing.OVERLAPPING
+        if (distance_ms := self._quorum_distance_ms()) is not None:
+            threshold_ms = _DISTANT_MS_PER_VALIDATOR * count
+            if self._is_quorum_distant:
+                threshold_ms //= 2  # A distance near the threshold must not make the choice flap.
+            self._is_quorum_distant = distance_ms >= threshold_ms
+        return Routing.ALL_TO_ALL if self._is_quorum_distant else Routing.OVERLAPPING
+
+    @property
+    def _can_afford_all_to_all(self) -> bool:
+        return self._spare_cores > 0 and len(self._node.validators) <= MAX_ALL_TO_ALL_VALIDATORS
+
+    def _quorum_distance_ms(self) -> int | None:
+        """Return the distance within which the validators that are not skipped form a quorum; None if they do not."""
+        engine, measured = self._node.simplex, []
+        for signer, member in enumerate(engine.validators.members):
+            session = self._host.nodes.get(member.key)
+            if member.key == self._node.keypair.public_key:
+                measured.append((0, member.weight))
+            elif session is not None and session.distance_ms is not None and signer not in engine.leaders.skipped:
+                measured.append((session.distance_ms, member.weight))
+        return quorum_time_ms(measured, engine.validators.quorum)
 
     def _probe_latency(self, session: PeerSession) -> None:
         validators = self._node.validators
@@ -165,7 +216,8 @@ class Routes:
             and not session.pings_left
             and validators.signer_index(session.key) is not None
         ):
-            session.pings_left = _MAX_PINGS if len(validators) < MANY_VALIDATORS else 1
+            decides_routing = len(validators) < MANY_VALIDATORS or self._can_afford_all_to_all
+            session.pings_left = _MAX_PINGS if decides_routing else 1
             self._host.send(session, Ping(self._host.now_ms))
 
     def _recheck_distances(self) -> None:
@@ -184,13 +236,21 @@ class Routes:
         return 2 * self._node.parameters.view_timeout_ms // 5
 
     def _excused_distance_ms(self, key: bytes) -> int:
-        """Return a validator's distance: the maximum if it cannot be measured, and 0 if its line is down or faulty."""
+        """Return a validator's distance: the maximum if it is unmeasured, and 0 if its line is down or too long."""
         session = self._host.nodes.get(key)
         if session is None:
             return self._max_distance_ms if self._host.is_relaying else 0
         if session.distance_ms is None:
             return self._max_distance_ms
-        return session.distance_ms if session.distance_ms <= self._max_distance_ms else 0
+        if session.distance_ms > self._max_distance_ms or self._is_outlier(session.distance_ms):
+            return 0
+        return session.distance_ms
+
+    def _is_outlier(self, distance_ms: int) -> bool:
+        if distance_ms <= _MIN_OUTLIER_MS:
+            return False
+        quorum_ms = self._quorum_distance_ms()
+        return quorum_ms is not None and distance_ms > _OUTLIER_FACTOR * quorum_ms
 
     def on_ping(self, session: PeerSession, ping: Ping) -> None:
         if self._host.allow_request(session, 1):
@@ -198,7 +258,7 @@ class Routes:
 
     def on_pong(self, session: PeerSession, pong: Pong) -> None:
         """Measure a peer's distance from its pong. A lie only changes routes and timers, which is safe either way."""
-        took_ms = max(0, self._host.now_ms - pong.sent_ms)
+        took_ms, before_ms = max(0, self._host.now_ms - pong.sent_ms), session.distance_ms
         if pong.sent_ms == session.recheck_sent_ms:
             recent_ms = (*session.rechecks_ms, took_ms)[-_RECHECKS:]
             session.recheck_sent_ms, session.rechecks_ms = None, recent_ms
@@ -212,8 +272,8 @@ class Routes:
         else:
             return
         session.distance_ms = took_ms if session.distance_ms is None else min(took_ms, session.distance_ms)
-        if session.is_near != (session.distance_ms <= NEAR_ROUND_TRIP_MS):
-            session.is_near, self._engine = not session.is_near, None
+        if session.distance_ms != before_ms:
+            session.is_near, self._engine = session.distance_ms <= NEAR_ROUND_TRIP_MS, None
 
     def on_batch_fetched(self, digest: bytes, size_bytes: int, asked: bytes, asked_ms: int) -> None:
         """Time the leader's answer to a request for a proposed batch.

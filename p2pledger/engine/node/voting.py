@@ -44,7 +44,7 @@ from p2pledger.primitives.faults import Faults
 __all__: list[str] = []
 
 MANY_VALIDATORS: Final = 16
-"""The number of validators from which a node avoids all-to-all messages, even at the cost of latency."""
+"""The number of validators from which a node limits its all-to-all messages, even at the cost of latency."""
 _BATCH_TRANSIT_MS: Final = 6
 """The time allowed for a batch to reach the next leader and be checked; at most half the block interval."""
 _STEADY_LOAD_GAP_MS: Final = 25
@@ -164,11 +164,13 @@ class SimplexFamily(ConsensusFamily):
     def batch_delay_ms(self, parameters: Parameters) -> int:
         """Return the longest time for which a transaction waits for others to share its batch.
 
-        Every node must process every batch. So with many validators the delay is long enough that each makes only one
-        batch per view.
+        Every node must process every batch. So with many validators the delay grows with their number. If processor
+        time is so scarce that votes are collected, each makes only one batch per view.
         """
         if len(self.validators) < MANY_VALIDATORS:
             return parameters.batch_delay_ms
+        if self.engine.prefers_broadcast:
+            return parameters.batch_delay_ms * len(self.validators) // MANY_VALIDATORS
         return max(parameters.batch_delay_ms, parameters.view_timeout_cap_ms)
 
     @property

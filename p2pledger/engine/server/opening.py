@@ -29,6 +29,7 @@ from p2pledger.engine.directory.restore_detection import (
 )
 from p2pledger.engine.directory.trusted_header import load_trusted_header
 from p2pledger.engine.network.peer import INLINE_US, Peer
+from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server.addresses import AddressBookFile
 from p2pledger.engine.server.archive import StoreArchive
@@ -158,6 +159,7 @@ async def _open_once(
                 recovery=recovery,
                 traces=config.trace,
                 degree=config.degree,
+                routing=None if config.vote_routing == "auto" else Routing(config.vote_routing),
                 inline_us=INLINE_US,
                 voted_view=store.highest_voted_view(),
                 serves_parties=config.serves_parties,

@@ -8,6 +8,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
@@ -19,6 +20,7 @@ from typing import Final, TextIO
 import msgpack
 
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.network.events import SpareCoresSet
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
@@ -211,6 +213,8 @@ class Run:
             inline_us=INLINE_US if self.scenario.turn_us else 0,
             routing=ROUTINGS[self.scenario.routing_of(name)],
         )
+        if self.scenario.routing and self.scenario.routing_of(name) == "by distance":
+            self._vary_spare_cores(name, peer)
         kind = self._behaviours.get(name)
         if kind is None:
             return peer
@@ -221,6 +225,20 @@ class Run:
         disguised = disguise(kind, peer, self.genesis, keypair, chance)
         self.villains[name] = disguised
         return disguised
+
+    def _vary_spare_cores(self, name: str, peer: Peer) -> None:
+        """Give and take a spare core a few times, so that the node changes its routes in the middle of views."""
+        chance = stream(self.scenario.seed, "spare cores", name)
+        peer.configure(SpareCoresSet(chance.randrange(2)))
+        running = weakref.ref(peer)  # A crashed peer must release its state.
+
+        def change(count: int) -> None:
+            if (alive := running()) is not None:
+                alive.configure(SpareCoresSet(count))
+
+        for count in (0, 1, 0, 1):
+            if (at_us := chance.randint(0, self.scenario.duration_us)) > self.world.now_us:
+                self.world.at(at_us, partial(change, count))
 
     # Orders
 

@@ -312,10 +312,12 @@ def _check_rules(rules: int | None, engine: str) -> None:
 def _routing(validators: int, chance: random.Random) -> tuple[str, ...]:
     """Draw each node's vote routing, as a key of ``ROUTINGS``.
 
-    With equal chances, all nodes use ``collected``, all ``overlapping``, all ``all-to-all``, or each draws its own.
+    In a fifth of the draws all nodes choose by themselves, while their spare cores come and go. Otherwise, with equal
+    chances, all use ``collected``, all ``overlapping``, all ``all-to-all``, or each draws its own.
     """
     kinds = chance.choice((["collected"], ["overlapping"], ["all-to-all"], list(ROUTINGS)))
-    return tuple(chance.choice(kinds) for _ in range(validators))
+    drawn = tuple(chance.choice(kinds) for _ in range(validators))
+    return drawn if chance.randrange(5) else ("by distance",) * validators
 
 
 def _bound_s(engine: str, *, beyond: bool, is_planted: bool) -> int:

@@ -41,7 +41,7 @@ from p2pledger.engine.network.effects import (
     Started,
     TimerFired,
 )
-from p2pledger.engine.network.events import SignerAvailable
+from p2pledger.engine.network.events import SignerAvailable, SpareCoresSet
 from p2pledger.engine.network.frames import HEADER_BYTES
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.peer import Peer
@@ -530,6 +530,8 @@ class TimedNetwork(Schedule):
             TimedValidator(self, name, keypair, shared if shared_cores else Cores(self, 1))
             for name, keypair in keys.items()
         ]
+        for each in self.validators:
+            each.peer.configure(SpareCoresSet(shared_cores // len(keys) if shared_cores else 1))
         chance = stream(seed, "links")
         for number, one in enumerate(self.validators, _CLIENT_SESSION + 1):
             links = NodeLinks(topology, one.name, chance)

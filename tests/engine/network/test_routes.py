@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import product
 
 import pytest
 
-from p2pledger.engine.network.effects import Send, SessionClosed
+from p2pledger.engine.network import routes
+from p2pledger.engine.network.effects import Send, SessionClosed, TimerFired
+from p2pledger.engine.network.events import SpareCoresSet
 from p2pledger.engine.network.routes import NEAR_ROUND_TRIP_MS, Routing
 from p2pledger.engine.node.voting import MANY_VALIDATORS
+from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
+from p2pledger.lab.sim.timed import Costs
 from p2pledger.primitives.chain.messages import BatchForLeader, CertificateMessage, Pong, Settled, decode_message
 from p2pledger.primitives.chain.parameters import Parameters
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
@@ -119,6 +124,82 @@ def test_few_validators_that_are_far_apart_vote_all_to_all():
     overheard = network.capture_traffic()
     assert latency_ms(network, leader_after(network, 3)) == 4 * delay_ms, "batch, proposal, and two rounds of votes"
     assert not kinds(overheard)["BatchForLeader"]
+
+
+def set_spare_cores(network, counts):
+    for number, count in enumerate(counts):
+        network.peers[number].configure(SpareCoresSet(count))
+        network.step(number, TimerFired())
+
+
+def broadcasts_votes(peer):
+    return peer.node.simplex.collector(peer.node.view) is None
+
+
+@pytest.mark.parametrize(
+    ("routing", "delays"), [(None, [6, 4, 6]), (Routing.COLLECTED, [6, 6, 6]), (Routing.ALL_TO_ALL, [4, 4, 4])]
+)
+def test_near_validators_vote_all_to_all_while_they_have_a_core_each_unless_overridden(routing, delays):
+    network = idle_network(routing=routing)
+    for count, expected_ms in zip((0, 1, 0), delays, strict=True):
+        set_spare_cores(network, [count] * 4)
+        assert latency_ms(network, leader_after(network, 3)) == expected_ms
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_many", [False, True])
+def test_every_mixture_of_choices_waits_for_no_timer_even_if_it_changes_within_a_view(is_many, monkeypatch):
+    if is_many:
+        monkeypatch.setattr(routes, "MANY_VALIDATORS", 4)
+    network = idle_network(delay_ms=2)
+    for step, counts in enumerate(product((0, 1), repeat=4)):
+        network.heard.clear()
+        network.submit(0, network.transfer())
+        network.run(step % 12)
+        set_spare_cores(network, counts)
+        network.run(12 - step % 12)
+        assert len(network.settled()) == 1
+        for number in range(4):
+            network.run(100)
+            assert latency_ms(network, number) <= 12
+        assert tuple(map(broadcasts_votes, network.peers)) == counts
+
+
+def test_many_validators_choose_by_the_distance_of_a_quorum_and_do_not_flap(monkeypatch):
+    network = SmallNetwork(genesis_of(MANY_VALIDATORS), wire_versions=dict.fromkeys(range(MANY_VALIDATORS), 2))
+    peer = network.peers[0]
+
+    def broadcasts_at(distances_ms, spare_cores=1):
+        for session, distance_ms in zip(peer.nodes.values(), distances_ms, strict=True):
+            session.distance_ms = distance_ms
+        set_spare_cores(network, [spare_cores])
+        return broadcasts_votes(peer)
+
+    for distance_ms, expected in (None, False), (15, False), (16, True), (8, True), (None, True), (7, False):
+        assert broadcasts_at([distance_ms] * 15) == expected
+    assert not broadcasts_at([1] * 10 + [200] * 5)
+    assert broadcasts_at([1] * 9 + [200] * 6)
+    assert not broadcasts_at([200] * 15, spare_cores=0)
+    monkeypatch.setattr(routes, "MAX_ALL_TO_ALL_VALIDATORS", MANY_VALIDATORS - 1)
+    assert not broadcasts_at([200] * 15)
+
+
+def test_the_setting_collected_uses_the_same_collectors_as_the_automatic_choice(monkeypatch):
+    monkeypatch.setattr(routes, "MANY_VALIDATORS", 4)
+    network = idle_network()
+    for peer in network.peers[:2]:
+        peer._routes._routing = Routing.COLLECTED
+    set_spare_cores(network, [0] * 4)
+    assert latency_ms(network, leader_after(network, 3)) == 6
+
+
+@pytest.mark.slow
+def test_sixteen_validators_on_three_continents_settle_within_400_ms():
+    trial = Trial(Setup(16), Costs(sync_waits_us=(1_000,)), Silent(), meter_ns=lambda: 0)
+    assert trial.offer(100, 6, 1).percentile_ms(0.5) < 400
+    for each in trial.network.validators:
+        assert broadcasts_votes(each.peer)
+        assert not any(report.missed_turns for report in each.peer.node.leader_reports.values())
 
 
 def test_an_unsolicited_pong_is_ignored():

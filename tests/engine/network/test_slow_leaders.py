@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.engine.network import routes
 from p2pledger.engine.network.topology import Topology
-from p2pledger.lab.bench.predict.placement import names_of
+from p2pledger.lab.bench.predict.placement import in_regions, names_of
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.sim.timed import Costs
 from p2pledger.primitives.chain.messages import BatchMessage, VoteMessage, decode_message
@@ -18,9 +18,10 @@ RATE = sized(3, full=50)
 LAN = "[network]\nlatency_ms = 0.5\n"
 
 
-def start(links=LAN, **parameters):
+def start(links=LAN, *, shared_cores=2, **parameters):
+    """Processors are free, so ``shared_cores`` only selects the routes. With 0, each validator has a core."""
     setup = Setup(4, Topology.parse(links), {"block_interval_ms": 20, **parameters})
-    trial = Trial(setup, Costs(sync_waits_us=(1_000,)), Silent(), meter_ns=lambda: 0)
+    trial = Trial(setup, Costs(sync_waits_us=(1_000,)), Silent(), shared_cores=shared_cores, meter_ns=lambda: 0)
     trial.network.run_until(trial.network.now_us + 3_000_000)
     return trial, trial.network.validators
 
@@ -51,13 +52,15 @@ def keeps_turns(trial, subject, seconds=2):
         ("observing", 0, "not_voting"),
         ("no-signer", 0, "not_voting"),
         ("disk", 100, "slow"),
+        ("line", 150, "slow"),
         ("line", 400, "slow"),
         ("signer", 100, "slow"),
         ("lagging", 1_500, "lagging"),
     ],
 )
-def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason):
-    trial, validators = start()
+@pytest.mark.parametrize("shared_cores", [0, 2])
+def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason, shared_cores):
+    trial, validators = start(shared_cores=shared_cores)
     faulty = validators[3]
     faulty.set_fault(kind, delay_ms)
     trade(trial, 8)
@@ -169,21 +172,47 @@ def test_a_cut_link_costs_no_timeout_and_no_turn():
 
 
 @pytest.mark.slow
-def test_a_healthy_distant_validator_keeps_its_turns():
-    *near, far = names_of(4)
-    trial, validators = start(f"[regions.frankfurt]\nnodes = {near}\n[regions.tokyo]\nnodes = {[far]}\n")
+def test_a_distant_validator_keeps_its_turns_if_the_quorum_is_spread_out_too():
+    trial, validators = start(in_regions(["frankfurt", "london", "virginia", "tokyo"]).to_manifest())
     assert trade(trial, 4, rate=10) > 150
     assert {(each.missed_turns, each.is_skipped) for each in reports(validators, validators[3])} == {(0, False)}
 
 
 @pytest.mark.slow
-def test_a_validator_whose_route_became_longer_regains_its_turns():
+@pytest.mark.parametrize("shared_cores", [0, 2])
+def test_a_validator_far_from_a_near_quorum_loses_its_turns_but_serves_its_clients(shared_cores):
+    *near, far = names_of(4)
+    links = f"[regions.frankfurt]\nnodes = {near}\n[regions.tokyo]\nnodes = {[far]}\n"
+    trial, validators = start(links, shared_cores=shared_cores)
+    trade(trial, 3, rate=10)
+    assert trade(trial, 2, rate=10) < 120
+    assert all(each.is_skipped for each in reports(validators, validators[3]))
+    trial.network.clients.reverse()
+    assert trade(trial, 2, origins=1) < 227 + 120, "one round trip more"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["dead", "hung"])
+def test_a_validator_whose_route_became_longer_regains_its_turns_when_no_quorum_is_near(kind):
     trial, validators = start()
     validators[3].set_fault("line", 80)
     trade(trial, 2, rate=10)
-    assert all(each.is_skipped for each in reports(validators, validators[3]))
     trade(trial, 20, rate=1)
-    assert keeps_turns(trial, validators[3])
+    assert all(each.is_skipped for each in reports(validators, validators[3]))
+    validators[2].set_fault(kind)
+    trade(trial, 10, rate=2, origins=2)
+    before = [each.missed_turns for each in reports(validators[:2], validators[3])]
+    assert trade(trial, 4, rate=2, origins=2) < 1_000
+    assert [each.missed_turns for each in reports(validators[:2], validators[3])] == before
+
+
+@pytest.mark.slow
+def test_healthy_validators_on_overloaded_cores_keep_their_turns():
+    costs = Costs(socket_us=1_000, commit_us=10_000, sync_waits_us=(1_000, 5_000))
+    trial = Trial(Setup(7, Topology.parse(LAN)), costs, Silent(), shared_cores=2, meter_ns=lambda: 0)
+    assert trade(trial, 6, rate=100, origins=7) > 300
+    validators = trial.network.validators
+    assert not any(each.missed_turns for subject in validators for each in reports(validators, subject))
 
 
 @pytest.mark.slow

@@ -1,16 +1,20 @@
-"""The count of the cores that a node has to itself."""
+"""The count of the cores that a node has to itself, and the setting that overrides its effect on votes."""
 
 import os
 import subprocess
 from contextlib import ExitStack
+from dataclasses import replace
 
 import pytest
 import trio
 import trio.testing
 
 from p2pledger.engine import system
+from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.engine.server import spare_cores
 from p2pledger.engine.server.spare_cores import SpareCores
+from p2pledger.primitives.errors import BadConfiguration
+from tests.engine.server.small_node import connect, genesis_of, make_directory, open_books, running
 from tests.polling import await_until
 
 
@@ -59,6 +63,27 @@ async def test_nodes_in_one_process_have_no_core_to_themselves():
         nursery.cancel_scope.cancel()
     second.set_peer_hosts([])
     assert second.count == 64
+
+
+@pytest.mark.parametrize("changes", [{"vote_routing": "overlapping"}, {"vote_routing": "collected", "degree": 4}])
+def test_an_unusable_vote_routing_is_refused(tmp_path, changes):
+    config = make_directory(tmp_path, genesis_of(1), 0)
+    assert "vote_routing" not in (config.directory / "config.json").read_text(), "earlier releases would refuse it"
+    with pytest.raises(BadConfiguration, match="vote_routing"):
+        write_config(replace(config, **changes))
+
+
+async def test_nodes_follow_their_own_vote_routing_and_settle_together(tmp_path):
+    genesis, configs = genesis_of(2), []
+    for index, routing in enumerate(["all-to-all", "collected"]):
+        config = make_directory(tmp_path, genesis, index)
+        write_config(replace(config, vote_routing=routing))
+        configs.append(load_config(config.directory))
+    async with running(*configs) as servers:
+        await servers[0].wait_ready()
+        async with connect(servers[0], genesis) as client:
+            await open_books(client, genesis)
+        assert [server._peer.node.simplex.prefers_broadcast for server in servers] == [True, False]
 
 
 @pytest.mark.skipif(system.idle_core_seconds() is None, reason="the system does not report idle time")

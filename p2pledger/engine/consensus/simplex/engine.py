@@ -165,6 +165,8 @@ class Simplex(Engine):
         self._catch_up_sent_ms: dict[bytes, int] = {}
         self._collectors: frozenset[bytes] = frozenset()
         self._announces = self._overlaps = False
+        self.prefers_broadcast = False
+        """[D] Whether the node votes all-to-all by choice, and not for lack of collectors."""
         self._collects_from_view = 0
         self.detours: Mapping[bytes, Container[bytes]] = {}
         """[D] By peer: the validators that it cannot reach. Their proposals and certificates are passed on to it."""
@@ -336,6 +338,7 @@ class Simplex(Engine):
         successor._timeouts.silent_leaders = {seat for seat in seats if seat is not None}
         successor.set_collectors(self._collectors, announces=self._announces, overlaps=self._overlaps)
         successor.leaders.inherit(self.leaders)
+        successor.prefers_broadcast = self.prefers_broadcast
         successor.detours = self.detours
         successor._buffered_inputs = self._early_messages.drain()
         return successor

@@ -24,7 +24,7 @@ while finality stalls, so the paper's argument for progress applies.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -72,6 +72,15 @@ class _Record:
     slow_until_ms: int = 0
     lagging_until_ms: int = 0
     reason: str = ""
+
+
+def quorum_time_ms(times: Iterable[tuple[int, int]], quorum: int) -> int | None:
+    """Return the least time within which pairs of a time and a weight reach a quorum; None if they weigh less."""
+    for time_ms, weight in sorted(times):
+        quorum -= weight
+        if quorum <= 0:
+            return time_ms
+    return None
 
 
 class LeaderRatings:
@@ -188,10 +197,8 @@ class LeaderRatings:
         members = self._validators.members
         if self._quorum_delay_ms is None:
             delays_ms = (max(record.recent_delays_ms, default=0) for record in self._records)
-            self._quorum_delay_ms, needed = 0, self._validators.quorum
-            for delay_ms, weight in sorted(zip(delays_ms, (member.weight for member in members), strict=True)):
-                if needed > 0:
-                    self._quorum_delay_ms, needed = delay_ms, needed - weight
+            weighted = zip(delays_ms, (member.weight for member in members), strict=True)
+            self._quorum_delay_ms = quorum_time_ms(weighted, self._validators.quorum) or 0
         usual_ms = max(self.pace_ms or 0, self._quorum_delay_ms)
         return 2 * usual_ms + _JITTER_MS + 3 * self.distance_ms(members[signer].key) // 2
 

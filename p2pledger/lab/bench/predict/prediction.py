@@ -174,7 +174,8 @@ def check_cluster(
     """Predict a cluster that shares this machine's cores, then run it as ``bench finality`` does."""
     count = setup.validators
     progress.say(f"simulating {count} validators on {local_cores()} shared cores")
-    free = Trial(setup, Costs(), progress, meter_ns=lambda: 0).offer(rate, seconds, _REAL_WARMUP_S)
+    links_only = Trial(setup, Costs(), progress, shared_cores=local_cores(), meter_ns=lambda: 0)
+    free = links_only.offer(rate, seconds, _REAL_WARMUP_S)
     sample = Trial(setup, costs, progress, shared_cores=local_cores()).offer(rate, seconds, _REAL_WARMUP_S)
     plan = Plan(
         arrivals=f"fixed:{rate}",
