@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 
 from p2pledger.engine.network import routes
+from p2pledger.engine.network.events import SpareCoresSet
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.predict.placement import in_regions, names_of
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
@@ -18,10 +19,12 @@ RATE = sized(3, full=50)
 LAN = "[network]\nlatency_ms = 0.5\n"
 
 
-def start(links=LAN, *, shared_cores=2, **parameters):
-    """Processors are free, so ``shared_cores`` only selects the routes. With 0, each validator has a core."""
+def start(links=LAN, *, spare_cores=0, **parameters):
+    """Processors are free, so ``spare_cores`` only selects the routes."""
     setup = Setup(4, Topology.parse(links), {"block_interval_ms": 20, **parameters})
-    trial = Trial(setup, Costs(sync_waits_us=(1_000,)), Silent(), shared_cores=shared_cores, meter_ns=lambda: 0)
+    trial = Trial(setup, Costs(sync_waits_us=(1_000,)), Silent(), meter_ns=lambda: 0)
+    for each in trial.network.validators:
+        each.peer.configure(SpareCoresSet(spare_cores))
     trial.network.run_until(trial.network.now_us + 3_000_000)
     return trial, trial.network.validators
 
@@ -58,9 +61,9 @@ def keeps_turns(trial, subject, seconds=2):
         ("lagging", 1_500, "lagging"),
     ],
 )
-@pytest.mark.parametrize("shared_cores", [0, 2])
-def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason, shared_cores):
-    trial, validators = start(shared_cores=shared_cores)
+@pytest.mark.parametrize("spare_cores", [0, 1])
+def test_a_faulty_validator_is_skipped_until_it_recovers(kind, delay_ms, reason, spare_cores):
+    trial, validators = start(spare_cores=spare_cores)
     faulty = validators[3]
     faulty.set_fault(kind, delay_ms)
     trade(trial, 8)
@@ -179,11 +182,11 @@ def test_a_distant_validator_keeps_its_turns_if_the_quorum_is_spread_out_too():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shared_cores", [0, 2])
-def test_a_validator_far_from_a_near_quorum_loses_its_turns_but_serves_its_clients(shared_cores):
+@pytest.mark.parametrize("spare_cores", [0, 1])
+def test_a_validator_far_from_a_near_quorum_loses_its_turns_but_serves_its_clients(spare_cores):
     *near, far = names_of(4)
     links = f"[regions.frankfurt]\nnodes = {near}\n[regions.tokyo]\nnodes = {[far]}\n"
-    trial, validators = start(links, shared_cores=shared_cores)
+    trial, validators = start(links, spare_cores=spare_cores)
     trade(trial, 3, rate=10)
     assert trade(trial, 2, rate=10) < 120
     assert all(each.is_skipped for each in reports(validators, validators[3]))
@@ -217,8 +220,9 @@ def test_healthy_validators_on_overloaded_cores_keep_their_turns():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("kind", "delay_ms"), [("line", 150), ("disk", 200)])
-def test_a_network_that_is_slow_everywhere_skips_nobody_for_good(kind, delay_ms):
-    trial, validators = start()
+@pytest.mark.parametrize("spare_cores", [0, 1])
+def test_a_network_that_is_slow_everywhere_skips_nobody_for_good(kind, delay_ms, spare_cores):
+    trial, validators = start(spare_cores=spare_cores)
     for each in validators:
         each.set_fault(kind, delay_ms)
     trade(trial, 20, rate=2)
