@@ -89,6 +89,9 @@ class FinalState(Protocol):
     def final_version(self) -> core.Version: ...
     @property
     def next_rules_version(self) -> int: ...
+    @property
+    def give_way(self) -> Callable[[], None]:
+        """The function that a long query calls between its reads, so that settlement goes first."""
 
 
 class BlockSignal(Protocol):

@@ -157,6 +157,13 @@ class InlineBudgetSet:
 
 
 @dataclass(frozen=True, slots=True)
+class QueryGateSet:
+    """The function that long queries call between their reads, which becomes ``Node.give_way``."""
+
+    give_way: Callable[[], None]
+
+
+@dataclass(frozen=True, slots=True)
 class SpareCoresSet:
     """The node has this many cores to itself (``server/spare_cores.py``). Until it is told, it assumes none."""
 
@@ -179,5 +186,5 @@ class MetersSet:
     time_execution: Callable[[Callable[[], object]], Callable[[], object]]
 
 
-Setting = MetersSet | OperatorSettings | PortBound | InlineBudgetSet | SpareCoresSet | TimeSkipped
+Setting = MetersSet | OperatorSettings | PortBound | InlineBudgetSet | QueryGateSet | SpareCoresSet | TimeSkipped
 """An event for ``Peer.configure``. It has no effects, so it need not wait in a queue, and may precede ``Started``."""

@@ -63,6 +63,7 @@ from p2pledger.engine.network.events import (
     MetersSet,
     OperatorSettings,
     PortBound,
+    QueryGateSet,
     Setting,
     SignerAvailable,
     SpareCoresSet,
@@ -98,6 +99,7 @@ from p2pledger.engine.network.relay_protocol import RelayProtocol
 from p2pledger.engine.network.routes import Routes, Routing
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.stream_waits import StreamWaits
+from p2pledger.engine.network.submission_runs import SubmissionRuns
 from p2pledger.engine.network.voting import SimplexExchange
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.batches import peek_digest
@@ -144,7 +146,6 @@ from p2pledger.primitives.chain.messages import (
     Settled,
     Status,
     Submit,
-    Submitted,
     VoteMessage,
     WantAddresses,
     WantBlocks,
@@ -166,11 +167,16 @@ __all__ = ["Peer"]
 
 INLINE_US: Final = 1_000
 """The longest estimated work, in microseconds, that the server lets a node do in its main loop (``Node.inline_us``)."""
+SHARED_CORE_INLINE_US: Final = 60_000
+"""The same for a node without a core of its own, where a thread would only add hand-overs.
+
+Such a node checks its clients' transactions and makes a batch once for each view (``Intake.is_holding``).
+"""
 _MAX_OUTCOMES_PER_MESSAGE: Final = 4_096
 """The most transaction outcomes in one message to a client."""
 _MAX_QUEUED_QUERY_BYTES: Final = 256
-_CLIENT_MESSAGES: Final = (Submit, Query, Follow)
-_NODE_ONLY_MESSAGES: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Submit, Query)
+_CLIENT_MESSAGES: Final = (Query, Follow)
+_NODE_ONLY_MESSAGES: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Query)
 """The message types that change only the ``Node``. They do not set ``is_dirty``, since the node has its own flag."""
 
 
@@ -213,7 +219,7 @@ class Peer:
             genesis, keypair, archive=archive, recovery=recovery, quorum=quorum, faults=faults, application=application
         )
         self.node.is_tracing = traces
-        self.node.inline_us = inline_us
+        self.configure(InlineBudgetSet(inline_us))
         self.nodes: dict[bytes, PeerSession] = {}
         """The sessions with other nodes, by node key."""
         self._sessions: dict[int, PeerSession] = {}
@@ -237,6 +243,7 @@ class Peer:
         self.now_ms = 0
         self._timer_ms: int | None = None
         self._out: list[Effect] = []
+        self._runs = SubmissionRuns(self)
         self._heavy_query_sessions: set[int] = set()
         self._queued_queries: dict[int, list[tuple[Query, AnswerMarker]]] = {}
         """By session, the pipelined queries that wait for its running heavy query."""
@@ -382,11 +389,20 @@ class Peer:
         this event are deferred until then, so a busy node computes them once for the whole group.
         """
         self.now_ms = now_ms
-        if type(event) is not Received and type(event) is not Computed:
+        if isinstance(event, Received):
+            self._receive(event.session, event.payload)
+        else:
+            self._on_local_event(event, now_ms)
+        if more:
+            effects, self._out = self._out, []
+            return effects
+        return self.poll(now_ms)
+
+    def _on_local_event(self, event: Event, now_ms: int) -> None:
+        self._runs.close()
+        if type(event) is not Computed:
             self.is_dirty = True
         match event:
-            case Received(session, payload):
-                self._receive(session, payload)
             case Computed(job, result):
                 self.apply_effects(self.node.on_computed(job, result, now_ms))
             case TimerFired():
@@ -416,14 +432,12 @@ class Peer:
                 self.apply_effects(self.node.tick(now_ms))
             case Started():
                 self.apply_effects(self.node.start(now_ms))
-        if more:
-            effects, self._out = self._out, []
-            return effects
-        return self.poll(now_ms)
 
     def poll(self, now_ms: int) -> list[Effect]:
         """Return the effects that follow from the state. Call it after the last of a group of events."""
         self.now_ms = now_ms
+        if self._runs.session is not None:
+            self._runs.close()
         if self.node.is_dirty or self.is_dirty:
             self.is_dirty = False
             for protocol in self._protocols:
@@ -447,7 +461,9 @@ class Peer:
                 if self._discovery is not None:
                     self._discovery.port = port
             case InlineBudgetSet(budget_us):
-                self.node.inline_us = budget_us
+                self.node.set_inline_budget(budget_us, works_once_per_view=budget_us >= SHARED_CORE_INLINE_US)
+            case QueryGateSet(give_way):
+                self.node.give_way = give_way
             case SpareCoresSet(count):
                 if self._routes is not None:
                     self._routes.set_spare_cores(count)
@@ -553,6 +569,12 @@ class Peer:
             return  # it was disconnected in the meantime
         try:
             message = decode_message(payload)
+            if type(message) is Submit:
+                session.sender = session.sender or self._admission.sender_of(session.identity)
+                self._runs.add(session, message, len(payload))
+                return
+            if self._runs.session is not None:
+                self._runs.close()
             if not isinstance(message, _NODE_ONLY_MESSAGES):
                 self.is_dirty = True
             if isinstance(message, _CLIENT_MESSAGES):
@@ -562,6 +584,7 @@ class Peer:
             else:
                 raise PeerFault(f"a client may not send {type(message).__name__}", code="wrong_role")
         except PeerFault as fault:
+            self._runs.close()
             self.is_dirty = True
             if not session.is_client:
                 self._scores.record_offence(session.key, fault.code, self.now_ms, is_grave=True)
@@ -571,9 +594,6 @@ class Peer:
 
     def _on_client_message(self, session: PeerSession, message: Message, size_bytes: int) -> None:
         match message:
-            case Submit(request, transactions):
-                session.sender = session.sender or self._admission.sender_of(session.identity)
-                self.apply_effects(self.node.submit(session.number, request, transactions, self.now_ms, session.sender))
             case Follow(wanted):
                 self.node.set_following(session.number, wanted=wanted)
             case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
@@ -759,11 +779,10 @@ class Peer:
                         self.broadcast(BatchMessage(data), bulk=True)
                 case WantBatches(digests, hints):
                     self._batch_fetcher.add_wanted(digests, hints, self._fetch_due_ms)
-                case ReportAdmission(client, request, codes, retry_after_ms):
-                    if client in self._sessions:
-                        # A refusal may rest on the final state, so it keeps its place.
-                        payload = Submitted(request, codes, retry_after_ms).encode()
-                        self._out.append(Send(client, payload, overtakes=not any(codes)))
+                case ReportAdmission():
+                    responses = self._runs.build_responses(effect)
+                    if effect.client in self._sessions:
+                        self._out += responses
                 case ReportFinal(client, height, time_ms):
                     if client in self._sessions:
                         for part in _split_outcomes(effect):

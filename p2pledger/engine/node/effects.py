@@ -32,6 +32,17 @@ class Persist(Effect):
     records: tuple[Record, ...]
 
 
+class JobKind(StrEnum):
+    """Tells the shell where a ``Compute`` may run."""
+
+    BOUNDED = "bounded"
+    """It takes about as long as its estimate."""
+    UNBOUNDED = "unbounded"
+    """It may take much longer, so it never runs in the event loop."""
+    QUERY = "query"
+    """It only serves a reader, and gives way to all other work."""
+
+
 @dataclass(frozen=True, slots=True)
 class Compute(Effect):
     """A heavy, pure computation. ``run()`` may run in a thread, and its value comes back as ``Computed(job, value)``.
@@ -47,6 +58,7 @@ class Compute(Effect):
     run: Callable[[], Any] = field(repr=False)
     cost_us: int
     hashes: Callable[[Any], int] | None = field(default=None, repr=False)
+    kind: JobKind = JobKind.BOUNDED
 
 
 @dataclass(frozen=True, slots=True)

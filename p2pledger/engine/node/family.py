@@ -138,6 +138,11 @@ class ConsensusFamily(Protocol):
         """A number that changes when the node may send another batch, even if its last one is not ordered yet."""
         ...
 
+    @property
+    def is_batch_too_late(self) -> bool:
+        """Whether a new batch would miss the next block, and lose nothing by waiting for the next ``batch_slot``."""
+        return False
+
     def batch_delay_ms(self, parameters: Parameters) -> int:
         """Return the longest time for which a transaction waits for others to share its batch."""
         ...

@@ -71,6 +71,8 @@ _MAX_CHECK_BYTES: Final = 1_048_576
 """The size at which a check takes no more batches, so that its result is not delayed."""
 _MAX_CHECK_DELAY_MS: Final = 20
 """The longest time for which a submission waits to be checked together with others."""
+_MAX_HOLD_MS: Final = 200
+"""The longest time for which a submission waits for the next view (``is_holding``)."""
 _RETRY_MS: Final = 500
 """The retry delay that an overloaded node gives to clients. It ends before the queue has drained."""
 _NO_CLIENT: Final = -1
@@ -113,9 +115,11 @@ class Intake:
         self.submissions = SubmissionTracker(self._parameters, home.archive)
         self._retention = retention_of(home.archive)
         self._backlog = Backlog()
-        self._fast_lane = FastLane(self._network_id, self._parameters, urgent)
+        self.fast_lane = FastLane(self._network_id, self._parameters, urgent)
         self.dropped_batches = 0
         """Batches that were not kept because their maker's lane was full."""
+        self.works_once_per_view = False
+        """Whether submissions are checked only when a batch is due. That suits a node that checks them inline."""
         self._sequence = 0
         self._admitted_epoch = 0
         """The last epoch in which this node accepted transactions.
@@ -249,7 +253,7 @@ class Intake:
             return False
         self._admitted_epoch = self._family.validators.epoch
         sender = sender or client
-        if self._fast_lane.try_admit(sender, transactions, self._out.now_ms) and self._submit_urgent(
+        if self.fast_lane.try_admit(sender, transactions, self._out.now_ms) and self._submit_urgent(
             client, sender, request, transactions
         ):
             return True
@@ -300,7 +304,7 @@ class Intake:
     def submit_own(self, own: Candidate) -> None:
         """Queue one of the node's own transactions, which is already checked."""
         self._admitted_epoch = self._family.validators.epoch
-        if self._fast_lane.try_admit(_NO_CLIENT, (own.data,), self._out.now_ms) and self._has_room_for((own.data,)):
+        if self.fast_lane.try_admit(_NO_CLIENT, (own.data,), self._out.now_ms) and self._has_room_for((own.data,)):
             self._make_batch([own.data], (ClientSegment(_NO_CLIENT, 0, 1),))
         else:
             self.submissions.mempool.add(_NO_CLIENT, own, self._out.now_ms)
@@ -330,10 +334,22 @@ class Intake:
         self._out.schedule_inline_job(run, on_checked, cost_us=2 * _SIGNATURE_COST_US * len(transactions))
 
     @property
+    def is_holding(self) -> bool:
+        """Whether submissions wait for the next view, because no earlier block could include them."""
+        family = self._family
+        if not self.works_once_per_view or not family.is_batch_too_late:
+            return False
+        return self._last_batch_slot == family.batch_slot or family.engine.proposed_block is not None
+
+    @property
     def _check_due_ms(self) -> int | None:
         """When to check the waiting submissions; None if there are none."""
         since_ms = self.submissions.waiting_since_ms
-        if since_ms is None or self.submissions.waiting_count >= _CHECK_THRESHOLD_TRANSACTIONS:
+        if since_ms is None:
+            return None
+        if self.is_holding and not self.submissions.has_full_batch:
+            return since_ms + _MAX_HOLD_MS
+        if self.submissions.waiting_count >= _CHECK_THRESHOLD_TRANSACTIONS:
             return since_ms
         wanted_ms = self._family.batch_due_ms
         if wanted_ms is None:
@@ -574,9 +590,10 @@ class Intake:
             self._unchecked_batches.appendleft(_ReceivedBatch(digest, data, sender, wanted))
         else:
             self._unchecked_batches.append(_ReceivedBatch(digest, data, sender, wanted))
-        self._check_next_batches()
+        if not self.works_once_per_view:
+            self.check_batches()
 
-    def _check_next_batches(self) -> None:
+    def check_batches(self) -> None:
         """Check received batches together, up to a size limit. The others wait for the next check."""
         if self._is_checking or not self._unchecked_batches:
             return
@@ -602,7 +619,7 @@ class Intake:
             self._is_checking = False
             for batch, result in zip(arrived, results, strict=True):
                 self._on_batch_checked(batch, result, certain_epoch)
-            self._check_next_batches()
+            self.check_batches()
 
         # A transaction of two signatures takes some 500 bytes.
         self._out.schedule_inline_job(run, on_checked, cost_us=size_bytes // 250 * _SIGNATURE_COST_US)

@@ -23,7 +23,7 @@ block and batches in the order of effects. A node whose root differs from that o
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -40,8 +40,9 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.node.archive import Archive, Recovery, read_if_intact
 from p2pledger.engine.node.attester import Attester
+from p2pledger.engine.node.batches import HeldBatch
 from p2pledger.engine.node.chain import Entry
-from p2pledger.engine.node.effects import Halt, Persist, ReportAdmission, Stage
+from p2pledger.engine.node.effects import Halt, JobKind, Persist, ReportAdmission, Stage
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.evidence_reports import EvidenceReporter
 from p2pledger.engine.node.family import ConsensusFamily
@@ -62,7 +63,7 @@ from p2pledger.engine.node.skipped_time import SkippedTime
 from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
 from p2pledger.engine.node.voting import SimplexFamily
 from p2pledger.primitives.chain.activation import ActivateRules
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
 from p2pledger.primitives.chain.restarts import Restart
@@ -78,6 +79,9 @@ from p2pledger.primitives.reasons import Reason
 __all__ = ["Node"]
 
 _MAX_LOGGED_FAULTS: Final = 32
+_MAX_BOUNDED_WORK: Final = 50_000
+"""The most work (about microseconds) of a block that may be executed in the event loop."""
+_MAX_BOUNDED_IN_PYTHON: Final = 32
 _CLEANUP_INTERVAL_BLOCKS: Final = 256
 """The number of heights between two clean-ups of stale records on disk."""
 
@@ -131,6 +135,10 @@ class Node:
         """Gets the seconds for which the oldest batch of each final block was held."""
         self.time_execution: Callable[[Callable[[], object]], Callable[[], object]] = lambda job: job
         """Wraps the job that executes a block, so that the shell can time it."""
+        self.give_way: Callable[[], None] = lambda: None
+        """Called by long queries between their reads of the state, so that the shell can pause them."""
+        self._was_execution_slow = False
+        """Whether the core left many transactions of the last non-empty block to Python. Their work does not show it."""
         self.transactions_final = 0
         self.faults_contained = 0
         self.is_read_only = False
@@ -355,6 +363,20 @@ class Node:
         return self._intake.is_batch_missing(digest)
 
     @property
+    def holds_submissions(self) -> bool:
+        """Whether new submissions would only wait for the next view, so that the shell need not read them yet."""
+        return self._intake.is_holding
+
+    def may_skip_queues(self, submissions: Iterable[Sequence[bytes]]) -> bool:
+        """Return whether any of these submissions may have priority (``priority.py``)."""
+        return self._intake.fast_lane.may_admit_any(submissions)
+
+    def set_inline_budget(self, budget_us: int, *, works_once_per_view: bool) -> None:
+        self.inline_us = budget_us
+        self.out.inline_left_us = min(self.out.inline_left_us, budget_us)
+        self._intake.works_once_per_view = works_once_per_view
+
+    @property
     def mempool(self) -> Mempool:
         """The client transactions that are not in a batch yet."""
         return self._intake.submissions.mempool
@@ -519,7 +541,7 @@ class Node:
         """
         self.out.now_ms = now_ms
         self._intake.receive_batch(data, sender, wanted=wanted, digest=digest)
-        self.is_dirty |= bool(self.out.inline_jobs)
+        self.is_dirty |= bool(self.out.inline_jobs) or self._intake.works_once_per_view
         return self.out.drain()
 
     def on_computed(self, job: int, result: Any, now_ms: int) -> list[NodeEffect]:
@@ -529,13 +551,14 @@ class Node:
         return self.out.drain()
 
     def schedule_job(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> list[NodeEffect]:
-        """Schedule a heavy, pure computation for the peer. ``done`` gets its result."""
-        self.out.schedule_job(run, done, cost_us=cost_us)
+        """Schedule the answer to a heavy query. ``done`` gets its result."""
+        self.out.schedule_job(run, done, cost_us=cost_us, kind=JobKind.QUERY)
         return self.out.drain()
 
     def make_progress(self, now_ms: int) -> list[NodeEffect]:
         """Make all possible progress, after one input or a group of inputs."""
         self.out.now_ms = now_ms
+        self._intake.check_batches()
         self._intake.check_submissions()
         moving = self.is_dirty or bool(self.out.inline_jobs)
         while moving:
@@ -673,6 +696,8 @@ class Node:
                 return
             self.chain.record_outcome(entry, outcome)
             entry.executed_ms = self.out.now_ms
+            if batches:
+                self._was_execution_slow = len(outcome.told) > _MAX_BOUNDED_IN_PYTHON
             self._proposals.size_limit.record_execution(size_bytes, self.out.now_ms - begun_ms)
             for item in outcome.due.dropped:
                 named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
@@ -686,7 +711,16 @@ class Node:
             self._family.on_executed(entry)
 
         cost_us = 100 + sum(map(self.application.execution_us, columns))
-        self.out.schedule_inline_job(self.time_execution(run), on_executed, cost_us=cost_us)
+        if self._may_execute_for_long(parent, header, batches):
+            self.out.schedule_job(self.time_execution(run), on_executed, cost_us=cost_us, kind=JobKind.UNBOUNDED)
+        else:
+            self.out.schedule_inline_job(self.time_execution(run), on_executed, cost_us=cost_us)
+
+    def _may_execute_for_long(self, parent: Entry, header: Header, batches: Sequence[HeldBatch]) -> bool:
+        due_ms = self._next_task_ms(parent)
+        if (due_ms is not None and due_ms <= header.time_ms) or self._was_execution_slow:
+            return True
+        return sum([held.work_for_version(header.protocol_version) for held in batches]) > _MAX_BOUNDED_WORK
 
     def _abandoned_head_state(self, parent: Entry) -> core.Version | None:
         """Return the state of an abandoned head in place of the parent's. Tests inject this fault on purpose."""

@@ -10,7 +10,7 @@ from typing import Any
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
-from p2pledger.engine.node.effects import Compute, Effect, Log, Stage, TraceMark, block_trace_marks
+from p2pledger.engine.node.effects import Compute, Effect, JobKind, Log, Stage, TraceMark, block_trace_marks
 from p2pledger.primitives.chain.blocks import Block
 
 __all__ = ["NodeEffect", "Outbox"]
@@ -50,11 +50,12 @@ class Outbox:
         *,
         cost_us: int,
         hashes: Callable[[Any], int] | None = None,
+        kind: JobKind = JobKind.BOUNDED,
     ) -> None:
         """Schedule a heavy, pure computation. ``done`` gets its result."""
         self._job_count += 1
         self._jobs[self._job_count] = done
-        self.put(Compute(self._job_count, run, cost_us, hashes))
+        self.put(Compute(self._job_count, run, cost_us, hashes, kind))
 
     def schedule_inline_job(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> None:
         """Like ``schedule_job``, but keep a small job for ``run_inline_jobs``, which saves the node a second

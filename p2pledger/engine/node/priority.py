@@ -50,6 +50,14 @@ class FastLane:
         self._current_second = 0
         self._admitted_by_client = Counter[Sender]()
 
+    def may_admit_any(self, submissions: Iterable[Sequence[bytes]]) -> bool:
+        """Return False if ``try_admit`` would refuse each of these submissions. One scan covers them all."""
+        few = [data for each in submissions if len(each) <= _MAX_TRANSACTIONS for data in each]
+        if not few:
+            return False
+        columns, _ = core.scan_transactions(few, self._network_id, self._limits)
+        return not all(columns.work(_non_urgent_cost_table(self._urgent)))
+
     def try_admit(self, client: Sender, transactions: Sequence[bytes], now_ms: int) -> bool:
         """Return whether a submission may skip, and count it if so. Its signatures are not checked yet."""
         if len(transactions) > _MAX_TRANSACTIONS:

@@ -90,6 +90,11 @@ class SubmissionTracker:
         """How many transactions wait to be checked."""
         return self._waiting_count
 
+    @property
+    def has_full_batch(self) -> bool:
+        """Whether the unchecked submissions would fill a batch."""
+        return self._waiting_bytes >= self._parameters.max_batch_bytes
+
     def submit(
         self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int, sender: Sender = b""
     ) -> list[ReportAdmission]:

@@ -161,6 +161,10 @@ class SimplexFamily(ConsensusFamily):
         """
         return self.engine.view
 
+    @property
+    def is_batch_too_late(self) -> bool:
+        return self.engine.is_next_proposal_held
+
     def batch_delay_ms(self, parameters: Parameters) -> int:
         """Return the longest time for which a transaction waits for others to share its batch.
 

@@ -21,7 +21,7 @@ from p2pledger.engine.server.thread import JobThread
 
 __all__: list[str] = []
 
-_MAX_INLINE_BYTES: Final = 65_536
+MAX_INLINE_BYTES: Final = 65_536
 """The largest commit, in bytes, that runs inline."""
 _SLOW_COMMIT_S: Final = 0.01
 """The typical commit time from which a disk counts as slow.
@@ -75,9 +75,9 @@ class CommitRunner:
         if not self.commit_inline(commit, size_bytes):
             await self.thread.run(commit)
 
-    def commit_inline(self, commit: Callable[[], object], size_bytes: int) -> bool:
+    def commit_inline(self, commit: Callable[[], object], size_bytes: int, max_bytes: int = MAX_INLINE_BYTES) -> bool:
         """Commit now and return True, or return False if this commit belongs in the thread."""
-        if self._thread_commits_left > 0 or size_bytes > _MAX_INLINE_BYTES:
+        if self._thread_commits_left > 0 or size_bytes > max_bytes:
             self._thread_commits_left = max(0, self._thread_commits_left - 1)
             return False
         begun_s = self._now_s()

@@ -33,7 +33,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence, Set
 from contextlib import closing, nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
 from time import perf_counter, thread_time
@@ -61,10 +61,13 @@ from p2pledger.engine.network.effects import (
     TimerFired,
     TraceMark,
 )
+from p2pledger.engine.network.peer import SHARED_CORE_INLINE_US
+from p2pledger.engine.node.effects import JobKind
 from p2pledger.engine.network.queries import is_pre_trade_check
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.disk import CommitRunner
+from p2pledger.engine.server.disk import MAX_INLINE_BYTES, CommitRunner
+from p2pledger.engine.server.query_gate import QueryGate
 from p2pledger.engine.server.workers import Workers
 from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, FinalRecord, Record, must_be_durable
 from p2pledger.primitives.errors import NodeStopped
@@ -80,6 +83,12 @@ It is low because trades on credit take several times their estimated cost.
 """
 _MAX_WORKERS: Final = 2
 """The maximum number of worker threads for ``Compute`` jobs."""
+_QUERY_WORKERS: Final = 8
+"""The most threads for queries. They share the GIL, but a short query need not wait for the end of long ones."""
+_SHARED_CORE_COMMIT_BYTES: Final = 2 * 1_048_576
+"""The largest inline commit of a node without a core of its own."""
+_MAX_DEFERRAL_S: Final = 0.1
+"""The longest time for which clients that only submit are not read."""
 _INBOX_LIMIT_BYTES: Final = 8 * 1_048_576
 """The most bytes of events that may wait for the peer. Beyond that, no more sockets are read."""
 _EVENT_BYTES: Final = 64
@@ -215,6 +224,13 @@ class Driver:
         self._expedites_final_block = False
         self.before_frames: Callable[[], None] = _do_nothing
         """Called after the sockets were read, and before the peer is stepped through their frames."""
+        self.holds_submissions: Callable[[], bool] = lambda: False
+        """Returns whether the peer has no use for submissions now."""
+        self._deferral_ends_s = inf
+        self.shares_core = False
+        """Whether no core is free to run a thread beside the event loop."""
+        self._is_in_turn = False
+        self.query_gate = QueryGate(lambda: self._is_in_turn or self._workers.is_busy)
         self.steps = 0
         self.commits = 0
 
@@ -281,17 +297,21 @@ class Driver:
         with closing(Poller()) if given is None else nullcontext(given) as self._poller, CommitRunner() as self._disk:
             self._wake = self._poller.wake
             self._workers = Workers(self._max_workers, self._poller.wake)
+            self._query_workers = Workers(_QUERY_WORKERS, self._poller.wake, "query")
             try:
                 async with trio.open_nursery():  # It wraps errors in the group that callers expect.
                     await self._drive()
             finally:
                 self._wake = _do_nothing  # The poller's descriptors are about to be closed.
+                self._is_in_turn = False
                 self._workers.cancel()
+                self._query_workers.cancel()
                 with trio.CancelScope(shield=True):  # Neither a commit nor a job is abandoned.
                     await self._wait_for_thread()
-                    while self._workers.is_busy:
+                    while self._workers.is_busy or self._query_workers.is_busy:
                         await self._poller.wait_for_wake()
                 self._workers.close()
+                self._query_workers.close()
         if self._halt is not None:
             raise NodeStopped(self._halt.sentence, code=self._halt.code)
 
@@ -319,12 +339,16 @@ class Driver:
         armed_s = inf
         with trio.CancelScope() as scope:
             while not self._is_stopping:
+                self._is_in_turn = True
                 self._run_iteration()
                 now_s = trio.current_time()
                 self._end_iteration(now_s)
                 if self._halt is not None or self._waiting_group.size_bytes > _UNSTORED_LIMIT_BYTES:
                     return
                 due_s = self._waiting_group.due_s if self._committing_group is None else inf
+                if self._poller.deferrable or self._poller.is_deferring:
+                    self._update_deferral(now_s)
+                    due_s = min(due_s, self._deferral_ends_s)
                 if self._timer_ms is not None:  # Looked at anew each time: the clock may have been set.
                     due_s = min(due_s, now_s + (self._timer_ms - self._clock.exact_ms()) / 1_000)
                 if due_s < armed_s - _TIMER_TOLERANCE_S or armed_s - now_s < min(due_s - now_s, _LAZY_COMMIT_S) / 2:
@@ -332,7 +356,20 @@ class Driver:
                 if self._inbox:
                     await trio.lowlevel.checkpoint()
                 else:
+                    self._is_in_turn = False
                     await self._poller.wait()
+
+    def _update_deferral(self, now_s: float) -> None:
+        """Decide whether the clients that only submit may wake the node."""
+        if now_s >= self._deferral_ends_s or not self.holds_submissions():
+            self._end_deferral()
+        elif not self._poller.is_deferring:
+            self._deferral_ends_s = now_s + _MAX_DEFERRAL_S
+            self._poller.set_deferring(is_deferring=True)
+
+    def _end_deferral(self) -> None:
+        self._deferral_ends_s = inf
+        self._poller.set_deferring(is_deferring=False)
 
     # --- a turn -----------------------------------------------------------------------------------------------------
 
@@ -368,6 +405,8 @@ class Driver:
 
         False if no socket was ready.
         """
+        if self._poller.is_deferring and not self.holds_submissions():
+            self._end_deferral()
         was_ready = self._inbox_bytes <= _INBOX_LIMIT_BYTES and self._poller.poll()
         if self._pre_trade_checks:
             self._answer_pre_trade_checks()
@@ -377,6 +416,8 @@ class Driver:
             self._finish_commit()
         while self._workers.results:
             self._enqueue([self._workers.collect()])
+        while self._query_workers.results:
+            self._enqueue([self._query_workers.collect()])
         self._next_read_s = perf_counter() + _READ_INTERVAL_S if self._expects_pre_trade_checks else inf
         return was_ready
 
@@ -432,7 +473,11 @@ class Driver:
         if self._unflushed_sessions:
             self._flush_sessions(running.sessions if running is not None and running.is_urgent else waiting.sessions)
         while self._large_jobs:
-            self._workers.start(self._large_jobs.pop(0))
+            job = self._large_jobs.pop(0)
+            if job.kind is JobKind.QUERY:
+                self._query_workers.start(replace(job, run=partial(self.query_gate.run, job.run)))
+            else:
+                self._workers.start(job)
         if waiting.records:
             waiting.due_s = min(waiting.due_s, now_s + _LAZY_COMMIT_S)
             if waiting.has_final and self._expedites_final_block:
@@ -526,7 +571,8 @@ class Driver:
         self._waiting_group = _CommitGroup()
         self._expedites_final_block &= not group.has_final
         commit = partial(self._commit, group.records)
-        if not self._expects_pre_trade_checks and self._disk.commit_inline(commit, group.size_bytes):
+        max_bytes = _SHARED_CORE_COMMIT_BYTES if self.shares_core else MAX_INLINE_BYTES
+        if not self._expects_pre_trade_checks and self._disk.commit_inline(commit, group.size_bytes, max_bytes):
             self._release_group(group)
         else:
             self._disk.thread.start(commit, self._poller.wake)
@@ -558,8 +604,14 @@ class Driver:
         """The current threshold in estimated microseconds: a job that costs this much or more runs in a thread."""
         return _INLINE_WHILE_CHECKING_US if self._expects_pre_trade_checks else _INLINE_US
 
+    def peer_budget_us(self, usual_us: int) -> int:
+        """Return how long the peer may spend on its own jobs in one poll. They delay pre-trade checks too."""
+        if self._began_s < self._checking_until_s:
+            return min(usual_us, _INLINE_WHILE_CHECKING_US)
+        return SHARED_CORE_INLINE_US if self.shares_core and usual_us else usual_us
+
     def _compute(self, job: Compute) -> None:
-        if job.cost_us < self.inline_us:
+        if job.cost_us < self.inline_us and job.kind is not JobKind.UNBOUNDED:
             self._enqueue([Computed(job.job, job.run())])
         else:
             self._large_jobs.append(job)

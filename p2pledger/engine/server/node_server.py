@@ -13,6 +13,7 @@ from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Event, IndexLi
 from p2pledger.engine.network.events import (
     InlineBudgetSet,
     PortBound,
+    QueryGateSet,
     SignerAvailable,
     SpareCoresSet,
 )
@@ -70,9 +71,6 @@ class NodeServer:
             )
             self._max_inline_us = peer.node.inline_us
             self._epoch = peer.node.validators.epoch
-        self._spare_cores = SpareCores(processor_count(), self._on_spare_cores)
-        self._on_spare_cores(self._spare_cores.count)
-        self._share_cores(config.peer_addresses)
         self._timings = TimingsWriter(config.directory, node.clock.unix_ms)
         self._driver = Driver(
             node.peer,
@@ -91,6 +89,12 @@ class NodeServer:
             workers=min(config.workers, processor_count()),
             poller=poller,
         )
+        if peer is not None:
+            self._driver.holds_submissions = lambda: peer.node.holds_submissions
+            peer.configure(QueryGateSet(self._driver.query_gate.give_way))
+        self._spare_cores = SpareCores(processor_count(), self._on_spare_cores)
+        self._on_spare_cores(self._spare_cores.count)
+        self._share_cores(config.peer_addresses)
         self._sessions: Sessions = Sessions(
             LocalIdentity(node.genesis.hash, node.keypair, VALIDATOR if _may_produce(node) else OBSERVER, config.name),
             NodeCertificate.fresh(),
@@ -171,6 +175,7 @@ class NodeServer:
         self._spare_cores.set_peer_hosts(host for key, (host, _) in addresses.items() if key != own_key)
 
     def _on_spare_cores(self, count: int) -> None:
+        self._driver.shares_core = not count and self._node.genesis.engine == "simplex"
         if self._peer is not None:
             self._peer.configure(SpareCoresSet(count))
 
@@ -222,8 +227,7 @@ class NodeServer:
         if not node.store.may_vote:
             self._running.votes = self._running.may_vote = False
         if peer is not None:
-            # The jobs that the node runs itself delay pre-trade checks, as the driver's do.
-            if (budget_us := min(self._max_inline_us, self._driver.inline_us)) != peer.node.inline_us:
+            if (budget_us := self._driver.peer_budget_us(self._max_inline_us)) != peer.node.inline_us:
                 peer.configure(InlineBudgetSet(budget_us))
             self._readiness.validators = validators = peer.node.validators
             if validators.epoch != self._epoch:

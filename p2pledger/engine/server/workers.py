@@ -17,7 +17,8 @@ from p2pledger.engine.network.effects import Compute, Computed
 class Workers:
     """Up to ``count`` threads, started when needed. Each calls ``notify`` when it has ended a job."""
 
-    def __init__(self, count: int, notify: Callable[[], None]) -> None:
+    def __init__(self, count: int, notify: Callable[[], None], name: str = "compute") -> None:
+        self._name = name
         self._max_threads = count
         self._notify = notify
         self._threads: list[threading.Thread] = []
@@ -33,7 +34,7 @@ class Workers:
         self._jobs.put(job)
         if len(self._threads) < min(self._max_threads, self._uncollected):
             # A daemon, as Trio's own threads are: it must not keep a process from exiting.
-            thread = threading.Thread(target=self._run_jobs, name="compute", daemon=True)
+            thread = threading.Thread(target=self._run_jobs, name=self._name, daemon=True)
             thread.start()
             self._threads.append(thread)
 

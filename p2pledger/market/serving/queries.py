@@ -83,6 +83,23 @@ class _Fixed(NamedTuple):
     final_version: Readable
 
 
+class _GivingWay:
+    """A state whose reader lets the node pause it before each read."""
+
+    def __init__(self, state: FinalState) -> None:
+        self._version, self._give_way = state.final_version, state.give_way
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        self._give_way()
+        return self._version.get(table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = _PAGE
+    ) -> list[tuple[bytes, bytes]]:
+        self._give_way()
+        return self._version.scan(table, prefix, after, limit)
+
+
 def effort(query: Query, state: FinalState) -> QueryEffort:
     """Return a query's effort class, which decides whether the node answers at once or in a worker.
 
@@ -111,7 +128,7 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
     if query.arguments:
         raise NoAnswer("bad_arguments", f"query {query.kind} takes no arguments")
     rows = sum(map(version.count, (Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.ASSETS)))
-    return partial(_supply, height, version, state.final_outcome.state_root), _ROW_US * rows
+    return partial(_supply, height, _GivingWay(state), state.final_outcome.state_root), _ROW_US * rows
 
 
 def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Answer:
@@ -217,7 +234,7 @@ def _after(fields: Fields, width: int) -> bytes | None:
 
 def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], answers.ViewAnswer]:
     name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MAX_VIEW_ARGUMENTS)
-    height, version, root = state.final_height, state.final_version, state.final_outcome.state_root
+    height, version, root = state.final_height, _GivingWay(state), state.final_outcome.state_root
     # Views predict what happens next, so they use the rules of the next block.
     place = BlockContext(
         height, state.final_block.header.time_ms, Chainspec.of(state.genesis), state.next_rules_version

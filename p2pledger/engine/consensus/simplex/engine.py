@@ -284,6 +284,13 @@ class Simplex(Engine):
         return None if held is None or held.proposal is None else held.proposal.block
 
     @property
+    def is_next_proposal_held(self) -> bool:
+        """Whether the next proposal that can name a new batch waits for finalise votes that have yet to be cast."""
+        if self._overlaps or self._signer is None or self._ended or self.collector(self._view + 1) is None:
+            return False
+        return self._rounds.has_unfinalised_block or self.proposed_block is not None
+
+    @property
     def is_ordering(self) -> bool:
         """Whether a block is being agreed on, so that the other validators have work too."""
         return self._rounds.has_unfinalised_block or self.proposed_block is not None

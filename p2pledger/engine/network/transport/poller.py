@@ -3,6 +3,8 @@
 Trio gives each socket a task of its own and re-arms the socket after every read. Here a socket is registered once, and
 Trio waits only for the selector. A socket that is not read stays ready, so the owner applies back-pressure by
 not calling ``poll``.
+
+A socket may be *deferrable*. Such sockets have a second selector inside the first, so that one call mutes them all.
 """
 
 from __future__ import annotations
@@ -31,10 +33,15 @@ class Poller:
         self._readers: dict[int, Callable[[], None]] = {}
         self._wakeup = system.Wakeup()
         self.watch(self._wakeup.fd, self._reset_wake)
+        self._deferrable_selector = system.ReadSelector(_MAX_READY)
+        self.watch(self._deferrable_selector.fd, self._poll_deferrable)
+        self.deferrable: set[int] = set()
+        self.is_deferring = False
 
     def close(self) -> None:
         self._wakeup.close()
         self._selector.close()
+        self._deferrable_selector.close()
 
     def watch(self, fd: int, read: Callable[[], None]) -> None:
         """Call ``read`` from ``poll`` whenever the descriptor is readable or broken."""
@@ -44,7 +51,30 @@ class Poller:
     def unwatch(self, fd: int) -> None:
         """Stop watching a descriptor, before it is closed."""
         del self._readers[fd]
-        self._selector.unregister(fd)
+        self._selector_of(fd).unregister(fd)
+        self.deferrable.discard(fd)
+
+    def _selector_of(self, fd: int) -> system.ReadSelector:
+        return self._deferrable_selector if fd in self.deferrable else self._selector
+
+    def set_deferrable(self, fd: int, *, is_deferrable: bool) -> None:
+        """Set whether ``set_deferring`` applies to a watched descriptor."""
+        if is_deferrable != (fd in self.deferrable):
+            self._selector_of(fd).unregister(fd)
+            self.deferrable ^= {fd}
+            self._selector_of(fd).register(fd)
+
+    def set_deferring(self, *, is_deferring: bool) -> None:
+        """Set whether ``poll`` and ``wait`` ignore the deferrable descriptors."""
+        if is_deferring != self.is_deferring:
+            self.is_deferring = is_deferring
+            change = self._selector.unregister if is_deferring else self._selector.register
+            change(self._deferrable_selector.fd)
+
+    def _poll_deferrable(self) -> None:
+        for fd, _ in self._deferrable_selector.poll():
+            if (read := self._readers.get(fd)) is not None:
+                read()
 
     def poll(self) -> bool:
         """Call the reader of each ready descriptor once, without waiting. False if none was ready."""

@@ -267,6 +267,11 @@ class Session:
         finally:
             self._leave_poller()
 
+    def set_deferrable(self, *, is_deferrable: bool) -> None:
+        """Set whether the poller's owner may put off reading this session (``Poller.set_deferring``)."""
+        if self._poller is not None:
+            self._poller.set_deferrable(self._stream.socket.fileno(), is_deferrable=is_deferrable)
+
     def _leave_poller(self) -> None:
         if self._poller is not None:
             self._poller.unwatch(self._stream.socket.fileno())

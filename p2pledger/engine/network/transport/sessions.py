@@ -21,6 +21,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from itertools import count
+from operator import methodcaller
 from typing import Final
 
 import trio
@@ -53,6 +54,7 @@ from p2pledger.engine.network.transport.session import (
     Session,
 )
 from p2pledger.primitives.backoff import Backoff
+from p2pledger.primitives.chain.messages import Submit
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["MAX_HANDSHAKES", "MAX_SESSIONS", "Sessions"]
@@ -74,6 +76,9 @@ MAX_SESSIONS: Final = 1_024
 """The maximum number of open sessions."""
 _RESERVED_OUTBOUND_SESSIONS: Final = 64
 """The number of sessions that are reserved for outbound connections."""
+_STREAM_SUBMISSIONS: Final = 32
+"""The number of submissions without another message after which a client's session is deferrable (``poller.py``)."""
+_is_submission: Final = methodcaller("startswith", bytes((0x93, Submit.type)))  # A MessagePack array of three.
 
 
 @dataclass(slots=True)
@@ -481,6 +486,17 @@ class Sessions:
         if self._polled is None:
             return await session.run(lambda payloads: self._deliver(events_of(payloads)))
         poller, take = self._polled
+        submissions_in_a_row = 0
+
+        def take_from_client(payloads: list[bytes]) -> None:
+            nonlocal submissions_in_a_row
+            only_submits = all(map(_is_submission, payloads))
+            submissions_in_a_row = submissions_in_a_row + len(payloads) if only_submits else 0
+            session.set_deferrable(is_deferrable=submissions_in_a_row >= _STREAM_SUBMISSIONS)
+            take(events_of(payloads))
+
+        if session.identity.role == CLIENT:
+            return await session.run_polled(poller, take_from_client)
         return await session.run_polled(poller, lambda payloads: take(events_of(payloads)))
 
 
