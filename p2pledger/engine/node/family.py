@@ -138,9 +138,11 @@ class ConsensusFamily(Protocol):
         """A number that changes when the node may send another batch, even if its last one is not ordered yet."""
         ...
 
-    @property
-    def is_batch_too_late(self) -> bool:
-        """Whether a new batch would miss the next block, and lose nothing by waiting for the next ``batch_slot``."""
+    def can_batch_wait(self, last_slot: int) -> bool:
+        """Return whether a batch that is made at the next step of consensus would still reach the same block.
+
+        ``last_slot`` is the ``batch_slot`` of this node's last batch.
+        """
         return False
 
     def batch_delay_ms(self, parameters: Parameters) -> int:

@@ -336,10 +336,7 @@ class Intake:
     @property
     def is_holding(self) -> bool:
         """Whether submissions wait for the next view, because no earlier block could include them."""
-        family = self._family
-        if not self.works_once_per_view or not family.is_batch_too_late:
-            return False
-        return self._last_batch_slot == family.batch_slot or family.engine.proposed_block is not None
+        return self.works_once_per_view and self._family.can_batch_wait(self._last_batch_slot)
 
     @property
     def _check_due_ms(self) -> int | None:

@@ -161,9 +161,8 @@ class SimplexFamily(ConsensusFamily):
         """
         return self.engine.view
 
-    @property
-    def is_batch_too_late(self) -> bool:
-        return self.engine.is_next_proposal_held
+    def can_batch_wait(self, last_slot: int) -> bool:
+        return self.engine.can_batch_wait(last_slot)
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
         """Return the longest time for which a transaction waits for others to share its batch.

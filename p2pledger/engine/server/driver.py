@@ -387,6 +387,8 @@ class Driver:
         has_time = self._step_inbox(now_ms)
         while has_time and self._read_sockets():
             has_time = self._step_inbox(self._now_ms()) and not self._is_iteration_too_long()
+        if self._unflushed_sessions:  # The other validators can act on a certificate while this one does.
+            self._flush_free_sessions()
         while self._halt is None:
             self._apply_effects(self._poll_peer(self._now_ms()), _NO_EVENT)
             if not (inbox and has_time) or self._halt is not None:
@@ -471,7 +473,7 @@ class Driver:
         """Write the sessions, start large jobs, commit if that is due, and let waiting tasks deliver."""
         waiting, running = self._waiting_group, self._committing_group
         if self._unflushed_sessions:
-            self._flush_sessions(running.sessions if running is not None and running.is_urgent else waiting.sessions)
+            self._flush_free_sessions()
         while self._large_jobs:
             job = self._large_jobs.pop(0)
             if job.kind is JobKind.QUERY:
@@ -542,6 +544,11 @@ class Driver:
             self._disconnect(effect)
         elif type(effect) is TraceMark:
             self._on_trace_mark(effect, _NO_EVENT)
+
+    def _flush_free_sessions(self) -> None:
+        """Flush the sessions for which no frame waits on the next commit."""
+        running = self._committing_group
+        self._flush_sessions((running if running is not None and running.is_urgent else self._waiting_group).sessions)
 
     def _flush_sessions(self, held: Set[int] = frozenset()) -> None:
         """Flush the sessions with queued frames, except those in ``held``, which get more after the next commit."""

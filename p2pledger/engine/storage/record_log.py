@@ -51,7 +51,7 @@ from p2pledger.primitives.codec import decode_trusted, encode_trusted
 
 PAGE_BYTES: Final = 4_096
 LOG_BYTES: int = 4 * 1_048_576
-MAX_GROUP_BYTES: int = 131_072
+MAX_GROUP_BYTES: int = 524_288
 """The largest group written to the log.
 
 For a larger one, writing it twice costs more than the saved syncs. Tests lower this and the log's size.

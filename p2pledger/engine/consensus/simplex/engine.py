@@ -283,12 +283,17 @@ class Simplex(Engine):
         held = self._rounds.get(self._view)
         return None if held is None or held.proposal is None else held.proposal.block
 
-    @property
-    def is_next_proposal_held(self) -> bool:
-        """Whether the next proposal that can name a new batch waits for finalise votes that have yet to be cast."""
+    def can_batch_wait(self, last_batch_view: int) -> bool:
+        """[D] Return whether the node's next batch loses nothing by waiting for the next certificate.
+
+        With collected votes, a leader proposes when it has the finalise votes for the parent. So a batch is in time if
+        it leaves with that vote, and the leader's own if it is made just before the proposal.
+        """
         if self._overlaps or self._signer is None or self._ended or self.collector(self._view + 1) is None:
             return False
-        return self._rounds.has_unfinalised_block or self.proposed_block is not None
+        if self.proposed_block is not None:
+            return True
+        return last_batch_view == self._view or (self._rounds.has_unfinalised_block and self.leader == self._signer)
 
     @property
     def is_ordering(self) -> bool:
