@@ -21,7 +21,8 @@ class BatchExchange(PeerProtocol):
         return self._fetcher.next_due_ms
 
     def poll(self) -> None:
-        if self._fetcher:
+        self.is_idle = not self._fetcher
+        if not self.is_idle:
             host = self._host
             # A node in doubt stops unless it gains on the clock, so one slow peer must not set its pace.
             max_wait_ms = host.genesis.parameters.slot_ms // 4 + 1 if host.node.has_heavier_rival else None

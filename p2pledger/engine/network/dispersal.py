@@ -290,6 +290,7 @@ class Dispersal(PeerProtocol):
         queue.size_bytes += head.size_bytes
         if self.due_ms is None or due_ms < self.due_ms:
             self.due_ms, host.is_dirty = due_ms, True
+            self.is_idle = False
         connected = {key[:RELAY_NAME_BYTES]: key for key in (*host.nodes, self._key)}
         unreachable, offenders = [], []
         for index in range(head.pieces_count):
@@ -413,6 +414,7 @@ class Dispersal(PeerProtocol):
     def poll(self) -> None:
         """Request overdue pieces, and drop the batches whose makers have not answered."""
         now_ms = self._host.now_ms
+        self.is_idle = self.due_ms is None
         if self.due_ms is None or now_ms < self.due_ms:
             return
         for assembly in [each for each in self._assemblies.values() if each.due_ms <= now_ms]:

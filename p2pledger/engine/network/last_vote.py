@@ -119,6 +119,7 @@ class LastVotes(PeerProtocol):
     def poll(self) -> None:
         """Let the node vote once it has waited long enough."""
         if not self.is_querying:
+            self.is_idle = True
             return
         validators, now_ms = self._node.validators, self._host.now_ms
         heard = self._answered | {self._node.keypair.public_key}

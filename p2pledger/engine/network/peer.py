@@ -129,6 +129,7 @@ from p2pledger.primitives.chain.messages import (
     BatchHead,
     BatchMessage,
     BlockMessage,
+    CertificateMessage,
     Confirmation,
     Follow,
     HavePayloads,
@@ -141,6 +142,7 @@ from p2pledger.primitives.chain.messages import (
     Piece,
     Probe,
     Progress,
+    ProposalMessage,
     Query,
     RuleNamesByIndex,
     Settled,
@@ -441,7 +443,8 @@ class Peer:
         if self.node.is_dirty or self.is_dirty:
             self.is_dirty = False
             for protocol in self._protocols:
-                protocol.poll()
+                if not protocol.is_idle:
+                    protocol.poll()
             self._set_timer()
         effects, self._out = self._out, []
         return effects
@@ -682,6 +685,8 @@ class Peer:
 
     def _on_node_message(self, session: PeerSession, message: Message, sender: bytes) -> None:
         match message:
+            case VoteMessage() | CertificateMessage() | ProposalMessage():  # The most frequent come first.
+                self._block_exchange.on_message(session, message, sender)
             case BatchMessage(data) | BatchForLeader(data):
                 digest = peek_digest(data)
                 if (
@@ -779,6 +784,7 @@ class Peer:
                         self.broadcast(BatchMessage(data), bulk=True)
                 case WantBatches(digests, hints):
                     self._batch_fetcher.add_wanted(digests, hints, self._fetch_due_ms)
+                    self._batch_exchange.is_idle = False
                 case ReportAdmission():
                     responses = self._runs.build_responses(effect)
                     if effect.client in self._sessions:
@@ -823,7 +829,10 @@ class Peer:
             self._disconnect(offender, code, "the peer violated the protocol")
 
     def _set_timer(self) -> None:
-        at_ms = min([due_ms for each in self._protocols if (due_ms := each.due_ms) is not None], default=None)
+        at_ms = None
+        for protocol in self._protocols:
+            if not protocol.is_idle and (due_ms := protocol.due_ms) is not None and (at_ms is None or due_ms < at_ms):
+                at_ms = due_ms
         if at_ms != self._timer_ms:
             self._timer_ms = at_ms
             self._out.append(SetTimer(at_ms))

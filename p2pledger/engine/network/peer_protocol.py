@@ -18,6 +18,9 @@ from p2pledger.engine.network.session import PeerSession
 class PeerProtocol(Protocol):
     """One protocol of a peer. By default it has no timer, and each method does nothing."""
 
+    is_idle: bool = False
+    """Whether the protocol has neither work nor a timer. The peer then skips it, until it clears this flag."""
+
     @property
     def due_ms(self) -> int | None:
         """When ``poll`` has to be called even if no event arrives. The peer reads it after each poll."""

@@ -28,6 +28,8 @@ _CATCHING_UP_BLOCKS: Final = 32
 class PeerReports(PeerProtocol):
     """Answers the query ``release``, and sends it to peers once the shell has set ``sends_queries``."""
 
+    is_idle = True
+
     def __init__(self, host: Host) -> None:
         self._host = host
         self.sends_queries = False

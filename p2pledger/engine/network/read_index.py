@@ -84,6 +84,7 @@ class ReadIndex(PeerProtocol):
             self._reply(session, Answer(query.request, "busy", ("too many linearizable reads are waiting",)))
         else:
             self._reads.append(_Read(session, query.request, self._sequence + 1, self._host.now_ms + WAIT_MS))
+            self.is_idle = False
             self._host.is_dirty = True
 
     def answer_probe(self, query: Query) -> Answer:
@@ -119,6 +120,7 @@ class ReadIndex(PeerProtocol):
     def poll(self) -> None:
         """Answer the reads that are confirmed, impossible or expired, and probe for the others."""
         self.due_ms, reads = None, self._reads
+        self.is_idle = not reads
         if reads and (refusal := self._refusal()):
             while reads:
                 read = reads.popleft()

@@ -84,12 +84,14 @@ class FreshReads(PeerProtocol):
             self._answer(session, query)
             return
         self._waiting.append(_WaitingQuery(session, query, has_news, now_ms + WAIT_MS, size_bytes))
+        self.is_idle = False
         self._waiting_bytes += size_bytes
         self._host.is_dirty = True
 
     def poll(self) -> None:
         """Answer the queries that need not wait any longer."""
         if not self._waiting:
+            self.is_idle = True
             return
         waiting, self._waiting = self._waiting, []
         for each in waiting:

@@ -47,6 +47,7 @@ class StreamWaits(PeerProtocol):
         self._counts: dict[int, int] = {}
         self._ready: dict[_WaitingQuery, None] = {}
         """The waiting queries whose entries have come."""
+        self.is_idle = True  # The node derives no streams before the first query.
 
     @property
     def due_ms(self) -> int | None:
@@ -56,6 +57,7 @@ class StreamWaits(PeerProtocol):
 
     def on_query(self, session: PeerSession, query: Query, size_bytes: int) -> None:
         host, count = self._host, self._counts.get(session.number, 0)
+        self.is_idle = False
         with suppress(Exception):  # The answer meets the same refusal or fault, and reports it.
             reader = session_access(host.node, session.key, session.identity.name)
             stream, position, _ = parse_stream_query(

@@ -142,6 +142,11 @@ class Sync:
             self.due_ms, self._connects = now_ms + _TIMEOUT_MS, connects
         return True
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether ``next_request`` has nothing to do unless a peer is ahead."""
+        return self._peer is self._awaited is self._from_height is self.retry_ms is None and not self._tried
+
     def next_request(
         self,
         sessions: Mapping[bytes, PeerSession],

@@ -247,6 +247,8 @@ class SimplexExchange(BlockExchange):
         if not self._may_request_above(height):
             return
         ahead = [each for each in host.nodes.values() if each.final_height > height]
+        if not ahead and sync.is_idle:
+            return
         ready = {
             each.key: each for each in ahead if each.pacer.ready_ms <= host.now_ms or sync.is_waiting_for(each.key)
         }

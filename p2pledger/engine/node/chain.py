@@ -114,9 +114,13 @@ class Chain:
 
     def highest_final(self) -> Entry:
         """Return the newest final entry that is linked to the root. It may still wait for its execution."""
-        for entry in self.finals_above(self._highest_final):
-            self._highest_final = entry
-        return self._highest_final
+        while True:
+            for child in self._children.get(self._highest_final.id, ()):
+                if child.final:
+                    self._highest_final = child
+                    break
+            else:
+                return self._highest_final
 
     def has_ordered_batch(self, entry: Entry, digest: bytes) -> bool:
         """Return whether the entry's block, or an ancestor above the root, includes this batch."""

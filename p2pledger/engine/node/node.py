@@ -187,7 +187,7 @@ class Node:
 
     @property
     def final_height(self) -> int:
-        return self.chain.root.block.height
+        return self.chain.root.block.header.height
 
     @property
     def trusted_height(self) -> int:
@@ -305,7 +305,7 @@ class Node:
         due_ms = self._next_task_ms(self._family.tip)
         if due_ms is not None and (at_ms := self.clock.to_steady_ms(self._family.tip, due_ms)) > self.out.now_ms:
             times.append(at_ms)  # later it is unfinished work, which has timers of its own
-        return min((time for time in times if time is not None), default=None)
+        return min([time for time in times if time is not None], default=None)
 
     def may_forward(self, batch: bytes) -> bool | None:
         """Return whether a batch may be forwarded, because an authorised maker signed it. None if this is unknown.

@@ -162,7 +162,8 @@ class SimplexFamily(ConsensusFamily):
         return self.engine.view
 
     def can_batch_wait(self, last_slot: int) -> bool:
-        return self.engine.can_batch_wait(last_slot)
+        # After a long block interval, the leader would take later batches too.
+        return self._interval_ms <= _STEADY_LOAD_GAP_MS and self.engine.can_batch_wait(last_slot)
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
         """Return the longest time for which a transaction waits for others to share its batch.

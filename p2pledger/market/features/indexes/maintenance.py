@@ -150,7 +150,8 @@ def _add_batch(sources: IndexesByTable, changes: _Changes, version: core.Version
 
 
 def _first_cursor(sources: IndexesByTable, parent: core.Version, gate: Gate) -> bytes:
-    return b"" if any(parent.count(table) and _is_indexed(sources, table, (gate,)) for table in sources) else COMPLETE
+    with_rows = filter(parent.count, sources)
+    return b"" if any(_is_indexed(sources, table, (gate,)) for table in with_rows) else COMPLETE
 
 
 def _is_indexed(sources: IndexesByTable, table: int, gates: Container[Gate]) -> bool:
