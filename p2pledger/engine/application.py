@@ -57,6 +57,8 @@ class QueryEffort(Enum):
     """The query runs in a worker, one at a time for each client."""
     TRIAL = auto()
     """The query runs in a worker, one at a time for all clients, because it runs code that a client has chosen."""
+    LOOKUP = auto()
+    """Like ``HEAVY``, but it reads few rows, and a client needs it before it can sign. It waits for no long query."""
 
 
 class LogHead(NamedTuple):

@@ -107,6 +107,7 @@ from p2pledger.engine.node.effects import (
     Compute,
     Effect,
     Halt,
+    JobKind,
     Log,
     Persist,
     ReportAdmission,
@@ -250,7 +251,7 @@ class Peer:
         self._queued_queries: dict[int, list[tuple[Query, AnswerMarker]]] = {}
         """By session, the pipelined queries that wait for its running heavy query."""
         self._program_queries: list[tuple[PeerSession, Query, AnswerMarker]] = []
-        """The queries that run ledger programs. Only one runs at a time, so that the other workers serve consensus."""
+        """The queries that run ledger programs. Only one runs at a time, so that they cannot occupy all workers."""
         self.is_dirty = False
         """Whether an event since the last ``poll`` may have changed this peer's state outside its ``Node``."""
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
@@ -681,7 +682,9 @@ class Peer:
                 if self._program_queries:
                     self._compute_answer(*self._program_queries[0], is_trial=True)
 
-        self.apply_effects(self.node.schedule_job(partial(answer_or_fail, query, run), on_computed, cost_us=cost_us))
+        kind = JobKind.LOOKUP if effort_of(query, self.node) is QueryEffort.LOOKUP else JobKind.QUERY
+        job = partial(answer_or_fail, query, run)
+        self.apply_effects(self.node.schedule_job(job, on_computed, cost_us=cost_us, kind=kind))
 
     def _on_node_message(self, session: PeerSession, message: Message, sender: bytes) -> None:
         match message:

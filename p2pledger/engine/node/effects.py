@@ -39,8 +39,10 @@ class JobKind(StrEnum):
     """It takes about as long as its estimate."""
     UNBOUNDED = "unbounded"
     """It may take much longer, so it never runs in the event loop."""
+    LOOKUP = "lookup"
+    """It serves a reader, and is short."""
     QUERY = "query"
-    """It only serves a reader, and gives way to all other work."""
+    """It serves a reader, may be long, and gives way to all other work."""
 
 
 @dataclass(frozen=True, slots=True)

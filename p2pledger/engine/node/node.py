@@ -138,7 +138,7 @@ class Node:
         self.give_way: Callable[[], None] = lambda: None
         """Called by long queries between their reads of the state, so that the shell can pause them."""
         self._was_execution_slow = False
-        """Whether the core left many transactions of the last non-empty block to Python. Their work does not show it."""
+        """Whether the core left many transactions of the last non-empty block to Python, whatever their work."""
         self.transactions_final = 0
         self.faults_contained = 0
         self.is_read_only = False
@@ -550,9 +550,11 @@ class Node:
         self.out.on_computed(job, result)
         return self.out.drain()
 
-    def schedule_job(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> list[NodeEffect]:
-        """Schedule the answer to a heavy query. ``done`` gets its result."""
-        self.out.schedule_job(run, done, cost_us=cost_us, kind=JobKind.QUERY)
+    def schedule_job(
+        self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int, kind: JobKind = JobKind.BOUNDED
+    ) -> list[NodeEffect]:
+        """Schedule a heavy, pure computation for the peer. ``done`` gets its result."""
+        self.out.schedule_job(run, done, cost_us=cost_us, kind=kind)
         return self.out.drain()
 
     def make_progress(self, now_ms: int) -> list[NodeEffect]:
@@ -718,7 +720,7 @@ class Node:
 
     def _may_execute_for_long(self, parent: Entry, header: Header, batches: Sequence[HeldBatch]) -> bool:
         due_ms = self._next_task_ms(parent)
-        if (due_ms is not None and due_ms <= header.time_ms) or self._was_execution_slow:
+        if (due_ms is not None and due_ms <= header.time_ms) or (batches and self._was_execution_slow):
             return True
         return sum([held.work_for_version(header.protocol_version) for held in batches]) > _MAX_BOUNDED_WORK
 

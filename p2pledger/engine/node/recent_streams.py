@@ -21,6 +21,7 @@ from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, NoAnswer
 from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.engine.node.effects import JobKind
 from p2pledger.engine.node.outbox import Outbox
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import decode_trusted, encode_trusted
@@ -33,6 +34,7 @@ _MAX_ENTRIES: Final = 65_536
 _MAX_PENDING_BLOCKS: Final = 1_024
 _MAX_PENDING_TRANSACTIONS: Final = 65_536
 _TRANSACTION_COST_US: Final = 50
+_MAX_INLINE_US: Final = 1_000
 _TASKS_COST_US: Final = 10_000
 
 
@@ -95,9 +97,11 @@ class RecentStreams:
         if self._pending and not self._is_deriving:
             self._is_deriving, first = True, self._pending[0]
             cost_us = _TRANSACTION_COST_US * len(first.outcome) + _TASKS_COST_US * first.outcome.due.has_changed_state
-            self._out.schedule_inline_job(
-                partial(self._derive_entries, first), partial(self._on_derived, first), cost_us=cost_us
-            )
+            run, done = partial(self._derive_entries, first), partial(self._on_derived, first)
+            if cost_us < _MAX_INLINE_US:
+                self._out.schedule_inline_job(run, done, cost_us=cost_us)
+            else:
+                self._out.schedule_job(run, done, cost_us=cost_us, kind=JobKind.QUERY)
 
     def _derive_entries(self, pending: _PendingBlock) -> _BlockEntries | Exception:
         block, ids = pending.block, pending.outcome.ids

@@ -9,7 +9,11 @@ One task does all the work of a wake-up in one step, a *turn*:
    turn ends.
 3. The records of the turn are committed as one group, if one of the node's own votes is among them. Other records wait
    for the next vote, or for 50 ms, and no send waits for them.
-4. Each session is written once: before the commit if none of its frames waits for it, otherwise after it.
+4. A session is written before the commit if none of its frames waits for it, otherwise after it. Direct responses to
+   frames, such as a collector's certificate, leave before step 2.
+
+A node that shares its core gains nothing from threads, and runs much larger jobs and commits inline. While its peer
+holds submissions for the next view, clients that only submit do not wake it.
 
 A fast disk gets small groups inline (``disk.py``). While a commit runs in the thread, turns go on and their records
 gather in the next group. A send waits as follows:
@@ -33,7 +37,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence, Set
 from contextlib import closing, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from math import inf
 from time import perf_counter, thread_time
@@ -62,12 +66,11 @@ from p2pledger.engine.network.effects import (
     TraceMark,
 )
 from p2pledger.engine.network.peer import SHARED_CORE_INLINE_US
-from p2pledger.engine.node.effects import JobKind
 from p2pledger.engine.network.queries import is_pre_trade_check
 from p2pledger.engine.network.transport.poller import Poller
+from p2pledger.engine.node.effects import JobKind
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.disk import MAX_INLINE_BYTES, CommitRunner
-from p2pledger.engine.server.query_gate import QueryGate
 from p2pledger.engine.server.workers import Workers
 from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, FinalRecord, Record, must_be_durable
 from p2pledger.primitives.errors import NodeStopped
@@ -83,8 +86,6 @@ It is low because trades on credit take several times their estimated cost.
 """
 _MAX_WORKERS: Final = 2
 """The maximum number of worker threads for ``Compute`` jobs."""
-_QUERY_WORKERS: Final = 8
-"""The most threads for queries. They share the GIL, but a short query need not wait for the end of long ones."""
 _SHARED_CORE_COMMIT_BYTES: Final = 2 * 1_048_576
 """The largest inline commit of a node without a core of its own."""
 _MAX_DEFERRAL_S: Final = 0.1
@@ -216,7 +217,8 @@ class Driver:
         self._waiting_group = _CommitGroup()
         self._committing_group: _CommitGroup | None = None
         """The group that the disk's thread is committing."""
-        self._max_workers = workers
+        self._workers = Workers(workers, self._wake_for_result)
+        self.query_gate = self._workers.query_gate
         self._large_jobs: list[Compute] = []
         """The jobs for threads. They start at the end of the turn, so that they do not compete with it for the GIL."""
         self._halt: Halt | None = None
@@ -229,8 +231,6 @@ class Driver:
         self._deferral_ends_s = inf
         self.shares_core = False
         """Whether no core is free to run a thread beside the event loop."""
-        self._is_in_turn = False
-        self.query_gate = QueryGate(lambda: self._is_in_turn or self._workers.is_busy)
         self.steps = 0
         self.commits = 0
 
@@ -296,22 +296,17 @@ class Driver:
         given = self._given_poller
         with closing(Poller()) if given is None else nullcontext(given) as self._poller, CommitRunner() as self._disk:
             self._wake = self._poller.wake
-            self._workers = Workers(self._max_workers, self._poller.wake)
-            self._query_workers = Workers(_QUERY_WORKERS, self._poller.wake, "query")
             try:
                 async with trio.open_nursery():  # It wraps errors in the group that callers expect.
                     await self._drive()
             finally:
                 self._wake = _do_nothing  # The poller's descriptors are about to be closed.
-                self._is_in_turn = False
                 self._workers.cancel()
-                self._query_workers.cancel()
                 with trio.CancelScope(shield=True):  # Neither a commit nor a job is abandoned.
                     await self._wait_for_thread()
-                    while self._workers.is_busy or self._query_workers.is_busy:
+                    while self._workers.is_busy:
                         await self._poller.wait_for_wake()
                 self._workers.close()
-                self._query_workers.close()
         if self._halt is not None:
             raise NodeStopped(self._halt.sentence, code=self._halt.code)
 
@@ -339,7 +334,7 @@ class Driver:
         armed_s = inf
         with trio.CancelScope() as scope:
             while not self._is_stopping:
-                self._is_in_turn = True
+                self._workers.is_loop_busy = True
                 self._run_iteration()
                 now_s = trio.current_time()
                 self._end_iteration(now_s)
@@ -356,7 +351,7 @@ class Driver:
                 if self._inbox:
                     await trio.lowlevel.checkpoint()
                 else:
-                    self._is_in_turn = False
+                    self._workers.is_loop_busy = False
                     await self._poller.wait()
 
     def _update_deferral(self, now_s: float) -> None:
@@ -418,8 +413,6 @@ class Driver:
             self._finish_commit()
         while self._workers.results:
             self._enqueue([self._workers.collect()])
-        while self._query_workers.results:
-            self._enqueue([self._query_workers.collect()])
         self._next_read_s = perf_counter() + _READ_INTERVAL_S if self._expects_pre_trade_checks else inf
         return was_ready
 
@@ -475,11 +468,7 @@ class Driver:
         if self._unflushed_sessions:
             self._flush_free_sessions()
         while self._large_jobs:
-            job = self._large_jobs.pop(0)
-            if job.kind is JobKind.QUERY:
-                self._query_workers.start(replace(job, run=partial(self.query_gate.run, job.run)))
-            else:
-                self._workers.start(job)
+            self._workers.start(self._large_jobs.pop(0))
         if waiting.records:
             waiting.due_s = min(waiting.due_s, now_s + _LAZY_COMMIT_S)
             if waiting.has_final and self._expedites_final_block:
@@ -616,6 +605,9 @@ class Driver:
         if self._began_s < self._checking_until_s:
             return min(usual_us, _INLINE_WHILE_CHECKING_US)
         return SHARED_CORE_INLINE_US if self.shares_core and usual_us else usual_us
+
+    def _wake_for_result(self) -> None:
+        self._poller.wake()
 
     def _compute(self, job: Compute) -> None:
         if job.cost_us < self.inline_us and job.kind is not JobKind.UNBOUNDED:

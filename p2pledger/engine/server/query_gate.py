@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 _T = TypeVar("_T")
 _UNPAUSED_S: Final = 0.005
-"""The processor time that a query may use before its first pause. The lookups that precede a transaction take less."""
+"""The processor time that a query may use before its first pause."""
 _POLL_S: Final = 0.002
 _MAX_PAUSE_S: Final = 0.04
 _SLICE_S: Final = 0.004

@@ -39,6 +39,7 @@ from p2pledger.primitives.responses import queries as answers
 _PAGE: Final = 1_000
 _MAX_VIEW_ARGUMENTS: Final = 16
 _MAX_SEVERAL_BYTES: Final = 262_144
+_SMALL_VIEW_NAMES: Final = [(name,) for name in answers.SMALL_VIEWS]
 _ROW_US: Final = 15
 _SMALL_QUERY_US: Final = 50
 _VIEW_US: Final = 500
@@ -107,6 +108,8 @@ def effort(query: Query, state: FinalState) -> QueryEffort:
     """
     if _runs_programs(query, state):
         return QueryEffort.TRIAL
+    if query.kind == "several" or (query.kind == "view" and query.arguments[:1] in _SMALL_VIEW_NAMES):
+        return QueryEffort.LOOKUP
     return QueryEffort.HEAVY if query.kind in HEAVY else QueryEffort.LIGHT
 
 

@@ -29,6 +29,7 @@ def test_a_view_costs_more_where_there_is_more_to_read(table: Table) -> None:
             genesis=world.genesis,
             keypair=key("csdc"),
             next_rules_version=FIRST_RULES,
+            give_way=lambda: None,
             application=MARKET,
         )
         _, cost = prepare_heavy_answer(Query(1, "view", ("tasks", (bytes(32),))), node, key("alice").public_key)

@@ -68,6 +68,7 @@ class WorldClient(Client):
             final_block=SimpleNamespace(header=SimpleNamespace(time_ms=world.now_ms)),
             final_outcome=SimpleNamespace(state_root=bytes(32)),
             next_rules_version=world.rules_version,
+            give_way=lambda: None,
         )
         return answer_or_refuse(query, lambda: prepare(query, state, reader(world, self._party))[0]())
 
