@@ -22,7 +22,7 @@ import msgpack
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.network.events import SpareCoresSet
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
-from p2pledger.engine.network.peer import INLINE_US, Peer
+from p2pledger.engine.network.peer import INLINE_US, SHARED_CORE_INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.business import Plan
@@ -210,7 +210,7 @@ class Run:
             quorum=self.scenario.quorum,
             faults=self.scenario.planted,
             traces=self._traces,
-            inline_us=INLINE_US if self.scenario.turn_us else 0,
+            inline_us=self._draw_inline_us(name),
             routing=ROUTINGS[self.scenario.routing_of(name)],
         )
         if self.scenario.routing and self.scenario.routing_of(name) == "by distance":
@@ -225,6 +225,14 @@ class Run:
         disguised = disguise(kind, peer, self.genesis, keypair, chance)
         self.villains[name] = disguised
         return disguised
+
+    def _draw_inline_us(self, name: str) -> int:
+        """Return a node's budget for inline jobs. Half of the Simplex nodes that work in turns share their core."""
+        scenario = self.scenario
+        if not scenario.turn_us:
+            return 0
+        shares_core = scenario.routing and stream(scenario.seed, "shared core", name).randrange(2)
+        return SHARED_CORE_INLINE_US if shares_core else INLINE_US
 
     def _vary_spare_cores(self, name: str, peer: Peer) -> None:
         """Give and take a spare core a few times, so that the node changes its routes in the middle of views."""

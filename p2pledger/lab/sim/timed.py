@@ -41,10 +41,10 @@ from p2pledger.engine.network.effects import (
     Started,
     TimerFired,
 )
-from p2pledger.engine.network.events import SignerAvailable, SpareCoresSet
+from p2pledger.engine.network.events import InlineBudgetSet, SignerAvailable, SpareCoresSet
 from p2pledger.engine.network.frames import HEADER_BYTES
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
-from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.network.peer import SHARED_CORE_INLINE_US, Peer
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.topology import NodeLinks, Topology
 from p2pledger.lab.sim.disk import Disk
@@ -66,6 +66,7 @@ _WORKERS: Final = 2
 """The number of workers. It and ``_TURN_US`` mirror the limits of ``server/driver.py``."""
 _SLICE_US: Final = 3_000
 """The time slice in microseconds: how long a thread keeps a core that another thread wants."""
+_MAX_DEFERRAL_US: Final = 100_000
 _TRANSFER_EVERY_US: Final = 200_000
 _TIMER_RESOLUTION_US: Final = 100
 _REDIAL_US: Final = 1_000_000
@@ -198,6 +199,7 @@ class TimedValidator:
         self._jobs: deque[Compute] = deque()
         self._workers = 0
         self._is_awake = False
+        self._last_turn_us = 0
         self._cold_left_us = 0.0
         self._timer_ms: int | None = None
         self._records: list[Record] = []
@@ -252,6 +254,7 @@ class TimedValidator:
                 self._slow_sync_us = delay_us
             case "lagging":
                 self._slow_execution_us = delay_us
+                self.peer.configure(InlineBudgetSet(0))  # Only a thread's job can be delayed.
             case "signer":
                 self._signer.delay_us = delay_us
             case "no-signer":
@@ -285,7 +288,15 @@ class TimedValidator:
 
     def receive(self, session: int, payloads: Sequence[bytes]) -> None:
         self._inbox.extend(Received(session, payload) for payload in payloads)
-        self._wake()
+        if session == _CLIENT_SESSION and self.peer.node.holds_submissions:
+            self._network.after(_MAX_DEFERRAL_US, self._wake_unless_holding)
+        else:
+            self._wake()
+
+    def _wake_unless_holding(self) -> None:
+        is_overdue = self._network.now_us >= self._last_turn_us + _MAX_DEFERRAL_US
+        if is_overdue or not self.peer.node.holds_submissions:
+            self._wake()
 
     def _wake(self) -> None:
         if not self._is_awake and self._has_work:
@@ -360,6 +371,7 @@ class TimedValidator:
         network, inbox, meter_ns = self._network, self._inbox, self._network.meter_ns
         sessions: set[int] = set()
         read_bytes = used_ns = 0
+        self._last_turn_us = network.now_us
         now_ms, began_ns = network.genesis.time_ms + network.now_us // 1_000, meter_ns()
         while inbox and used_ns < 1_000 * _TURN_US:
             while inbox and used_ns < 1_000 * _TURN_US:
@@ -532,6 +544,8 @@ class TimedNetwork(Schedule):
         ]
         for each in self.validators:
             each.peer.configure(SpareCoresSet(shared_cores // len(keys) if shared_cores else 1))
+            if 0 < shared_cores < len(keys):
+                each.peer.configure(InlineBudgetSet(SHARED_CORE_INLINE_US))
         chance = stream(seed, "links")
         for number, one in enumerate(self.validators, _CLIENT_SESSION + 1):
             links = NodeLinks(topology, one.name, chance)
