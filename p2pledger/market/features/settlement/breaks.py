@@ -25,6 +25,7 @@ from p2pledger.market.features.settlement.match_index import waiting_counterpart
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
 from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, Side, affirmed_rivals, distance, rival_group
 from p2pledger.market.features.settlement.rows import (
+    LINK_REFUSED,
     InstructionRow,
     LegRow,
     Matched,
@@ -164,7 +165,7 @@ class Breaks:
         read, books = self._read, self._read.books
         other, key = conflicting_trade(books, identifier, row), key_of(books, identifier, row)
         trade = books.row(InstructionRow, other) if other else None
-        if key is None or trade is None or not concerns(read, other, trade):
+        if key is None or trade is None or row.rule == LINK_REFUSED or not concerns(read, other, trade):
             return None
         listing = find_listing(books, key, other)
         agreed = (listing and listing[1].legs) or legs_of(books, other)

@@ -8,6 +8,7 @@ from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.retired import horizon_day, require_in_window
 from p2pledger.market.features.settlement.late_sides import first_missed, require_present_units
 from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
     day_refused,
     expiry_ms,
     leg_rule,
@@ -44,7 +45,7 @@ def require_timely(books: Books, place: BlockContext, identifier: bytes, operati
     place.effort.is_unusual = True
     row = require_instruction(books, identifier)
     # The trade keys of its date may be gone, so only an equal common reference shows that no other trade has it.
-    if not row.pair or (row.is_side and row.reference not in ("", require_instruction(books, row.pair).reference)):
+    if not row.pair or (row.is_side and row.reference and not _has_named_trade(books, identifier, row)):
         require_in_window(books, day)
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
     is_from_before_upgrade = upgrade and missed and missed[0] < upgrade.time_ms  # Its trade may lack a key.
@@ -65,8 +66,16 @@ def _require_no_forgotten_trade(books: Books, place: BlockContext, identifier: b
     place.effort.is_unusual = True
     row = require_instruction(books, identifier)
     may_have_retired = horizon_day(books) and days_before >= place.spec.parameters.retention_days
-    if may_have_retired and not (row.pair or row.conflict):
+    if may_have_retired and not (row.conflict or _has_named_trade(books, identifier, row)):
         raise Refused(Reason.BEFORE_WINDOW, "its common reference may name a trade retired under version 7")
+
+
+def _has_named_trade(books: Books, identifier: bytes, side: InstructionRow) -> bool:
+    """Return whether a side is linked, or matched with an instruction that gives its common reference too."""
+    if not side.pair:
+        return False
+    other = require_instruction(books, side.pair)
+    return other.pair != identifier or other.reference == side.reference
 
 
 def is_too_late_to_match(calendar: CalendarRow, place: BlockContext, operation: Instruct) -> bool:

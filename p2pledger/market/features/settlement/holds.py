@@ -57,6 +57,6 @@ def pass_holds(books: Books, place: BlockContext, side: bytes, sender: bytes, tr
         signer = signer_of(books, holder)
         participants = [account for account, _ in participants_of(books, trade)]
         own = [account for account in participants if signer_of(books, account) == signer]
-        # The firm's own hold also stops an account of the firm with other keys, which can then release it.
-        own = own or [account for account in participants if holder_of(books, account) == signer]
+        # A hold also stops an account of the firm with other keys, which can then release it.
+        own = own or [account for account in participants if holder_of(books, account) == holder_of(books, holder)]
         set_hold(books, place, trade, row, own[0] if own and holder not in own else holder, on=True)

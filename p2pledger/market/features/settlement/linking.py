@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
@@ -22,6 +23,7 @@ from p2pledger.market.features.settlement.firms import restate
 from p2pledger.market.features.settlement.holds import pass_holds
 from p2pledger.market.features.settlement.real_time import with_earlier_attempt
 from p2pledger.market.features.settlement.rows import (
+    LINK_REFUSED,
     AffirmationRow,
     InstructionRow,
     IsoReason,
@@ -84,7 +86,8 @@ def attach_to_trade(
     bit = key.bit_of(books, side.by)
     if only:
         is_unbooked = unbooked_firms(books, key, require_instruction(books, only)) & bit
-        candidates = [(only, KeyedInstruction())] if is_unbooked else []
+        found = find_listing(books, key, only)
+        candidates = [(only, found[1])] if found and is_unbooked else []
     else:
         list_earlier_trades(books, place, key)
         candidates = listed(books, key, bit, BOTH_FIRMS)
@@ -103,12 +106,40 @@ def attach_to_trade(
             conflict = conflict or candidate
     if conflict:
         pass_holds(books, place, identifier, side.by, conflict)
-        _pass_consents(books, key, identifier, side, conflict)
-        list_side(books, key, identifier)
-        put_instruction(books, identifier, replace(side, conflict=conflict, reason=IsoReason.NMAT))
+        _put_conflicting(books, key, identifier, side, conflict)
     elif has_retired:
         raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
     return bool(conflict)
+
+
+def attach_without_refusal(
+    books: Books, place: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey, only: bytes = b""
+) -> bool:
+    """Like ``attach_to_trade``, for a side that is on the ledger already. A refusal makes it conflicting.
+
+    If it kept waiting, it could match a side without a common reference, and settle beside its trade.
+    """
+    mark = books.savepoint()
+    with suppress(Refused):
+        return attach_to_trade(books, place, identifier, side, key, only)
+    books.roll_back_to(mark)
+    if not only:
+        list_earlier_trades(books, place, key)
+    trades = [only] if only else [each for each, _ in listed(books, key, key.bit_of(books, side.by), BOTH_FIRMS)]
+    if not trades:
+        return False
+    trade = next((each for each in trades if books.row(InstructionRow, each)), trades[0])
+    with suppress(Refused):
+        pass_holds(books, place, identifier, side.by, trade)
+    _put_conflicting(books, key, identifier, replace(side, rule=LINK_REFUSED), trade)
+    return True
+
+
+def _put_conflicting(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:
+    if books.row(InstructionRow, trade):
+        _pass_consents(books, key, identifier, side, trade)
+    list_side(books, key, identifier)
+    put_instruction(books, identifier, replace(side, conflict=trade, reason=IsoReason.NMAT))
 
 
 def is_between_firms(books: Books, key: TradeKey, leg: LegRow) -> bool:

@@ -7,7 +7,6 @@ The core places the instructions that name no existing trade (``native/market/in
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -22,7 +21,7 @@ from p2pledger.market.features.settlement.agreement import (
     wait_for_counterpart,
 )
 from p2pledger.market.features.settlement.firms import with_firms
-from p2pledger.market.features.settlement.linking import attach_to_trade
+from p2pledger.market.features.settlement.linking import attach_to_trade, attach_without_refusal
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.rejections import can_be_resent, end_rejection, reject
 from p2pledger.market.features.settlement.rows import (
@@ -48,11 +47,14 @@ MAX_BARRED: Final = 4
 """The limit on the counterparts of one instruction that are rejected because their accounts can no longer trade."""
 
 
-def place_instruction(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def place_instruction(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, was_waiting: bool = False
+) -> None:
     """Link or match a complete bilateral instruction, or let it wait."""
     row = with_firms(books, identifier, _with_own_affirmations(books, identifier, row))
     key = key_of(books, identifier, row) if row.is_side else None
-    if key and attach_to_trade(books, place, identifier, row, key):
+    attach = attach_without_refusal if was_waiting else attach_to_trade
+    if key and attach(books, place, identifier, row, key):
         return
     statement = statement_of(books, identifier, row)
     if other := _take_counterpart(books, place, identifier, row, statement):
@@ -109,10 +111,8 @@ def place_again(books: Books, place: BlockContext, identifier: bytes, trade: byt
         stop_waiting(books, identifier, row)
     else:
         row = _reopen(books, place, identifier, row)
-    with suppress(Refused):
-        if attach_to_trade(books, place, identifier, replace(row, conflict=b""), key, trade):
-            return
-    books.roll_back_to(mark)
+    if not attach_without_refusal(books, place, identifier, replace(row, conflict=b"", rule=""), key, trade):
+        books.roll_back_to(mark)
 
 
 def _reopen(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:

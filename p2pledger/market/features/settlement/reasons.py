@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.firms import legs_by_firm, sorted_numb
 from p2pledger.market.features.settlement.linking import conflicting_trade
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, nearest
 from p2pledger.market.features.settlement.rows import (
+    LINK_REFUSED,
     REJECTED_BY_PARTICIPANT,
     SUPERSEDED,
     InstructionRow,
@@ -268,6 +269,8 @@ class Standing:
         if not row.counterparty:
             return _Reason("OTHR", self._unaffirmed())
         if trade := conflicting_trade(books, self._identifier, row):
+            if row.rule == LINK_REFUSED:
+                return _Reason("OTHR", f"{LINK_REFUSED} {trade.hex()[:16]}; a correction links it or shows the reason")
             return _Reason("OTHR", f"its terms differ from trade {trade.hex()[:16]}, which its common reference names")
         if row.conflict:
             return _Reason("OTHR", "the trade that it named is cancelled, booked or retired; correct or cancel it")

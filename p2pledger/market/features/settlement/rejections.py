@@ -71,7 +71,8 @@ def reject(books: Books, place: BlockContext, identifier: bytes, row: Instructio
     if not place.has(Gate.FIRMS_MATCH):
         return
     for each, side in sides.items():
-        if not side.is_side or (account and holder_of(books, side.by) == holder_of(books, account)):
+        is_of_firm = bool(account) and holder_of(books, side.by) == holder_of(books, account)
+        if not side.is_side or (is_of_firm and account != side.counterparty):
             continue
         deadline_ms = min(side.deadline_ms, place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS)
         _keep_until(books, each, side, deadline_ms)

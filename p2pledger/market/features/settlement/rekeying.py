@@ -10,7 +10,7 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.rule import BlockContext, Refused, WorkMeter
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.agreement import (
@@ -19,20 +19,23 @@ from p2pledger.market.features.settlement.agreement import (
 )
 from p2pledger.market.features.settlement.earlier_trades import list_existing_trade
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
+from p2pledger.market.features.settlement.linking import sides_with
 from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.placing import place_instruction
+from p2pledger.market.features.settlement.placing import place_again, place_instruction
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     require_instruction,
 )
 from p2pledger.market.features.settlement.trade_keys import (
+    SIDE,
     MatchingUpgrade,
     key_of,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SCHEDULED_TASK_WORK
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
@@ -46,6 +49,7 @@ class Rekeying(PartRow):
     """The position of a pass, keyed by its account, or by zeros for all instructions.
 
     That pass reads MATCHING first, ahead of other tasks, and then a page of INSTRUCTIONS in each block.
+    An account's pass reads its instructions twice: it lists all trades before it is in matching, and places a side.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -74,18 +78,33 @@ def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) 
 
 
 def rekey_instructions(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: takes the next step of a pass. Each instruction costs 1, or its legs if it is placed again."""
+    """Scheduled task: takes the next step of a pass.
+
+    Each instruction costs 1, or its legs if it is placed again. Searches cost their work.
+    """
+    place = replace(place, effort=WorkMeter())
+    place.effort.begin(U64_MAX, is_simple=False)  # The page ends early instead of a refusal.
+    cost = _take_step(books, place, reference)
+    return cost + place.effort.work // SCHEDULED_TASK_WORK
+
+
+def _take_step(books: Books, place: BlockContext, reference: bytes) -> int:
     position = books.row(Rekeying, Rekeying.key(reference)) or Rekeying()
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
     before_height = upgrade.height if reference == _ALL else place.height
-    if position.is_in_matching:
+    if reference == _ALL and position.is_in_matching:
         key = next((key for key, _ in books.rows(Statement, after=position.after or None)), b"")
         _continue(books, reference, Rekeying(key, is_in_matching=bool(key)), 0)
-        return _rekey(books, place, key[32:], before_height) if key else 1
-    page = _next_page(books, reference, position.after)
-    cost = 1 + sum(_rekey(books, place, identifier, before_height) for identifier in page)
-    if len(page) == PAGE_ROWS:
-        _continue(books, reference, Rekeying(page[-1]), place.time_ms + 1)
+        return _rekey(books, place, key[32:], before_height, only_lists=False) if key else 1
+    only_lists = reference != _ALL and not position.is_in_matching
+    cost = 1
+    for count, identifier in enumerate(_next_page(books, reference, position.after), 1):
+        cost += _rekey(books, place, identifier, before_height, only_lists=only_lists)
+        if count == PAGE_ROWS or place.effort.work >= MAX_EFFORT:
+            _continue(books, reference, replace(position, after=identifier), place.time_ms + 1)
+            return cost
+    if only_lists:
+        _continue(books, reference, Rekeying(is_in_matching=True), 0)
         return cost
     books.put(Rekeying, Rekeying.key(reference), None)
     if reference == _ALL:
@@ -102,19 +121,22 @@ def _next_page(books: Books, account: bytes, after: bytes) -> list[bytes]:
     return list(islice(keys, PAGE_ROWS))
 
 
-def _rekey(books: Books, place: BlockContext, identifier: bytes, before_height: int) -> int:
+def _rekey(books: Books, place: BlockContext, identifier: bytes, before_height: int, *, only_lists: bool) -> int:
     """Place or list an instruction that entered before a height. Return the cost."""
     row = require_instruction(books, identifier)
     if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
         return 1
-    if row.is_unmatched and row.is_bilateral and not row.conflict:
+    if row.is_unmatched and row.is_bilateral and not row.conflict and not only_lists:
         mark = books.savepoint()
         try:
             stop_waiting(books, identifier, row)
-            place_instruction(books, place, identifier, row)
-        except Refused:  # It waits as before, and a correction shows its sender the reason.
+            place_instruction(books, place, identifier, row, was_waiting=True)
+        except Refused:  # It names no trade. It waits as before, and a correction shows why it cannot match.
             books.roll_back_to(mark)
         return row.leg_count
     if is_live(books, identifier, row) and (key := key_of(books, identifier, row)):
         list_existing_trade(books, key, identifier, row)
+        for side in sides_with(books, place, key, SIDE) if only_lists else ():  # They may name only the firm.
+            if books.row(InstructionRow, side):
+                place_again(books, place, side, identifier)
     return 1

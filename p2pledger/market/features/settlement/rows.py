@@ -90,6 +90,8 @@ REJECTED_BY_PARTICIPANT: Final = "rejected by a participant"
 """The ``rule`` of an instruction that was cancelled by a participant that had not agreed to it."""
 CANNOT_TRADE: Final = "one of its accounts cannot trade"
 """The ``rule`` of a waiting instruction whose account was frozen, expelled or in default when its counterpart came."""
+LINK_REFUSED: Final = "it could not be linked to its trade"
+"""The ``rule`` of a conflicting side whose terms may be those of its trade."""
 REPEATS_TRADE: Final = "its firms have already matched a trade with this reference"
 """The ``rule`` of a venue's instruction that arrived after the sides of its trade."""
 

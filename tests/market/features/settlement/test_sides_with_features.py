@@ -9,6 +9,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.rule import WorkMeter
 from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.features.settlement import rekeying
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.match_index import keys_of
 from p2pledger.market.features.settlement.matching import Statement
@@ -39,7 +40,7 @@ from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket, Nett
 from p2pledger.primitives.market.orders import Power, StopMarket
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.responses.fails import Penalties
-from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement
+from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement, Tasks
 from tests.market.authority import by_authority, release
 from tests.market.closing import close
 from tests.market.credit_world import figures, grant
@@ -585,7 +586,82 @@ def test_a_trade_settles_once_although_its_account_was_registered_before_the_sid
     assert bought(world) == 7
 
 
+@pytest.mark.parametrize("page_rows", [1, 128])
+@pytest.mark.parametrize("names_account", [False, True])
+def test_waiting_sides_find_the_trade_of_an_account_that_is_registered(monkeypatch, page_rows, names_account):
+    monkeypatch.setattr(rekeying, "PAGE_ROWS", page_rows)
+    world, desk = with_unregistered_account()
+    sold = side(desk, BOB, "S", desk, reference="T")
+    trade = max((by_venue(sold) for _ in range(64)), key=lambda made: made.id)
+    sides = [purchase(reference="T"), *[sale(seller=desk, reference="T")] * names_account]
+    world.do([trade, *sides], "sse", "bob", *["alice"] * names_account)
+    register(world, "desk", desk)
+    assert (bought(world), {state_of(world, made) for made in sides}) == (7, {"linked"})
+    audit(world)
+
+
+def test_the_hold_of_an_account_with_other_keys_stops_its_firms_venue_trade():
+    world = with_venue()
+    desk = further_account(world)
+    world.do([sold := side(desk, BOB, "S", reference="T"), SetHold(sold.id, desk, True)], "alice", "desk")
+    world.do(trade := venue_trade(), "sse")
+    assert (bought(world), state_of(world, sold)) == (0, "linked")
+    world.do(SetHold(trade.id, ALICE, False), "alice")
+    assert bought(world) == 7
+
+
+def test_a_rejection_within_one_firm_gives_the_other_account_a_task():
+    world = with_customer(with_venue())
+    hers = open_sub(world)
+    legs = Leg(hers, BROKER, BOND, 7), Leg(BROKER, hers, CASH, 700)
+    sold = replace(side(hers, BROKER, "S", reference="T"), legs=legs)
+    world.do([trade := by_venue(sold), sold], "sse", "broker")
+    world.do(Cancel(trade.id, BROKER), "broker")
+    [task] = seen(world, Tasks, "tasks", BROKER, reader="broker").lines
+    assert (state_of(world, sold), task.what, task.account) == ("rejected", "correct_instruction", hers)
+
+
+@pytest.mark.parametrize("rules_version", [7, 8])
+@pytest.mark.parametrize("is_held", [False, True])
+def test_a_side_that_cannot_be_linked_matches_nothing_else(rules_version, is_held):
+    world, paid = with_venue("alice", rules_version=rules_version), purchase(reference="T")
+    grant(world, LimitKind.COUNTERPARTY, "alice", "bob", CASH, 699)
+    world.do([paid, SetHold(paid.id, BOB, is_held)], "bob")
+    world.do(trade := venue_trade(), "sse")
+    world.rules_version = 8
+    world.block()
+    world.refuse("over_limit", correction(paid), "bob")
+    grant(world, LimitKind.COUNTERPARTY, "alice", "bob", CASH, 1_400)
+    world.do(sale(), "alice")
+    assert (state_of(world, paid), state(world, trade.id).holds) == ("conflicting", is_held)
+    [task] = [each for each in seen(world, Tasks, "tasks", BOB).lines if each.reference == paid.id]
+    assert "could not be linked" in task.sentence
+    audit(world)
+    world.do([correction(paid), SetHold(paid.id, BOB, False)], "bob")
+    assert (state_of(world, paid), bought(world)) == ("linked", 7)
+
+
 # The upgrade
+
+
+def test_a_side_of_a_forgotten_trade_needs_an_equal_common_reference():
+    world = with_venue(rules_version=7, retention_days=1)
+    world.do([venue_trade(), sale()], "sse", "alice")
+    world.pass_days(7)
+    world.rules_version = 8
+    world.block()
+    world.refuse("before_window", purchase(reference="T"), "bob")
+
+
+def test_the_cost_of_a_pass_includes_its_searches():
+    def cost(trade_count):
+        world = with_venue(rules_version=7)
+        world.do([sale(reference="T", price=690), *(venue_trade() for _ in range(trade_count))], "alice", "sse")
+        books, place = world.books, replace(world.place, rules_version=8, height=world.place.height + 1)
+        assert rekeying.begin_matching_upgrade(books, place)
+        return rekeying.rekey_instructions(books, place, bytes(32))
+
+    assert cost(9) - cost(1) == 3  # Each trade costs three steps of an eighth.
 
 
 @pytest.mark.parametrize("kind", ["split", "merger"])
