@@ -175,14 +175,26 @@ def test_a_repo_that_both_firms_write_to_files_opens_once(cluster, p2pledger, tm
     def draft(*words):
         return p2pledger("draft", *words, "-d", cluster.directory)
 
+    def assert_refused(call, *arguments, **options):
+        with pytest.raises(InvalidInput) as refused:
+            call(*arguments, **options)
+        assert refused.value.code == "already_booked"
+
     assert draft("sign", first, "broker-1", "broker-2").code == 0
+    early = ledger.post(Draft.load(third), by="broker-1").id
+    assert "sign or decline that draft" in draft("post", second, "--by", "broker-2").talk
+    assert_refused(ledger.submit, Draft.load(first))
+    assert ledger.submit(Draft.load(first), separate=True).check() == ledger.submit(Draft.load(first))
+    assert_refused(ledger.sign_posted, early, by="broker-2")
+    ledger.decline(early, by="broker-2")
+    assert_refused(ledger.submit, ledger.sign(Draft.load(second)))
+    assert_refused(ledger.post, Draft.load(third), by="broker-1")
     assert [draft("send", first).code for _ in range(2)] == [0, 0]
     for words in (("sign", second, "broker-1", "broker-2"), ("send", second)):
         refused = draft(*words)
         assert (refused.code, "it is entered as repo" in refused.talk, "--separate" in refused.talk) == (2, True, True)
         assert draft(*words, "--separate").code == 0
-    posted = ledger.post(Draft.load(third), by="broker-1").id.hex()
-    p2pledger("repo", "open", *terms, "--draft", third, "-d", home)
-    assert "sign or decline that draft" in draft("post", third, "--by", "broker-2").talk
+    posted = ledger.post(Draft.load(third), by="broker-1", separate=True).id.hex()
     for words in (("show", posted), ("sign", posted, "broker-2")):
         assert "signing would settle it twice" in draft(*words).talk
+    assert ledger.posted(posted).status == "executed"

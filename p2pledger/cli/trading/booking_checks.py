@@ -31,13 +31,8 @@ async def warn_of_bookings(
 
 async def check_file(client: Client, draft: Draft, *, allows_equal: bool) -> None:
     """Warn of similar bookings, and raise InvalidInput ``already_booked`` for an equal one."""
-    from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.market.drafts import ExecuteDraft
-    from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, Reason, reason_message
+    from p2pledger.client.api.booking_warnings import require_new_in_file
 
-    operations = draft.transaction.operations
-    is_posted = any(isinstance(each, ExecuteDraft) for each in operations)  # The ledger checks that itself.
-    for each in await warn_of_bookings(client, operations, draft.asked):
-        if each.equal and not (allows_equal or is_posted):
-            what = reason_message(Reason.ALREADY_BOOKED).rstrip(".")
-            raise InvalidInput(what, why=each.equal, hint=ALREADY_BOOKED_HINT, code="already_booked")
+    warnings = await warn_of_bookings(client, draft.transaction.operations, draft.asked)
+    if not allows_equal:
+        require_new_in_file(draft.transaction.operations, warnings)

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TypeVar
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.client.api.booking_warnings import report_bookings
+from p2pledger.client.api.booking_warnings import report_bookings, require_no_unattributed
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.drafts import Draft, format_columns, operation_rows
 from p2pledger.client.api.expiry import duration_ms
@@ -171,6 +171,8 @@ class PostedDrafts:
                 and line.id == PostDraft(by, body.salt, operations, line.expires_ms).id
             ):
                 return (await self._read_with_retry(partial(self._with_names, [self._verify_draft(line, line.id)])))[0]
+        if not separate:
+            await self._read_with_retry(partial(require_no_unattributed, self.client, body.operations, by))
         post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)
         asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
         signs = sign and by in asked and len(asked) > 1
@@ -193,7 +195,8 @@ class PostedDrafts:
 
     async def sign(self, identifier: bytes, by: bytes) -> PostedDraft:
         """Sign for an account, and execute the draft if no other signature is missing."""
-        while operations := self._signing_operations(await self.get(identifier), by):
+        while operations := self._signing_operations(draft := await self.get(identifier), by):
+            await self._read_with_retry(partial(require_no_unattributed, self.client, draft.operations, by))
             outcome = await self._send(operations, by)
             if outcome.code == Reason.LAST_SIGNATURE:  # Another signed at the same time.
                 continue
@@ -294,7 +297,8 @@ class PostedDraftCalls(LedgerBase):
         the first one while that is open or executed. Raises ``Refused``.
 
         A trade, repo or contract whose terms the other firm has booked is refused with ``already_booked``. ``separate``
-        declares a further one, and needs rules version 8.
+        declares a further one, and needs rules version 8. A repo or contract that equals an open one from a file
+        raises InvalidInput with the same code, here and in ``sign_posted``.
         """
         drafts, account = await self._drafts_and_account(by, timeout_s)
         return await drafts.post(draft, account, deadline, self._now_ms, sign=sign, separate=separate)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 
 import trio
 
+from p2pledger.client.api.booking_warnings import report_bookings, require_new_in_file
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
@@ -48,14 +50,22 @@ class SignatureCalls(LedgerBase):
         return draft.sign(*signing)
 
     @checks_arguments
-    async def submit(self, draft: Draft, *, timeout_s: float = 60.0) -> Outcome:
+    async def submit(self, draft: Draft, *, timeout_s: float = 60.0, separate: bool = False) -> Outcome:
         """Submit a fully signed draft, and return its outcome. Submitting any copy again returns the same outcome.
 
         Raises InvalidInput ``unsigned``, naming the missing signers, or the errors of ``Client.submit_and_wait``.
+        From rules version 8 on, it raises ``already_booked`` if a signer has a trade, repo or contract of equal terms,
+        unless ``separate`` declares a further one.
         """
         draft.check(self.client.genesis.network_id)
         signed = draft.signed
         await self._read_with_retry(lambda: confirm_upgrades(self.client, draft.transaction.operations), timeout_s)
+        if not separate:
+            operations, warn = draft.transaction.operations, logging.getLogger("p2pledger").warning
+            found = await self._read_with_retry(
+                lambda: report_bookings(self.client, operations, draft.asked, warn), timeout_s
+            )
+            require_new_in_file(operations, found)
         [outcome] = await self.client.submit_and_wait([signed], timeout_s=timeout_s)
         return outcome
 

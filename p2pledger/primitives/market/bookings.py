@@ -55,7 +55,7 @@ class ListBookedTrades(Operation):
     last_day: Day
     """The latest settlement date."""
     prefixes: Annotated[bytes, within(PREFIX_BYTES, MAX_LIST_BYTES)]
-    """The first 8 bytes of each instruction's identifier, joined."""
+    """Prefixes of the trades' identifiers and terms, in the format of ``import``."""
 
 
 @dataclass(frozen=True, slots=True)

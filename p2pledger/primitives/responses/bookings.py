@@ -29,11 +29,13 @@ class BookingWarning:
     """A deal that may be booked already.
 
     ``sentence`` names the firm's similar booking, and ``equal`` says where equal terms are. One of them may be empty.
+    ``is_unattributed``: an equal open deal is no firm's booking, and this one was not posted as separate.
     """
 
     deal: bytes
     sentence: str
     equal: str
+    is_unattributed: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +55,12 @@ class UnpairedBookings:
 
 @dataclass(frozen=True, slots=True)
 class BookedTradeList:
-    """Some trades that ``firm`` has booked without a draft, by the first 8 bytes of their identifiers."""
+    """Some trades that ``firm`` has booked without a draft, as it listed them at ``height``."""
 
     id: bytes
     firm: bytes
     prefixes: bytes
+    height: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +78,8 @@ class FirmTrade:
     ``source`` is ``own``, ``counterparty`` or ``venue``. ``status`` is ``unmatched``, ``matched`` or ``settled``.
     ``trade`` is the instruction whose legs settle. Its ``piece_count`` parts and allocations may have lines too.
     ``is_unattributed``: it entered for both sides before rules version 8, so either firm may have booked it.
+    If its agreed legs are lost, ``has_other_assets`` says that it was transformed, and ``has_other_amounts`` that
+    ``legs`` may lack its settled parts.
     """
 
     id: bytes
@@ -90,6 +95,8 @@ class FirmTrade:
     trade: bytes
     piece_count: int
     is_unattributed: bool
+    has_other_assets: bool
+    has_other_amounts: bool
 
 
 @dataclass(frozen=True, slots=True)

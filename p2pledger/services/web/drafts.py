@@ -10,8 +10,10 @@ import json
 import re
 from collections.abc import Collection
 from dataclasses import replace
+from itertools import product
 from typing import Annotated, Any, Final
 
+from p2pledger.client.api.booking_warnings import encode_deals, require_new_in_file
 from p2pledger.client.api.drafts import Draft, posted_drafts_signed_by, require_posted_contents
 from p2pledger.client.api.ledger import no_signers_error
 from p2pledger.client.api.references import INSTRUCTION_KIND
@@ -224,19 +226,33 @@ async def decline(errand: Errand, id: Digest) -> DraftAnswer:
     return await errand.answer(remove)
 
 
-async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnswer:
-    """Submit a fully signed draft, and wait up to ``seconds`` for finality."""
+async def send(errand: Errand, id: Digest, seconds: Seconds = 30, separate: bool = False) -> OutcomeAnswer:
+    """Submit a fully signed draft, and wait up to ``seconds`` for finality.
 
-    def signed(look: ReadContext) -> bytes:
+    A deal whose terms a signer has booked is refused, unless ``separate`` declares a further one.
+    """
+
+    def stored(look: ReadContext) -> Draft:
         found = _one(errand, look, id)
         if errand.body and _is_edited(errand.body, json_of(_answer(found), look)):
             hint = "Create a new draft with POST /drafts"
             raise InvalidInput(
                 "the request body differs from the stored draft, which cannot be edited", hint=hint, code="malformed"
             )
-        return found.draft.signed
+        return found.draft
 
-    return await delivered(errand, await errand.look(signed), seconds)
+    def require_new(look: ReadContext) -> None:
+        for signer, batch in product(draft.asked, batches):
+            if warnings := look.visible("booking_warnings", signer, batch):
+                require_new_in_file(draft.transaction.operations, warnings.lines)
+
+    draft = await errand.look(stored)
+    signed, batches = draft.signed, encode_deals(draft.transaction.operations)
+    if batches and not separate:
+        client = await errand.desk.client()
+        errand.require_height(await client.final_height())  # The index may lack the newest booking.
+        await errand.look(require_new)
+    return await delivered(errand, signed, seconds)
 
 
 def _is_edited(body: bytes, shown: dict[str, Any]) -> bool:

@@ -168,3 +168,21 @@ def test_a_draft_names_an_asset_that_was_defined_a_moment_ago(cluster: Cluster, 
         fields = {"source": "broker-1", "target": "broker-2", "asset": asset, "amount": "50"}
         body = json.dumps({"operations": [{"operation": "transfer", "fields": fields}]}).encode()
         assert web.post("drafts", body, **token)["operations"][0]["fields"]["amount"] == "50.00"
+
+
+@pytest.mark.slow
+def test_a_draft_of_a_booked_trade_needs_to_be_declared_separate(cluster: Cluster, web: Web) -> None:
+    ledger, legs = cluster.ledger(), f"broker-1,broker-2,{CND},7; broker-2,broker-1,{CNY},70"
+    terms = {"by": "broker-1", "counterparty": "broker-2", "trade_day": "2026-01-05", "settle_day": "2099-01-05"}
+
+    def draft(salt: bytes) -> Draft:
+        fields = terms | {"legs": legs, "salt": salt * 16}
+        [made] = ledger.draft("instruct", **fields).transaction.operations
+        affirmation = {"instruction": made.id, "account": "broker-2", "legs": made.digest}
+        return ledger.draft_of([("instruct", fields), ("affirm", affirmation)])
+
+    posted = ledger.post(draft(b"a"), by="broker-1")
+    path = f"drafts/{web.post('drafts', ledger.sign(draft(b'b')).encode())['id']}/submission"
+    assert web.post(path, status=400)["code"] == "already_booked"
+    assert web.post(f"{path}?separate=true")["code"] == "ok"
+    ledger.decline(posted.id, by="broker-1")

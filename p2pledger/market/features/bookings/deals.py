@@ -89,9 +89,14 @@ def deals_in(books: Books, operations: Sequence[Operation], rules_version: int) 
 
 def first_legs(books: Books, identifier: bytes, row: InstructionRow) -> Sequence[LegRow]:
     """Return an instruction's legs as they were agreed. Only one with a trade key keeps them beyond a settled part."""
+    return kept_legs(books, identifier, row) or agreed_legs(books, identifier, row) or legs_of(books, identifier)
+
+
+def kept_legs(books: Books, identifier: bytes, row: InstructionRow) -> Sequence[LegRow]:
+    """Return the agreed legs that are stored with a trade's key; none if they have not changed, or it has no key."""
     key = key_of(books, identifier, row)
     listing = find_listing(books, key, identifier) if key else None
-    return (listing and listing[1].legs) or agreed_legs(books, identifier, row) or legs_of(books, identifier)
+    return listing[1].legs if listing else ()
 
 
 def _is_for_both_sides(trade: Instruct) -> bool:

@@ -44,7 +44,7 @@ class Rivals:
         self._read, self._firm = read, firm
         self._sides: dict[bytes, dict[bytes, bytes]] = {}
         self._bookings: dict[bytes, list[UnpairedBooking]] = {}
-        self._contracts: dict[bytes, bytes] | None = None
+        self._contracts: dict[bytes, list[bytes]] | None = None
 
     def side(self, other: bytes, subject: bytes) -> str:
         """Return the name of a waiting side with this subject, or ""."""
@@ -92,11 +92,22 @@ class Rivals:
             if (other := deal.other_firm(self._firm)) is None or self._is_entered(deal):
                 continue
             corrected = deal.trade.reference if deal.trade and is_correction else None
-            equal = self._open_equal(deal, operations)
+            equals = self._open_equals(deal, operations)
+            unattributed = self._unattributed(deal, equals) if equals else []
+            equal = next(iter(unattributed or equals.values()), "")
             rival = equal or self.side(other, deal.subject) or self._booking(deal.subject, deal.id, corrected)
             refusal = f"it is entered as {equal}" if equal else self._refusal(deal, other)
             if rival or refusal:
-                yield BookingWarning(deal.id, _signing_warning(rival) if rival else "", refusal)
+                yield BookingWarning(deal.id, _signing_warning(rival) if rival else "", refusal, bool(unattributed))
+
+    def _unattributed(self, deal: Deal, equals: dict[bytes, str]) -> list[str]:
+        """Return the names of the equal deals that are no firm's booking; none if this one was posted as separate."""
+        prefixes = (UnpairedBooking.prefix(subject_prefix(firm, deal.subject)) for firm in deal.firms)
+        rows = (
+            row for each in prefixes for _, row in islice(self._read.books.rows(UnpairedBooking, each), MAX_SCANNED)
+        )
+        is_separate = {row.deal: row.is_separate for row in rows}
+        return [] if is_separate.get(deal.id) else [name for each, name in equals.items() if each not in is_separate]
 
     def _is_entered(self, deal: Deal) -> bool:
         books = self._read.books
@@ -113,16 +124,16 @@ class Rivals:
             return refused.rule
         return ""
 
-    def _open_equal(self, deal: Deal, operations: Sequence[Operation]) -> str:
-        """Return the name of an open repo or contract of equal terms. One that came in a file has no booking."""
+    def _open_equals(self, deal: Deal, operations: Sequence[Operation]) -> dict[bytes, str]:
+        """Return the names of the open repos or contracts of equal terms, by identifier."""
         for each in operations:
             if isinstance(each, OpenRepo) and each.id == deal.id:
-                return self._equal_repo(each)
+                return {found: f"repo {found.hex()[:16]}" for found in self._equal_repos(each)}
             if isinstance(each, AgreeContract) and each.id == deal.id:
-                return self._equal_contract(deal)
-        return ""
+                return {found: f"contract {found.hex()[:16]}" for found in self._equal_contracts(deal)}
+        return {}
 
-    def _equal_repo(self, repo: OpenRepo) -> str:
+    def _equal_repos(self, repo: OpenRepo) -> Iterator[bytes]:
         packages: dict[bytes, list[RepoRow]] = {}
         today = self._read.place.time_ms // DAY_MS
         terms = repo.kind, repo.seller, repo.asset, repo.rate, repo.end_day, repo.income
@@ -132,17 +143,17 @@ class Rivals:
                 packages.setdefault(row.package, []).append(row)
         for package, pieces in packages.items():
             if repo.units == sum(each.units for each in pieces) and repo.cash in (0, sum(each.cash for each in pieces)):
-                return f"repo {package.hex()[:16]}"
-        return ""
+                yield package
 
-    def _equal_contract(self, deal: Deal) -> str:
+    def _equal_contracts(self, deal: Deal) -> list[bytes]:
         read = self._read
         if self._contracts is None:
             rows = islice(read.indexed(OPEN_CONTRACTS, set(read.accounts(self._firm))), MAX_SCANNED)
             deals = deals_in(read.books, [row.terms for _, row in rows], read.place.rules_version)
-            self._contracts = {each.terms: each.id for each in deals}
-        found = self._contracts.get(deal.terms)
-        return f"contract {found.hex()[:16]}" if found else ""
+            self._contracts = {}
+            for each in deals:
+                self._contracts.setdefault(each.terms, []).append(each.id)
+        return self._contracts.get(deal.terms, [])
 
 
 def _signing_warning(rival: str) -> str:

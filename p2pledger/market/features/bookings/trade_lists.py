@@ -33,6 +33,7 @@ class TradeList(PartRow):
     kind: ClassVar[int] = 10
 
     terms: ListBookedTrades
+    height: int
 
 
 class ListBookedTradesRule:
@@ -60,7 +61,7 @@ class ListBookedTradesRule:
             raise Refused(Reason.BAD_VALUE_DATE, "the last date is before the first")
         identifier = booking_digest(*terms.values())
         if books.row(TradeList, TradeList.key(identifier)) is None:
-            books.put(TradeList, TradeList.key(identifier), TradeList(terms))
+            books.put(TradeList, TradeList.key(identifier), TradeList(terms, place.height))
             last_ms = min(terms.last_day * DAY_MS, place.time_ms + _MAX_AHEAD_MS)
             schedule(books, max(last_ms, place.time_ms) + KEPT_MS, DueKind.FORGET_TRADE_LIST, identifier)
 

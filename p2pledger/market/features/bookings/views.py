@@ -8,12 +8,13 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.bookings.deals import first_legs
+from p2pledger.market.features.bookings.deals import first_legs, kept_legs
 from p2pledger.market.features.bookings.rivals import Rivals
 from p2pledger.market.features.bookings.rules import UnpairedBooking, is_in_force
 from p2pledger.market.features.bookings.trade_lists import TradeList
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
+from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, principal_of
 from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
@@ -88,9 +89,9 @@ def booked_trade_lists(read: Reading, fields: Fields) -> BookedTradeLists:
     read.accounts_for("the bookings of", firm)
     rows = read.indexed(LISTS_BY_FIRM, {firm}, after and TradeList.key(after))
     lines = (
-        BookedTradeList(identifier, terms.by, terms.prefixes)
-        for identifier, terms in pager.rows((key[1:33], row.terms) for key, row in rows)
-        if terms.first_day <= last_day and first_day <= terms.last_day
+        BookedTradeList(identifier, row.terms.by, row.terms.prefixes, row.height)
+        for identifier, row in pager.rows((key[1:33], row) for key, row in rows)
+        if row.terms.first_day <= last_day and first_day <= row.terms.last_day
     )
     page, cursor = page_of(lines, lambda line: line.id, after)
     return BookedTradeLists(page, cursor or pager.next)
@@ -177,4 +178,12 @@ def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: Instructio
     status = "unmatched" if row.is_unmatched else "settled" if row.settlement is Settlement.SETTLED else "matched"
     piece_count = pieces.parts + pieces.allocations
     terms = row.own_reference, row.reference, row.trade_day, row.settle_day, row.calendar
-    return FirmTrade(key, row.by, source, status, *terms, legs, principal, piece_count, _is_unattributed(books, row))
+    flags = _is_unattributed(books, row), *_lost_terms(books, key, row, pieces)
+    return FirmTrade(key, row.by, source, status, *terms, legs, principal, piece_count, *flags)
+
+
+def _lost_terms(books: Books, key: bytes, row: InstructionRow, pieces: Pieces) -> tuple[bool, bool]:
+    """Return ``FirmTrade.has_other_assets`` and ``FirmTrade.has_other_amounts``."""
+    if not (row.transformed_ms or pieces.parts > _MAX_SUMMED_PARTS) or kept_legs(books, key, row):
+        return False, False
+    return bool(row.transformed_ms) and not agreed_legs(books, key, row), pieces.parts > 0

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.client.api.booking_warnings import encode_deals
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.bookings.rules import UnpairedBooking
 from p2pledger.market.features.bookings.trade_lists import TradeList
@@ -203,3 +204,24 @@ def test_no_task_asks_to_sign_beside_a_near_side(world):
     assert (task.what, "your unmatched side B" in task.sentence) == ("wait", True)
     world.do(Cancel(side.id, BOB), "bob")
     assert task_about(world, post.id).what == "sign_draft"
+
+
+def test_a_draft_that_is_too_long_for_one_query_is_compared_by_deal(world):
+    book(world, trade, "alice")
+    repeat = trade("bob")
+    batches = encode_deals([repeat[0], *[Cancel(bytes(32), BOB)] * 256, repeat[1]])
+    [line] = [each for batch in batches for each in told(world, BookingWarnings, "booking_warnings", BOB, batch).lines]
+    assert line.equal.startswith("it is in draft")
+
+
+@pytest.mark.parametrize("deal", [repo, contract])
+def test_only_a_deal_from_a_file_is_unattributed(world, deal):
+    def is_unattributed(operations):
+        [line] = told(world, BookingWarnings, "booking_warnings", ALICE, operations).lines
+        return line.is_unattributed
+
+    world.do(execution(book(world, deal, "alice"), "bob"), "bob")
+    assert not is_unattributed(encode_operations(deal("alice")))
+    world.do(list(deal("alice")), "alice", "bob")
+    assert is_unattributed(encode_operations(deal("alice")))
+    assert not is_unattributed(book(world, deal, "alice", separate=True).operations)
