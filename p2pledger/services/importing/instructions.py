@@ -16,7 +16,12 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, fetch_retention_status, open_history
 from p2pledger.market.features.netting.novation import NOVATED, side_id
-from p2pledger.market.features.settlement.rows import REJECTED_BY_PARTICIPANT, REPLACED, InstructionRow
+from p2pledger.market.features.settlement.rows import (
+    REJECTED_BY_PARTICIPANT,
+    REPLACED,
+    InstructionRow,
+    split_identifiers,
+)
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.names import asset_text, object_id
@@ -185,6 +190,9 @@ class Search:
             lines = (await client.rows(InstructionRow.table, after=after, limit=_PAGE)).lines
             for identifier, data in lines:
                 found = InstructionRow.decode(data)
+                if found.links and found.is_bilateral:  # The other firm's import may have reversed it.
+                    for link in split_identifiers(found.links):
+                        self._staging.note_reversible_link(link)
                 for key in self._keys(found):
                     if (row := self._staging.find("trades", key)) and row.state in _SEARCHED:
                         self._compare_scanned(row, identifier, found)
@@ -204,13 +212,14 @@ class Search:
         is_first = not trade.action and not trade.version and identifier == trade.id
         if trade.by and found.reference != trade.common_reference:  # An import may have paired it.
             is_first &= bool(found.pair) and not self._awaits_import(trade, status, found.calendar)
-            is_first &= status != SETTLED  # The other firm's import may have reversed it.
         is_first &= not (status == PENDING and found.cancels)
         is_first &= bool(trade.by) or not found.links  # A linked side may be another row of this firm.
         is_first &= not found.conflict and not (self._needs_exact_cash and found.pair)
         if is_first and status != CANCELLED and (found.stated_digest or found.legs_digest) == trade.instruct().digest:
             self._note_seen(trade, identifier, found.pair)
             self._present(row, status)
+            if status == SETTLED and not found.is_principal:
+                self._staging.note_follower(row, identifier)
         else:
             self._staging.note_namesake(row, identifier)
 

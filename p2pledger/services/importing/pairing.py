@@ -14,35 +14,42 @@ then *deferred* and compared again. A draft cannot carry a common reference, so 
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.queries import Queries
-from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, open_history
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
-from p2pledger.primitives.market.bookings import DealTerms, PairBooking, trade_terms
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.bookings import DealTerms, PairBooking
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft
-from p2pledger.primitives.market.fails import part_id
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg
-from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, side_key
+from p2pledger.services.importing.equal_terms import (
+    UNREADABLE,
+    ByTerms,
+    fetch_earlier_trades,
+    fetch_trades,
+    may_have_had_terms,
+    refuse_repeat,
+    retired_days,
+    terms_by_counterparty,
+    terms_of,
+    tolerance_of,
+)
 from p2pledger.services.importing.instructions import PENDING, Options
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, PairedRow
 from p2pledger.services.importing.sending import ENTERED_AS_SIDE, Job, Sender, refusal
 from p2pledger.services.importing.staging import PAGE, Row, Staging, State
 from p2pledger.services.importing.trade_lists import TradeLists
-
-_T = TypeVar("_T")
+from p2pledger.services.importing.unattributed import UnattributedRows
 
 _BLOCKED_BY_SIDES: Final = (Reason.ALREADY_BOOKED, Reason.AMBIGUOUS_AFFIRMATION)
 _OVERTAKEN: Final = (Reason.UNKNOWN_BOOKING, Reason.DRAFT_ENDED)
@@ -61,40 +68,23 @@ class _Link(NamedTuple):
     fallback: _Link | None = None
 
 
-class _ByTerms(Generic[_T]):
-    """Lists of trades by their terms."""
-
-    def __init__(self) -> None:
-        self.lists: dict[DealTerms, list[_T]] = {}
-        self._amounts: defaultdict[bytes, list[int]] = defaultdict(list)
-
-    def add(self, terms: DealTerms, trade: _T) -> None:
-        if terms not in self.lists:
-            insort(self._amounts[terms.digest], terms.cash)
-        self.lists.setdefault(terms, []).append(trade)
-
-    def within(self, terms: DealTerms, tolerance: int) -> Iterator[list[_T]]:
-        """Yield the non-empty lists whose cash differs by at most ``tolerance``, the nearest first."""
-        amounts = self._amounts.get(terms.digest, [])
-        near = amounts[bisect_left(amounts, terms.cash - tolerance) : bisect_right(amounts, terms.cash + tolerance)]
-        for cash in sorted(near, key=lambda each: abs(each - terms.cash)):
-            if trades := self.lists[DealTerms(terms.digest, cash)]:
-                yield trades
-
-
 class _Stated:
     """The trades of one firm that no row is known to be."""
 
     def __init__(self) -> None:
         self.trades: dict[bytes, FirmTrade] = {}
-        self.bookings = _ByTerms[UnpairedBookingLine]()
-        self.by_terms = _ByTerms[FirmTrade]()
-        self.listed = _ByTerms[FirmTrade]()
+        self.bookings = ByTerms[UnpairedBookingLine]()
+        self.by_terms = ByTerms[FirmTrade]()
+        self.listed = ByTerms[FirmTrade]()
         self.by_reference: defaultdict[str, list[FirmTrade]] = defaultdict(list)
         self.own_sides: dict[bytes, FirmTrade] = {}
         self.separate: set[bytes] = set()
-        self.earlier: dict[tuple[int, bytes], _Stated] = {}
-        """The same at the end of a day, by the calendar of a register."""
+        self.booked: set[bytes] = set()
+        self.changed: list[FirmTrade] = []
+        """The trades whose agreed legs are lost."""
+        self.earlier: _Stated | None = None
+        """The same at the ends of ``earlier_days``."""
+        self.earlier_days: set[int] = set()
 
 
 class Pairing:
@@ -107,10 +97,10 @@ class Pairing:
         self.paired: dict[int, PairedRow] = {}
         self.has_sides = False
         self.has_common_references = False
-        self._moneys: set[bytes] = set()
         self.needs_all_trades = False
         """Whether the rows must be compared with every trade of their days, which costs more."""
-        self._lists = TradeLists(market, staging)
+        self.unattributed = UnattributedRows(market, staging, options)
+        self._lists = TradeLists(market, staging, self.unattributed)
         self._stated: dict[bytes, _Stated] = {}
         self._links: dict[int, _Link] = {}
         self._named: set[int] = set()
@@ -121,7 +111,6 @@ class Pairing:
     async def plan(self, sender: Sender, retired_day: int) -> None:
         """Decide how each new row enters. The rows that ``enter`` will send are no longer ``NEW``."""
         self._shared.clear()
-        self._moneys = {asset for asset, row in self._market.assets.items() if row.kind == AssetKind.MONEY}
         self._stated = {firm: await self._load(firm, sender) for firm in self.days}
         has_rivals = len(self.days) > 1 or any(each.trades or each.bookings.lists for each in self._stated.values())
         has_rivals |= any(min(days) <= retired_day + 1 for days in self.days.values())
@@ -129,6 +118,14 @@ class Pairing:
             await self._pair(sender, retired_day)
         if self._market.has_bookings and self.has_common_references:
             self._keep_common_references(sender)
+        if self._has_blotter:
+            booked = {deal for stated in self._stated.values() for deal in stated.booked}
+            await self.unattributed.compare_with_drafts(sender, booked)
+            await self.unattributed.compare_with_trades(retired_day)
+
+    @property
+    def _has_blotter(self) -> bool:
+        return self._market.has_bookings and (bool(self.days) or self.unattributed.has_blotter)
 
     async def _pair(self, sender: Sender, retired_day: int) -> None:
         for row, trade in self._new_rows():
@@ -136,10 +133,10 @@ class Pairing:
         for row, trade in self._unpaired_rows(sender):  # A near amount must not take another row's exact one.
             await self._pair_by_terms(row, trade, 0, sender)
         named: dict[bytes, bytes] = {}
-        unpaired = defaultdict[bytes, _ByTerms[int]](_ByTerms)
+        unpaired = defaultdict[bytes, ByTerms[int]](ByTerms)
         for row, trade in self._unpaired_rows(sender):
             firm, other = map(self._market.firm, (trade.own, trade.other))
-            tolerance = self._tolerance(trade)
+            tolerance = tolerance_of(self._market, trade)
             if tolerance and await self._pair_by_terms(row, trade, tolerance, sender):
                 continue
             if self._lists.has_common_reference(trade):
@@ -147,10 +144,13 @@ class Pairing:
                 self.refuse(row, trade, f"{cause}. Correct the row that is wrong")
             elif other in self._lists.listers[firm] and trade.settle_day <= retired_day:
                 self.refuse(row, trade, "it may repeat a retired trade from the counterparty's file")
-            elif trade.settle_day <= retired_day + 1 and await self._take_retired(trade, self._terms(trade)):
+            elif trade.settle_day <= retired_day + 1 and await self._take_retired(trade, retired_day):
                 self.refuse(row, trade, "a retired trade has these terms. If it is that, remove the row")
+            elif line := self._find_changed(trade):
+                cause = f"instruction {line.id.hex()[:16]} may have had these terms before it was transformed or split"
+                self.refuse(row, trade, f"{cause}. If it is that, remove the row")
             elif other in self.days:  # The files have the blotters of both firms.
-                terms = self._terms(trade)
+                terms = terms_of(self._market, trade)
                 if trade.common_reference and named.get(self._lists.key_mark(trade)) == other:
                     self._staging.mark(row, State.DEFERRED)
                 elif rows := next(unpaired[other].within(terms, tolerance), None):
@@ -162,17 +162,17 @@ class Pairing:
                         named[self._lists.key_mark(trade)] = firm
         self._find_repeating_corrections(unpaired)
 
-    def _find_repeating_corrections(self, unpaired: defaultdict[bytes, _ByTerms[int]]) -> None:
+    def _find_repeating_corrections(self, unpaired: defaultdict[bytes, ByTerms[int]]) -> None:
         """Find the rebookings of both sides whose terms another party has stated, on the ledger or in these files."""
         for row, _ in (each for page in self._staging.plans() for each in page):
             trade = Trade._make(row.data)
             if row.state != State.NEW or trade.by or not trade.own or trade.is_cancellation:
                 continue
             firm, other = map(self._market.firm, (trade.own, trade.other))
-            stated, terms = self._stated[firm], self._terms(trade)
+            stated, terms = self._stated[firm], terms_of(self._market, trade)
             if firm == other or self._options.is_separate(trade) or trade.id in stated.separate:
                 continue
-            near = terms, self._tolerance(trade)
+            near = terms, tolerance_of(self._market, trade)
             lines = (x for each in (*stated.listed.within(*near), *stated.by_terms.within(*near)) for x in each)
             is_booked = any(stated.bookings.within(*near)) or any(unpaired[other].within(*near))
             if is_booked or any(x.id in stated.trades for x in lines):
@@ -210,20 +210,6 @@ class Pairing:
                 if self._market.firm(trade.own) != self._market.firm(trade.other):
                     yield row, trade
 
-    def _legs(self, trade: Trade) -> list[Leg]:
-        firm = self._market.firm
-        return [Leg(firm(leg.giver), firm(leg.taker), leg.asset, leg.amount) for leg in trade.legs]
-
-    def _terms(self, trade: Trade) -> DealTerms:
-        return trade_terms(trade.trade_day, trade.settle_day, self._legs(trade), self._moneys)
-
-    def _tolerance(self, trade: Trade) -> int:
-        if trade.tolerance is not None:
-            return trade.tolerance
-        market = self._market
-        calendar = market.calendars[trade.calendar] if trade.calendar else market.register_calendar(trade.asset)
-        return next((each.amount for each in calendar.cash_tolerances if each.asset == trade.money), 0)
-
     async def _load(self, firm: bytes, sender: Sender) -> _Stated:
         stated = _Stated()
         if firm in self._market.absent:
@@ -232,9 +218,12 @@ class Pairing:
             if self._market.has_bookings:
                 await self._load_bookings(firm, stated, sender)
                 await self._lists.load(firm, min(self.days[firm]), max(self.days[firm]))
-            stated.trades = await self._unseen_trades(firm, self._market.client)
+            needs_all = self.needs_all_trades or self._lists.has_trades_of_others(firm)
+            stated.trades = await fetch_trades(
+                self._market.client, firm, self.days[firm], partial(self._is_unseen, firm), all=needs_all
+            )
         except RequestFailed as error:  # The ledger still refuses the other firm's bookings.
-            if error.code not in ("not_entitled", "unknown_view"):
+            if error.code not in UNREADABLE:
                 raise
         for line in stated.trades.values():
             self._classify(firm, line, stated)
@@ -247,14 +236,18 @@ class Pairing:
         stated.by_reference[line.reference].append(line)
         is_one_sided = line.source == "counterparty" and (line.own_reference or line.status == "unmatched")
         lister = self._lists.other_lister(firm, line.id)
-        for other in {each for leg in line.legs for each in (leg.giver, leg.taker)} - {firm}:
+        if self._lists.is_unattributed(firm, line.id):
+            line = replace(line, is_unattributed=True)
+        for other, terms in terms_by_counterparty(self._market, firm, line):
             if is_one_sided or line.source == "venue" or line.is_unattributed or other == lister:
-                legs = [Leg(x.giver, x.taker, x.asset, x.amount) for x in line.legs if other in (x.giver, x.taker)]
                 kind = stated.listed if other == lister else stated.by_terms
-                kind.add(trade_terms(line.trade_day, line.settle_day, legs, self._moneys), line)
+                kind.add(terms, line)
+                if line.has_other_assets or line.has_other_amounts:
+                    stated.changed.append(line)
 
     async def _load_bookings(self, firm: bytes, stated: _Stated, sender: Sender) -> None:
         for line in (await fetch_all_pages(partial(self._market.client.unpaired_bookings, firm))).statement.lines:
+            stated.booked.add(line.deal)
             if line.firm == firm:
                 stated.separate.add(line.deal)
             elif (row := self._row_of(firm, line)) and self._is_shared(row, sender):
@@ -268,7 +261,11 @@ class Pairing:
         for salt in {self._options.salt(line.reference, day) for day in self.days[firm]}:
             if row := self._staging.find("trades", salt) or self._staging.find("trades", side_key(firm, salt)):
                 trade = Trade._make(row.data) if row.state != State.FAILED else None
-                if trade and self._market.firm(trade.own) == firm and self._terms(trade) == (line.terms, line.cash):
+                if (
+                    trade
+                    and self._market.firm(trade.own) == firm
+                    and terms_of(self._market, trade) == (line.terms, line.cash)
+                ):
                     return row
         return None
 
@@ -281,24 +278,21 @@ class Pairing:
             return True
         return sender.has_drafts and sender.drafted_by_others(trade.salt, trade.operations()) is not None
 
-    async def _take_retired(self, trade: Trade, terms: DealTerms) -> bool:
-        """Return whether another party's trade of equal terms has retired since the end of its settlement date."""
-        client, firm, register = self._market.client, self._market.firm(trade.own), trade.asset[12:]
+    async def _take_retired(self, trade: Trade, retired_day: int) -> bool:
+        """Return whether another party's trade of equal terms has retired."""
+        client, firm = self._market.client, self._market.firm(trade.own)
         if firm in self._market.absent:
             return False
         stated = self._stated[firm]
-        if (earlier := stated.earlier.get((trade.settle_day, register))) is None:
-            earlier = stated.earlier[trade.settle_day, register] = _Stated()
-            try:
-                async with open_history(client, 0) as past:
-                    past.of = await past.resolve_moment(day_text(trade.settle_day), register=register)
-                    for line in (await self._unseen_trades(firm, past)).values():
-                        if line.status != "unmatched":
-                            self._classify(firm, line, earlier)
-            except RequestFailed as error:  # Without an index, ``check_new`` refuses the rows of retired days.
-                if error.code not in (*INDEX_UNAVAILABLE_CODES, "not_entitled", "unknown_view"):
-                    raise
-        near = terms, self._tolerance(trade)
+        earlier = stated.earlier = stated.earlier or _Stated()
+        if ends := [day for day in retired_days(trade.settle_day, retired_day) if day not in stated.earlier_days]:
+            stated.earlier_days.update(ends)
+            found = await fetch_earlier_trades(client, firm, self.days[firm], partial(self._is_unseen, firm), ends)
+            for key, line in found.items():
+                if key not in earlier.trades:
+                    earlier.trades[key] = line
+                    self._classify(firm, line, earlier)
+        near = terms_of(self._market, trade), tolerance_of(self._market, trade)
         present = {line.id for lines in stated.by_terms.within(*near) for line in lines}
         for lines in earlier.by_terms.within(*near):
             for line in lines:
@@ -307,21 +301,22 @@ class Pairing:
                     return True
         return False
 
-    async def _unseen_trades(self, firm: bytes, asked: Queries) -> dict[bytes, FirmTrade]:
-        """Return a firm's trades of its files' days that the search has not found, without their parts."""
-        days, after = self.days[firm], b""
-        lines, pieces = dict[bytes, FirmTrade](), set[bytes]()
-        needs_all = self.needs_all_trades or bool(self._lists.listers[firm])
-        needs_all |= asked is not self._market.client  # A state of version 7 would omit its unattributed trades.
-        ask = partial(asked.firm_trades, firm, min(days), max(days), all=needs_all)
-        while True:
-            page = (await ask(after=after)).statement
-            for line in page.lines:
-                pieces.update(part_id(x, at + 1) for x in (line.id, line.trade) for at in range(line.piece_count))
-                if line.trade_day in days and not self._staging.has_seen(firm, line.id):
-                    lines[line.id] = line
-            if not (after := page.next):
-                return {key: line for key, line in lines.items() if key not in pieces}
+    def _find_changed(self, trade: Trade) -> FirmTrade | None:
+        stated = self._stated[self._market.firm(trade.own)]
+        for each in filter(None, (stated, stated.earlier)):
+            for line in each.changed:
+                if (
+                    line.id in each.trades
+                    and _may_repeat(trade, line)
+                    and may_have_had_terms(self._market, line, trade)
+                ):
+                    return line
+        return None
+
+    def _is_unseen(self, firm: bytes, line: FirmTrade) -> bool:
+        """Note that a trade has entered, and return whether the search has found no row for it."""
+        self._lists.note_compared(firm, line.trade)
+        return not self._staging.has_seen(firm, line.id)
 
     def _has_key(self, line: FirmTrade, trade: Trade) -> bool:
         """Return whether an instruction has a row's firms, security and trade date.
@@ -343,7 +338,7 @@ class Pairing:
             lines = stated.by_reference.get(trade.common_reference or trade.reference, [])
             lines = [each for each in lines if trade.common_reference or self._shares_reference(trade, each)]
             if line := next((x for x in lines if x.id in stated.trades and self._has_key(x, trade)), None):
-                for booked in stated.bookings.within(self._terms(trade), self._tolerance(trade)):
+                for booked in stated.bookings.within(terms_of(self._market, trade), tolerance_of(self._market, trade)):
                     booked[:] = [each for each in booked if each.deal != line.id]
                 self._named.add(row.id)
                 self._take(row, trade, line)
@@ -358,7 +353,7 @@ class Pairing:
         return not trade.by and line.status == "unmatched"  # A row of both sides gives its trade its own reference.
 
     async def _pair_by_terms(self, row: Row, trade: Trade, tolerance: int, sender: Sender) -> bool:
-        stated, terms = self._stated[self._market.firm(trade.own)], self._terms(trade)
+        stated, terms = self._stated[self._market.firm(trade.own)], terms_of(self._market, trade)
         is_drafted = sender.has_draft(trade.salt) and sender.has_open_draft(trade.salt, trade.operations())
         for booked in stated.bookings.within(terms, tolerance):
             # The other firm has declared a separate booking to be none of this firm's open drafts.
@@ -385,7 +380,7 @@ class Pairing:
             self._take(row, trade, min(attributed, key=lambda each: each.status == "unmatched"))
         elif lines:
             name = escape_invisible(lines[0].reference) or lines[0].id.hex()[:16]
-            cause = f"trade {name} entered with these terms before rules version 8"
+            cause = f"trade {name} entered with these terms before rules version 8, or from a file without a party"
             self.refuse(row, trade, f"{cause}. If it is that, remove the row")
         return bool(lines)
 
@@ -397,7 +392,7 @@ class Pairing:
         elif side != trade:
             side = side._replace(calendar=trade.calendar or line.calendar)
             if trade.amount:  # The other instruction may have no calendar, and so no market.
-                side = side._replace(tolerance=self._tolerance(trade))
+                side = side._replace(tolerance=tolerance_of(self._market, trade))
             self._link(_Link(row, side), line.id, line.own_reference or line.reference)
 
     async def _join(self, row: Row, trade: Trade, booking: UnpairedBookingLine) -> None:
@@ -432,11 +427,12 @@ class Pairing:
             self.paired[link.row.id] = PairedRow(link.side.reference, theirs, instruction.hex())
 
     def refuse(self, row: Row, trade: Trade, cause: str) -> None:
-        self._staging.fail(row, "", f"{cause}. For a further trade, give --separate {trade.reference}")
+        refuse_repeat(self._staging, row, trade, cause)
 
     async def list_trades(self, sender: Sender) -> None:
-        if self.days and self._market.has_bookings:
+        if self._has_blotter:
             await self._lists.enter(sender)
+            await self._lists.refuse_overtaken()
 
     async def enter(self, sender: Sender) -> None:
         """Send the rows that ``plan`` has paired."""

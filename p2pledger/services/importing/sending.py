@@ -236,6 +236,13 @@ class Sender:
             if isinstance(operation, Instruct) and operation.salt.hex() == line.salt and operation.legs:
                 yield operation
 
+    def open_trade_drafts(self) -> Iterator[tuple[DraftLine, Instruct]]:
+        """Yield the instructions in the open drafts that the local parties have posted or are asked to sign."""
+        for line in (line for lines in (*self._posted.values(), *self._asked.values()) for line in lines):
+            for each in line.operations if line.status == "open" else ():
+                if isinstance(operation := decode_operation(bytes.fromhex(each)), Instruct):
+                    yield line, operation
+
     def drafted_by_others(self, salt: bytes, operations: Sequence[Operation]) -> DraftLine | None:
         for line in self._asked.get(salt, ()):
             if tuple(map(bytes.fromhex, line.operations)) == encode_operations(operations):

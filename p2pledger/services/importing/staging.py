@@ -33,6 +33,8 @@ CREATE TABLE problems (source INTEGER, line INTEGER, col TEXT, cause TEXT);
 CREATE TABLE results (id INTEGER PRIMARY KEY, status TEXT, changes);
 CREATE TABLE spool (id INTEGER PRIMARY KEY, data);
 CREATE TABLE namesakes (id INTEGER, instruction BLOB, PRIMARY KEY (id, instruction)) WITHOUT ROWID;
+CREATE TABLE followers (instruction BLOB PRIMARY KEY, id INTEGER) WITHOUT ROWID;
+CREATE TABLE links (instruction BLOB PRIMARY KEY) WITHOUT ROWID;
 CREATE TABLE occurrences (key BLOB PRIMARY KEY, count INTEGER) WITHOUT ROWID;
 CREATE TABLE plans (id INTEGER PRIMARY KEY, plan);
 CREATE TABLE seen (firm BLOB, instruction BLOB, PRIMARY KEY (firm, instruction)) WITHOUT ROWID;
@@ -249,10 +251,18 @@ class Staging:
         """Note an instruction that has a row's reference, but does not match the row exactly."""
         self._sql.execute("INSERT OR IGNORE INTO namesakes VALUES (?, ?)", (row.id, instruction))
 
+    def note_follower(self, row: Row, instruction: bytes) -> None:
+        """Note a row's side that follows another instruction. It counts as a namesake if it is a reversible link."""
+        self._updates.append(("INSERT OR IGNORE INTO followers VALUES (?, ?)", (instruction, row.id)))
+
+    def note_reversible_link(self, instruction: bytes) -> None:
+        self._updates.append(("INSERT OR IGNORE INTO links VALUES (?)", (instruction,)))
+
     def namesakes(self, row: Row) -> list[bytes]:
         return [each for (each,) in self._sql.execute("SELECT instruction FROM namesakes WHERE id = ?", (row.id,))]
 
     def with_namesakes(self) -> Iterator[Row]:
+        self._sql.execute("INSERT OR IGNORE INTO namesakes SELECT id, instruction FROM links NATURAL JOIN followers")
         query, after = f"SELECT {_ROW} FROM rows WHERE id = (SELECT min(id) FROM namesakes WHERE id > ?)", 0
         while found := self._sql.execute(query, (after,)).fetchone():
             yield _row(found)

@@ -112,6 +112,8 @@ class Trades:
             self.has_blotter = True
             if own := self._blotter_account(trade, party):
                 trade = self._with_owner(row, trade, own)
+            else:
+                self.pairing.unattributed.add(row, trade)
         self.positions.update(dict(trade.changes()))
         self._by_dates[trade.trade_day, trade.settle_day, trade.calendar] = trade
         if action or replaces or trade.doubt:

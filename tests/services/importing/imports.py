@@ -36,12 +36,12 @@ class Desk:
     def __init__(self, cluster: sync.Cluster, folder: Path) -> None:
         self.cluster, self.folder = cluster, folder
 
-    def run(self, *, dry_run: bool = False, **tables: list[str]) -> Report:
+    def run(self, *, dry_run: bool = False, separate=(), **tables: list[str]) -> Report:
         paths = []
         for table, rows in (MARKET | tables).items():
             paths.append(self.folder / f"{table}.csv")
             paths[-1].write_text("\n".join([HEADERS[table], *rows]), encoding="utf-8")
-        return import_market_sync(paths, self.cluster.directory, dry_run=dry_run)
+        return import_market_sync(paths, self.cluster.directory, dry_run=dry_run, separate=separate)
 
     def ledger(self, *keys: Keypair) -> sync.Ledger:
         return sync.connect(self.cluster.directory, keys=keys)

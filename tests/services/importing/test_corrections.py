@@ -170,7 +170,7 @@ def test_a_correction_that_needs_another_key_holds_the_trade_until_it_is_signed(
     report = run(desk, *rows)
     assert steps(report) == [("1", "cancel rebook", "drafted"), ("2", "cancel", "drafted")]
     assert (report.is_complete, run(desk, *rows).drafts) == (False, report.drafts)
-    [withdrawn] = run(desk, trade("9", days=2)).check().drafts
+    [withdrawn] = run(desk, trade("9", days=2), separate=["9"]).check().drafts
     run(desk, trade("9", days=2) + ";cancel").check()
 
     desk.cluster.advance(timedelta(3))

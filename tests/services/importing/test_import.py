@@ -47,7 +47,9 @@ def test_rows_enter_once_however_the_files_are_reordered_and_extended(desk: Desk
     assert desk.transactions() == before
 
     assert desk.run(trades=[trade("5"), *trades]).check().tables["trades"] == Counts(new=1, present=4)
-    only_trades = desk.run(parties=[], instruments=[], holdings=[], trades=[trade("5"), trade("6")])
+    tables = {"parties": [], "instruments": [], "holdings": [], "trades": [trade("5"), trade("6")]}
+    assert "trade 2 has these terms" in desk.run(**tables).problems[0].cause
+    only_trades = desk.run(**tables, separate=["6"])
     assert (only_trades.is_complete, only_trades.reconciled) == (True, 4)
 
     late = desk.run(holdings=[*MARKET["holdings"], f"{BO};{BOND};3"], trades=[*trades, trade("5"), trade("6")])

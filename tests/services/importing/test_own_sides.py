@@ -134,12 +134,13 @@ def test_an_operator_loads_two_files_of_sellers_and_buyers(tmp_path, p2pledger):
     with started(tmp_path) as cluster:
         firms, path = Firms(cluster, tmp_path), tmp_path / "trades.csv"
         header = "reference,seller,buyer,trade_date,settlement_date,instrument,quantity,amount,currency"
-        for party in (SELLER, BUYER) * 2:
+        for at, party in enumerate((SELLER, BUYER) * 2):
             path.write_text(f"{header}\nof {party},{SELLER},{BUYER},{TODAY},{TODAY + timedelta(2)},{BOND},7,70,CNY")
             words = "import", path, "-d", cluster.directory
-            warns = "settles twice" in p2pledger(*words, "--dry-run").talk
+            dry_run = p2pledger(*words, "--dry-run")
+            assert ("settles twice" in dry_run.talk, "--separate" in dry_run.talk + dry_run.data) == (at == 0, at == 1)
             done = p2pledger(*words, "--own-side", "--party", party, "--json")
-            assert (done.code, done.values["tables"]["trades"]["new"]) == (0, warns), done
+            assert (done.code, done.values["tables"]["trades"]["new"]) == (0, at < 2), done
         assert firms.delivered() == 7
 
 

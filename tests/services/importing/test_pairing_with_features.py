@@ -5,13 +5,16 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+import trio
 
 from p2pledger import InvalidInput, sync
 from p2pledger.services.importing import Format, import_market_sync
 from p2pledger.services.importing.booking import Trade
+from p2pledger.services.importing.pairing import Pairing
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
 from tests.services.importing.imports import TODAY, started
+from tests.services.venues.files import directory_of
 
 pytestmark = pytest.mark.slow
 
@@ -20,6 +23,14 @@ pytestmark = pytest.mark.slow
 def firms(tmp_path):
     with started(tmp_path) as cluster:
         yield Firms(cluster, tmp_path)
+
+
+def upgrade(firms, p2pledger):
+    cluster, file = firms.cluster, firms.folder / "rules.json"
+    for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
+        assert p2pledger("network", "rules", *step, "-d", cluster.directory).code == 0
+    for _ in range(60):
+        cluster.ledger().transfer(BUYER, SELLER, "CNY@ICBC", 1).check()
 
 
 def sell(firms, quantity, amount, **fields):
@@ -160,9 +171,10 @@ def test_blotters_do_not_repeat_a_venues_retired_trade(tmp_path):
         assert len(firms.load(SELLER, "S,8,70", own_side=False).check().drafts) == 1
 
 
-def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms):
+@pytest.mark.parametrize("reference", ["V7", ""])
+def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms, reference):
     firms.due, ledger, new = TODAY + timedelta(4), firms.cluster.ledger(), "XS9900000019"
-    enter_venue_trade(firms)
+    enter_venue_trade(firms, reference)
     (path := firms.folder / "instruments.csv").write_text(f"instrument,register,name,issuer\n{new},CSDC,New,CCDC")
     (held := firms.folder / "holdings.csv").write_text(f"party,instrument,quantity\nCCDC,{new},1000000000000")
     import_market_sync([path, held], firms.cluster.directory).check()
@@ -176,7 +188,7 @@ def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms
 
     assert [delivered() for _ in range(4)][-1] == 14
     for party in (SELLER, BUYER):
-        firms.load(party, f"{party},7,70", own_side=False)
+        assert_refused(firms.load(party, f"{party},7,70", own_side=False), "may have had these terms")
     firms.sign_tasks(BUYER)
     assert delivered() == 14
 
@@ -196,15 +208,12 @@ def test_a_row_is_refused_beside_a_partly_settled_trade_without_a_reference(firm
 def test_a_row_is_refused_beside_an_equal_trade_of_version_7(tmp_path, p2pledger, first, second, is_retired):
     retention = {"retention_days": 1, "duplicate_window_days": 30} if is_retired else {}
     with started(tmp_path, rules=7, index=is_retired, overrides={"epoch_blocks": 16, **retention}) as cluster:
-        firms, file = Firms(cluster, tmp_path), tmp_path / "rules.json"
+        firms = Firms(cluster, tmp_path)
         firms.load(first, "A,7,70", own_side=False).check()
         assert firms.sign_tasks(second) == []
         if is_retired:
             assert [firms.delivered(3) for _ in range(3)] == [7] * 3
-        for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
-            assert p2pledger("network", "rules", *step, "-d", cluster.directory).code == 0
-        for _ in range(60):
-            cluster.ledger().transfer(BUYER, SELLER, "CNY@ICBC", 1).check()
+        upgrade(firms, p2pledger)
         assert entered(firms.load(first, "A,7,70", own_side=False)) == 0
         [problem] = firms.load(second, "B,7,70", own_side=False).problems
         assert ("retired" if is_retired else "before rules version 8") in problem.cause
@@ -212,15 +221,16 @@ def test_a_row_is_refused_beside_an_equal_trade_of_version_7(tmp_path, p2pledger
 
 
 @pytest.mark.parametrize("is_linked_first", [False, True])
-def test_a_row_whose_trade_was_reversed_is_not_settled(firms, is_linked_first):
+@pytest.mark.parametrize(("row", "own_side"), [("B,7,70", False), ("B,7,70,,,S", True)])
+def test_a_row_whose_trade_was_reversed_is_not_settled(firms, is_linked_first, row, own_side):
     firms.load(SELLER, "S,7,70", own_side=False).check()
     if is_linked_first:
-        firms.load(BUYER, "B,7,70", own_side=False).check()
+        firms.load(BUYER, row, own_side=own_side).check()
     assert (firms.sign_tasks(BUYER), firms.delivered()) == ([], 7)
     firms.load(SELLER, "S,7,70,cancel", own_side=False, reverse=True).check()
     assert firms.sign_tasks(BUYER) == []
     for _ in range(2):
-        report = firms.load(BUYER, "B,7,70", own_side=False).check()
+        report = firms.load(BUYER, row, own_side=own_side).check()
         assert (discrepancies(report)["B"], report.trades.get("settled", 0)) == ("cancelled", 0)
     assert firms.delivered() == 0
 
@@ -239,3 +249,105 @@ def test_the_library_warns_the_signer_of_a_similar_booking(firms, caplog):
     caplog.clear()
     assert firms.sign_tasks(BUYER) == []
     assert "your unmatched side B, signing would settle it twice" in caplog.text
+
+
+def assert_refused(report, cause):
+    [problem] = report.problems
+    assert (cause in problem.cause, "--separate" in problem.cause) == (True, True), problem
+
+
+def test_a_row_is_refused_beside_a_trade_with_too_many_parts_to_sum(firms, monkeypatch):
+    monkeypatch.setattr("p2pledger.market.features.bookings.views._MAX_SUMMED_PARTS", 1)
+    firms.due, market = TODAY, firms.cluster.ledger().market
+    for party in (SELLER, BUYER):
+        market.allow_partial(account=party, on=True).check()
+    trade = enter_venue_trade(firms, "")
+    for quantity in (1, 2):
+        market.settle_part(instruction=trade, by=SELLER, asset=BOND, quantity=quantity).check()
+    assert_refused(firms.load(SELLER, "S,7,70", own_side=False), "may have had these terms")
+    assert len(firms.load(SELLER, "S,7,70", own_side=False, separate=["S"]).check().drafts) == 1
+
+
+def test_a_row_is_refused_beside_a_retired_trade_that_entered_late(tmp_path):
+    with started(tmp_path, index=True, overrides={"retention_days": 1, "duplicate_window_days": 30}) as cluster:
+        firms, ledger = Firms(cluster, tmp_path), cluster.ledger()
+        firms.delivered(4)
+        sold = sell(firms, 7, 70, own_reference="S")
+        digest = ledger.client.instruction(bytes.fromhex(sold)).statement.digest
+        ledger.market.affirm(instruction=sold, account=BUYER, legs=digest).check()
+        assert [firms.delivered(3) for _ in range(3)] == [7] * 3
+        assert_refused(firms.load(BUYER, "B,7,70", own_side=False), "retired")
+        assert_refused(load_without_party(firms, "C,7,70"), "has these terms")
+
+
+def file_without_party(firms, *rows):
+    header = "seller,buyer,trade_date,settlement_date,instrument,currency,reference,quantity,amount"
+    lines = [f"{SELLER},{BUYER},{TODAY},{firms.due},{BOND},CNY@ICBC,{row}" for row in rows]
+    (path := firms.folder / f"{rows[0][0]}.csv").write_text("\n".join([header, *lines]))
+    return path
+
+
+def load_without_party(firms, *rows, **options):
+    return import_market_sync(file_without_party(firms, *rows), firms.cluster.directory, **options)
+
+
+def load_with_both_keys(firms, party, *rows, **options):
+    if not party:
+        return load_without_party(firms, *rows, **options)
+    return import_market_sync(firms.file(party, *rows), firms.cluster.directory, **options)
+
+
+@pytest.mark.parametrize(("first", "second"), [("", ""), ("", SELLER), ("", BUYER), (BUYER, "")])
+def test_equal_terms_are_refused_if_one_file_names_no_party(firms, first, second):
+    assert entered(load_with_both_keys(firms, first, "A1,7,70")) == 1
+    assert entered(load_with_both_keys(firms, first, "A1,7,70", "A2,7,70")) == 1
+    assert_refused(load_with_both_keys(firms, second, "B1,7,70", "B2,7,71"), "these terms")
+    assert entered(load_with_both_keys(firms, second, "B1,7,70", "B2,7,71", separate=["B1"])) == 2
+    assert firms.delivered() == 28
+
+
+def test_a_file_without_a_party_meets_other_files_drafts_and_venues(firms):
+    files = [file_without_party(firms, "A,5,50"), firms.file(BUYER, "B,5,50")]
+    assert_refused(import_market_sync(files, firms.cluster.directory), "another file")
+    firms.load(SELLER, "S,6,60", own_side=False).check()
+    assert_refused(load_without_party(firms, "C,6,60"), "draft")
+    enter_venue_trade(firms)
+    assert_refused(load_without_party(firms, "D,7,70"), "V7")
+
+
+@pytest.mark.parametrize("step", ["list_trades", "enter"])
+@pytest.mark.parametrize("parties", [(SELLER, BUYER), ("", "")], ids=["named", "unnamed"])
+def test_two_imports_with_both_keys_run_at_once(firms, monkeypatch, step, parties):
+    reports, elsewhere = [], directory_of(firms.cluster, firms.folder / "elsewhere", SELLER, BUYER)
+    file = firms.file(BUYER, "B,7,70") if parties[1] else file_without_party(firms, "B,7,70")
+
+    async def overtake(self, sender):
+        monkeypatch.undo()
+        reports.append(await trio.to_thread.run_sync(import_market_sync, file, elsewhere))
+        await getattr(self, step)(sender)
+
+    monkeypatch.setattr(Pairing, step, overtake)
+    reports.append(load_with_both_keys(firms, parties[0], "A,7,70"))
+    assert firms.delivered() == 7
+    assert_refused(reports[step == "list_trades"], "another import")
+    if all(parties):
+        load_with_both_keys(firms, SELLER, "A,7,70").check()
+        load_with_both_keys(firms, BUYER, "B,7,70").check()
+        assert firms.delivered() == 7
+
+
+def test_a_cancelled_trade_of_the_other_file_stops_no_row(firms):
+    load_with_both_keys(firms, SELLER, "A,7,70").check()
+    load_with_both_keys(firms, SELLER, "A,7,70,cancel").check()
+    assert (entered(load_with_both_keys(firms, BUYER, "B,7,70")), firms.delivered()) == (1, 7)
+
+
+def test_a_row_with_both_keys_is_refused_beside_a_draft_of_version_7(tmp_path, p2pledger):
+    with started(tmp_path, rules=7, overrides={"epoch_blocks": 16}) as cluster:
+        firms = Firms(cluster, tmp_path)
+        firms.load(SELLER, "S,7,70", own_side=False).check()
+        upgrade(firms, p2pledger)
+        assert_refused(load_with_both_keys(firms, BUYER, "B,7,70"), "draft")
+        assert firms.sign_tasks(BUYER) == []
+        assert len(load_with_both_keys(firms, BUYER, "B,7,70").check().paired) == 1
+        assert firms.delivered() == 7
