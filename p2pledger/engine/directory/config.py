@@ -181,7 +181,9 @@ class ServerConfig:
     max_sessions: int = 1_024
     """The maximum number of sessions with nodes and clients together: 16 to 1,024."""
     workers: int = 2
-    """The maximum threads that check batches, execute blocks and answer views: 1 to 64, and one for each processor."""
+    """The maximum threads that check batches and execute blocks: 1 to 64, and one for each processor. Views have four
+    times as many of their own.
+    """
     index_keep_days: int = 0
     """The index keeps the history of at least this many days and prunes older history; 0 keeps all."""
     max_sessions_per_address: int = 256

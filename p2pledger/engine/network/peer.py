@@ -177,6 +177,8 @@ Such a node checks its clients' transactions and makes a batch once for each vie
 """
 _MAX_OUTCOMES_PER_MESSAGE: Final = 4_096
 """The most transaction outcomes in one message to a client."""
+_MAX_ORPHANED_QUERIES: Final = 64
+"""The most heavy queries of closed sessions that may wait for a worker. Each pins a version of the state."""
 _MAX_QUEUED_QUERY_BYTES: Final = 256
 _CLIENT_MESSAGES: Final = (Query, Follow)
 _NODE_ONLY_MESSAGES: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Query)
@@ -248,6 +250,8 @@ class Peer:
         self._out: list[Effect] = []
         self._runs = SubmissionRuns(self)
         self._heavy_query_sessions: set[int] = set()
+        self._computing_sessions: set[int] = set()
+        """The sessions, open or closed, whose query has been handed to the shell."""
         self._queued_queries: dict[int, list[tuple[Query, AnswerMarker]]] = {}
         """By session, the pipelined queries that wait for its running heavy query."""
         self._program_queries: list[tuple[PeerSession, Query, AnswerMarker]] = []
@@ -657,6 +661,10 @@ class Peer:
                 session, Answer(query.request, "busy", ("your previous query of this kind is still running",))
             )
             return
+        has_many_orphans = len(self._computing_sessions.difference(self._sessions)) >= _MAX_ORPHANED_QUERIES
+        if has_many_orphans and effort_of(query, self.node) is not QueryEffort.LOOKUP:
+            self._send_answer(session, Answer(query.request, "busy", ("too many queries are waiting",)))
+            return
         self._heavy_query_sessions.add(session.number)
         if is_trial := runs_programs(query, self.node):
             self._drop_orphaned_queries()
@@ -671,8 +679,13 @@ class Peer:
     def _compute_answer(self, session: PeerSession, query: Query, finish: AnswerMarker, *, is_trial: bool) -> None:
         run, cost_us = prepare_heavy_answer(query, self.node, session.key, session.identity.name)
 
+        def job() -> Answer:
+            is_awaited = session.number in self._sessions
+            return answer_or_fail(query, run) if is_awaited else Answer(query.request, "closed", ("nobody waits",))
+
         def on_computed(result: Answer) -> None:
             self._heavy_query_sessions.discard(session.number)
+            self._computing_sessions.discard(session.number)
             self._send_if_connected(session, finish(result))
             if queued := self._queued_queries.get(session.number):
                 self._schedule_heavy_query(session, *queued.pop(0))
@@ -683,7 +696,7 @@ class Peer:
                     self._compute_answer(*self._program_queries[0], is_trial=True)
 
         kind = JobKind.LOOKUP if effort_of(query, self.node) is QueryEffort.LOOKUP else JobKind.QUERY
-        job = partial(answer_or_fail, query, run)
+        self._computing_sessions.add(session.number)
         self.apply_effects(self.node.schedule_job(job, on_computed, cost_us=cost_us, kind=kind))
 
     def _on_node_message(self, session: PeerSession, message: Message, sender: bytes) -> None:

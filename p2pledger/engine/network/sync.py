@@ -145,7 +145,7 @@ class Sync:
     @property
     def is_idle(self) -> bool:
         """Whether ``next_request`` has nothing to do unless a peer is ahead."""
-        return self._peer is self._awaited is self._from_height is self.retry_ms is None and not self._tried
+        return (self._peer, self._awaited, self._from_height, self.retry_ms) == (None,) * 4 and not self._tried
 
     def next_request(
         self,

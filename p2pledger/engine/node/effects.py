@@ -41,8 +41,10 @@ class JobKind(StrEnum):
     """It may take much longer, so it never runs in the event loop."""
     LOOKUP = "lookup"
     """It serves a reader, and is short."""
+    STREAM = "stream"
+    """It derives a block's entries for the readers that follow a stream."""
     QUERY = "query"
-    """It serves a reader, may be long, and gives way to all other work."""
+    """It serves a reader and may be long, so it runs in a thread, and gives way to all other work."""
 
 
 @dataclass(frozen=True, slots=True)

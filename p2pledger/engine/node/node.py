@@ -40,7 +40,6 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.node.archive import Archive, Recovery, read_if_intact
 from p2pledger.engine.node.attester import Attester
-from p2pledger.engine.node.batches import HeldBatch
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Halt, JobKind, Persist, ReportAdmission, Stage
 from p2pledger.engine.node.epochs import Epochs
@@ -63,7 +62,7 @@ from p2pledger.engine.node.skipped_time import SkippedTime
 from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
 from p2pledger.engine.node.voting import SimplexFamily
 from p2pledger.primitives.chain.activation import ActivateRules
-from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
 from p2pledger.primitives.chain.restarts import Restart
@@ -138,7 +137,7 @@ class Node:
         self.give_way: Callable[[], None] = lambda: None
         """Called by long queries between their reads of the state, so that the shell can pause them."""
         self._was_execution_slow = False
-        """Whether the core left many transactions of the last non-empty block to Python, whatever their work."""
+        """Whether the last non-empty block ran programs, or many transactions in Python. Its work shows neither."""
         self.transactions_final = 0
         self.faults_contained = 0
         self.is_read_only = False
@@ -699,7 +698,7 @@ class Node:
             self.chain.record_outcome(entry, outcome)
             entry.executed_ms = self.out.now_ms
             if batches:
-                self._was_execution_slow = len(outcome.told) > _MAX_BOUNDED_IN_PYTHON
+                self._was_execution_slow = bool(outcome.calls) or len(outcome.told) > _MAX_BOUNDED_IN_PYTHON
             self._proposals.size_limit.record_execution(size_bytes, self.out.now_ms - begun_ms)
             for item in outcome.due.dropped:
                 named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
@@ -713,16 +712,13 @@ class Node:
             self._family.on_executed(entry)
 
         cost_us = 100 + sum(map(self.application.execution_us, columns))
-        if self._may_execute_for_long(parent, header, batches):
+        work = sum([held.work_for_version(header.protocol_version) for held in batches])
+        due_ms = self._next_task_ms(parent)
+        has_tasks = due_ms is not None and due_ms <= header.time_ms
+        if has_tasks or work > _MAX_BOUNDED_WORK or (batches and self._was_execution_slow):
             self.out.schedule_job(self.time_execution(run), on_executed, cost_us=cost_us, kind=JobKind.UNBOUNDED)
         else:
-            self.out.schedule_inline_job(self.time_execution(run), on_executed, cost_us=cost_us)
-
-    def _may_execute_for_long(self, parent: Entry, header: Header, batches: Sequence[HeldBatch]) -> bool:
-        due_ms = self._next_task_ms(parent)
-        if (due_ms is not None and due_ms <= header.time_ms) or (batches and self._was_execution_slow):
-            return True
-        return sum([held.work_for_version(header.protocol_version) for held in batches]) > _MAX_BOUNDED_WORK
+            self.out.schedule_inline_job(self.time_execution(run), on_executed, cost_us=cost_us, max_us=work)
 
     def _abandoned_head_state(self, parent: Entry) -> core.Version | None:
         """Return the state of an abandoned head in place of the parent's. Tests inject this fault on purpose."""

@@ -57,12 +57,14 @@ class Outbox:
         self._jobs[self._job_count] = done
         self.put(Compute(self._job_count, run, cost_us, hashes, kind))
 
-    def schedule_inline_job(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> None:
+    def schedule_inline_job(
+        self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int, max_us: int = 0
+    ) -> None:
         """Like ``schedule_job``, but keep a small job for ``run_inline_jobs``, which saves the node a second
-        ``proceed``.
+        ``proceed``. If the job may take longer than its estimate, the budget is charged ``max_us``.
         """
-        if cost_us < self.inline_left_us:
-            self.inline_left_us -= cost_us
+        if (charge_us := max(cost_us, max_us)) < self.inline_left_us:
+            self.inline_left_us -= charge_us
             self.inline_jobs.append((run, done))
         else:
             self.schedule_job(run, done, cost_us=cost_us)

@@ -101,7 +101,7 @@ class RecentStreams:
             if cost_us < _MAX_INLINE_US:
                 self._out.schedule_inline_job(run, done, cost_us=cost_us)
             else:
-                self._out.schedule_job(run, done, cost_us=cost_us, kind=JobKind.QUERY)
+                self._out.schedule_job(run, done, cost_us=cost_us, kind=JobKind.STREAM)
 
     def _derive_entries(self, pending: _PendingBlock) -> _BlockEntries | Exception:
         block, ids = pending.block, pending.outcome.ids

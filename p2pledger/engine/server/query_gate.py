@@ -32,6 +32,7 @@ class QueryGate:
     def __init__(self, is_node_busy: Callable[[], bool]) -> None:
         self._is_node_busy = is_node_busy
         self._query = _RunningQuery()
+        self._turn = threading.Lock()
 
     def run(self, query: Callable[[], _T]) -> _T:
         """Answer a query in the calling thread, which must be reserved for queries."""
@@ -41,11 +42,13 @@ class QueryGate:
 
     def give_way(self) -> None:
         """Pause the calling query if that is due. In other threads it does nothing."""
-        if not self._is_node_busy() or (now_s := time.perf_counter()) < self._query.runs_until_s:
+        if not self._is_node_busy() or time.perf_counter() < self._query.runs_until_s:
             return
         if time.thread_time() - self._query.began_cpu_s >= _UNPAUSED_S:
-            while time.perf_counter() < now_s + _MAX_PAUSE_S:
-                time.sleep(_POLL_S)
-                if not self._is_node_busy():
-                    return
+            with self._turn:  # Paused queries take their slices in turn.
+                until_s = time.perf_counter() + _MAX_PAUSE_S
+                while time.perf_counter() < until_s:
+                    if not self._is_node_busy():
+                        return
+                    time.sleep(_POLL_S)
         self._query.runs_until_s = time.perf_counter() + _SLICE_S

@@ -25,6 +25,7 @@ from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview import views
 from p2pledger.market.reading.readers import Reader, is_private_row
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
@@ -110,7 +111,14 @@ def effort(query: Query, state: FinalState) -> QueryEffort:
         return QueryEffort.TRIAL
     if query.kind == "several" or (query.kind == "view" and query.arguments[:1] in _SMALL_VIEW_NAMES):
         return QueryEffort.LOOKUP
+    if query.kind == "simulate" and _has_due_tasks(state):
+        return QueryEffort.HEAVY  # They run first.
     return QueryEffort.HEAVY if query.kind in HEAVY else QueryEffort.LIGHT
+
+
+def _has_due_tasks(state: FinalState) -> bool:
+    due_ms = next_work_ms(state.final_version)
+    return due_ms is not None and due_ms <= state.final_block.header.time_ms + 1
 
 
 def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[], answers.Reply], int]:

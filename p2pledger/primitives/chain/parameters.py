@@ -118,7 +118,8 @@ class Parameters:
     """The longest timeout after repeated nullified views."""
     batch_delay_ms: int = 30
     """The longest time that a node collects transactions while one of its batches waits to be ordered. From 16 Simplex
-    validators it grows in proportion to their number, and has no effect if their votes are collected.
+    validators it grows in proportion to their number, and has no effect if their votes are collected. A node that
+    shares its core may wait for the next view instead.
     """
     block_interval_ms: int = 20
     """The minimum time between a block and its parent. Development clusters of Simplex use 5."""
