@@ -2,20 +2,34 @@
 
 import pytest
 
-from p2pledger.engine.network.effects import Compute, Disconnect, Received, Send
+from p2pledger.engine.network.effects import Compute, Disconnect, Persist, Received, Send
 from p2pledger.engine.network.events import InlineBudgetSet
 from p2pledger.engine.network.peer import SHARED_CORE_INLINE_US
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.effects import JobKind
 from p2pledger.primitives.chain.messages import Query, Submit, Submitted, decode_message
 from p2pledger.primitives.chain.records import BatchRecord
+from p2pledger.primitives.chain.transactions import Define
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.governance import CastVote
+from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.reasons import Reason
-from tests.engine.network.small_network import ACCOUNTS, CLIENT_SESSION, NODE_KEYS, SmallNetwork
+from tests.engine.network.small_network import (
+    ACCOUNTS,
+    CASH,
+    CLIENT_SESSION,
+    NODE_KEYS,
+    SHARE,
+    SmallNetwork,
+    genesis_of,
+)
 
 
 @pytest.fixture
 def network():
-    network = SmallNetwork(wire_versions=dict.fromkeys(range(4), 2), routing=Routing.COLLECTED)
+    genesis = replace(genesis_of(), rules=NEWEST_RULES)
+    network = SmallNetwork(genesis, wire_versions=dict.fromkeys(range(4), 2), routing=Routing.COLLECTED)
     for peer in network.peers:
         peer.configure(InlineBudgetSet(SHARED_CORE_INLINE_US))
     network.found()
@@ -91,3 +105,64 @@ def test_queries_are_kept_apart_from_settlement(network, kind, arguments, job_ki
     network.query(1, "supply")  # The node confirms that it is current.
     effects = receive_together(network, [Query(1, kind, arguments).encode()])
     assert [each.kind for each in effects if isinstance(each, Compute)] == [job_kind]
+
+
+def test_an_urgent_submission_overtakes_the_held_ones_of_its_run(network):
+    network.is_dropped = lambda number, session, payload: True
+    network.submit(1, network.transfer())
+    vote = network.transaction(CastVote(ACCOUNTS["A"], bytes(32), (1,)))
+    run = network.transfer(), vote, network.transfer()
+    effects = receive_together(network, [Submit(number, (each,)).encode() for number, each in enumerate(run)])
+    sent = [each.payload for each in effects if isinstance(each, Send) and each.session == CLIENT_SESSION]
+    assert sent == [Submitted(1, (0,), 0).encode()]
+    [batch] = [record for each in effects if isinstance(each, Persist) for record in each.records]
+    assert [each in batch.data for each in run] == [False, True, False]
+    network.heard.clear()
+    network.now_ms += 200
+    network.fire(1)
+    assert [message for _, _, message in network.heard] == [Submitted(0, (0,), 0), Submitted(2, (0,), 0)]
+
+
+def record_job_kinds(peer):
+    step, kinds = peer.step, []
+
+    def record(event, now_ms):
+        effects = step(event, now_ms)
+        kinds.extend(each.kind for each in effects if isinstance(each, Compute))
+        return effects
+
+    peer.step = record
+    return kinds
+
+
+def place_offers(network, count):
+    terms = SHARE, 1, CASH, 50, 1, network.now_ms + 5_000, b""
+    offers = [PlaceOffer(ACCOUNTS["A"], salt.to_bytes(16, "big"), *terms) for salt in range(count)]
+    network.submit(1, *map(network.transaction, offers))
+    network.run(500)
+    assert list(network.settled().values()) == [bytes(4)] * count
+
+
+def test_a_block_with_scheduled_tasks_leaves_the_event_loop(network):
+    kinds = record_job_kinds(network.peers[1])
+    place_offers(network, 1)
+    assert kinds == []
+    network.run(5_000)
+    assert kinds == [JobKind.UNBOUNDED]
+
+
+def test_a_block_with_much_work_leaves_the_event_loop(network):
+    kinds = record_job_kinds(network.peers[1])
+    place_offers(network, 40)
+    assert kinds == [JobKind.UNBOUNDED]
+
+
+def test_the_block_after_one_with_many_python_transactions_leaves_the_event_loop(network):
+    define = Define(SHARE, 0, 0, ACCOUNTS["CSDC"], "Again")
+    network.submit(1, *(network.transaction(define) for _ in range(40)))
+    network.run(500)
+    kinds = record_job_kinds(network.peers[1])
+    for _ in range(2):
+        network.submit(1, network.transfer())
+        network.run(500)
+        assert kinds == [JobKind.UNBOUNDED]

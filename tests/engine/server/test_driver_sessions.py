@@ -26,9 +26,10 @@ from p2pledger.engine.network.effects import (
 from p2pledger.engine.network.queries import is_pre_trade_check
 from p2pledger.engine.network.transport import VALIDATOR, LocalIdentity, Sessions
 from p2pledger.engine.network.transport.poller import Poller
+from p2pledger.engine.node.effects import JobKind
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.driver import Driver
-from p2pledger.primitives.chain.messages import Query
+from p2pledger.primitives.chain.messages import Query, Submit
 from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, BatchRecord
 from tests.engine.network.transports import GENESIS, LARGE, visit
 from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, Disk, ScriptedPeer, driving
@@ -282,3 +283,83 @@ async def test_two_jobs_run_at_a_time_and_a_stop_waits_for_them_and_skips_the_re
         await wait_all_tasks_blocked()
         gate.set()
     assert ended == [True, True]
+
+
+SUBMISSION = Submit(1, (b"trade",)).encode()
+
+
+async def send_now(session, *payloads):
+    for payload in payloads:
+        session.send(payload)
+    session.write_nowait()
+    await wait_all_tasks_blocked(0.01)
+
+
+async def open_deferred_client(node):
+    """Return a client of which the node has read 32 submissions, and leaves one more unread."""
+    node.driver.holds_submissions = lambda: True
+    client, before = await node.client(), len(node.events(Received))
+    await send_now(client, *[SUBMISSION] * 32)
+    await await_idle(lambda: len(node.events(Received)) == before + 32)
+    await send_now(client, SUBMISSION)
+    assert len(node.events(Received)) == before + 32
+    return client
+
+
+async def test_a_deferred_client_is_read_in_the_turn_that_ends_the_hold(mock_clock):
+    async with serving({}, Disk()) as node:
+        await open_deferred_client(node)
+        node.driver.holds_submissions = lambda: all(each.payload != b"certificate" for each in node.events(Received))
+        other = await node.client()
+        await send_now(other, SUBMISSION)
+        await await_idle(lambda: len(node.events(Received)) == 33)
+        await send_now(other, b"certificate")
+        await await_idle(lambda: len(node.events(Received)) == 35)
+        assert [each.session for each in node.events(Received)[32:]] == [2, 2, 1]
+        assert node.peer.turns[-1] == 2
+
+
+async def test_a_deferral_ends_after_100_ms_and_a_query_prevents_the_next(mock_clock):
+    async with serving({}, Disk()) as node:
+        client = await open_deferred_client(node)
+        mock_clock.jump(0.099)
+        await send_now(client, Query(2, "status", ()).encode())
+        assert len(node.events(Received)) == 32
+        mock_clock.jump(0.002)
+        await await_idle(lambda: len(node.events(Received)) == 34)
+        await send_now(client, SUBMISSION)
+        await await_idle(lambda: len(node.events(Received)) == 35)
+
+
+async def test_a_deferred_client_that_hangs_up_loses_no_submission(mock_clock):
+    async with serving({}, Disk()) as node:
+        client = await open_deferred_client(node)
+        client.end("closed", "done")
+        await wait_all_tasks_blocked(0.01)
+        mock_clock.jump(0.101)
+        await await_idle(lambda: node.events(SessionClosed))
+        assert len(node.events(Received)) == 33
+        node.heard.clear()
+        await open_deferred_client(node)  # It gets the same descriptor.
+
+
+async def test_the_flush_before_a_poll_sends_no_vote():
+    effects = {b"vote": [Send(2, b"certificate"), Persist((A,)), Send(1, b"finalise")]}
+    disk, done_before_poll = Disk(), []
+    async with serving(effects, disk) as node:
+        voter, _ = await node.client(), await node.client()
+        effects[b"around"] = [Compute(1, lambda: done_before_poll.extend(node.did), 1)]
+        effects[b"computed"] = [Send(2, b"proposal")]
+        voter.send(b"vote")
+        await await_idle(lambda: node.heard[2])
+        assert done_before_poll == [2]
+        assert node.heard == {1: [], 2: [[b"certificate"]]}
+        disk.permissions.release()
+        await await_idle(lambda: node.heard == {1: [[b"finalise"]], 2: [[b"certificate"], [b"proposal"]]})
+
+
+async def test_an_unbounded_job_gets_a_thread_whatever_its_estimate():
+    job = Compute(1, threading.current_thread, 1, kind=JobKind.UNBOUNDED)
+    async with serving({b"started": [job], b"computed": []}, Disk()) as node:
+        await await_idle(lambda: node.events(Computed))
+        assert node.events(Computed)[0].result is not threading.current_thread()
