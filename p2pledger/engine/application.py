@@ -152,6 +152,9 @@ class Application(Protocol[AccessT]):
     ) -> Outcome:
         """Execute a block's verified batches on the state after its parent. Raise PeerFault for an invalid header."""
 
+    def runs_programs(self, batch: core.Columns) -> bool:
+        """Return whether a batch runs users' code, whose time cannot be estimated."""
+
     def execution_us(self, batch: core.Columns) -> int:
         """Estimate a batch's execution time in microseconds. A node executes a short block in its main loop."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import struct
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
@@ -31,6 +32,7 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
+from p2pledger.primitives.market.programs import CallProgram, DeployProgram
 from p2pledger.primitives.text.dates import DAY_MS
 
 ROW_NAMES: Final = {
@@ -45,6 +47,10 @@ _READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS, Table.REG
 """The tables that determine whether a network is closed, and which keys belong to members and supervisors."""
 _TRANSACTION_US: Final = 8
 _CONFIDENTIAL_LEG_US: Final = 1_500
+_COUNT_PROGRAM_RUNS: Final = b"".join(
+    struct.pack(">II", code in (CallProgram.code, DeployProgram.code), 0) for code in range(256)
+)
+"""The charges by operation code with which ``Columns.work`` counts the runs of programs."""
 _POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})
 """The kinds of task that keep retrying while money is missing.
 
@@ -72,6 +78,9 @@ class _Market:
         self, parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec
     ) -> Outcome:
         return execute_block(parent, batches, header=header, spec=spec)
+
+    def runs_programs(self, batch: core.Columns) -> bool:
+        return CallProgram.exists_in(batch.rules_version) and any(batch.work(_COUNT_PROGRAM_RUNS))
 
     def execution_us(self, batch: core.Columns) -> int:
         return batch.count * _TRANSACTION_US + count_legs(batch) * _CONFIDENTIAL_LEG_US

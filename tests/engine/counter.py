@@ -59,6 +59,9 @@ class Counter:
         codes = bytes(4 * count)
         return Outcome(version, ids, codes, version.root(), core.receipts_root(ids, codes))
 
+    def runs_programs(self, batch):
+        return False
+
     def execution_us(self, batch):
         return 1
 

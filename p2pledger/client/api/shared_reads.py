@@ -9,7 +9,7 @@ one round trip for all of them. A wrong guess only wastes a read.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Final, TypeAlias, TypeVar
@@ -27,7 +27,14 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.freshness import Staleness
-from p2pledger.primitives.responses.queries import MAX_BATCHED_QUERIES, SMALL_VIEWS, Reply, SeveralAnswer, ViewAnswer
+from p2pledger.primitives.responses.queries import (
+    MAX_BATCHED_QUERIES,
+    PRIORITY_READS_QUERY,
+    SMALL_VIEWS,
+    Reply,
+    SeveralAnswer,
+    ViewAnswer,
+)
 
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
 ReadRequest: TypeAlias = tuple[str, tuple[Value, ...]]
@@ -141,16 +148,18 @@ class SharedReads(Queries, ReadBarriers):
     ) -> list[tuple[_SharedAnswer | None, Staleness | None]]:
         distinct, found = dict(items), dict[bytes, _SharedAnswer]()
         with allow_stale() as marks, suppress(InvalidInput):
-            if len(distinct) == 1:
+            whole = None
+            if self._view_lock.locked():  # A payment must not wait for a task list.
+                whole = await self._read_unbatched(PRIORITY_READS_QUERY, tuple(distinct.values()))
+            if whole is not None and not whole.code:
+                found = _split_answers(distinct, whole)
+            elif len(distinct) == 1:
                 found[items[0][0]] = await self._read_unbatched(*items[0][1])
             elif self._session_without_batching is not self._session:
                 whole = await self._read_unbatched("several", tuple(distinct.values()))
                 if whole.code == "unknown_query":
                     self._session_without_batching = self._session
-                answers = () if whole.code else decode_reply(SeveralAnswer, "several", whole.result).answers
-                for key, data in zip(distinct, answers, strict=False):
-                    fields = Fields(decode(data, limit_bytes=len(data), what="answer"), what="answer", count=2)
-                    found[key] = _SharedAnswer(fields.text("code"), fields.array("result", most=len(data)))
+                found = _split_answers(distinct, whole)
         return [(found.get(key), marks[-1] if marks else None) for key, _ in items]
 
     async def _read_unbatched(self, kind: str, arguments: tuple[Value, ...]) -> _SharedAnswer:
@@ -163,6 +172,16 @@ class SharedReads(Queries, ReadBarriers):
         else:
             answer = await self._read(kind, arguments)
         return _SharedAnswer(answer.code, answer.result)
+
+
+def _split_answers(keys: Iterable[bytes], whole: _SharedAnswer) -> dict[bytes, _SharedAnswer]:
+    """Return the answers to a batch by their queries' keys. A refusal has none, and a long batch lacks the last."""
+    answers = () if whole.code else decode_reply(SeveralAnswer, "several", whole.result).answers
+    found = {}
+    for key, data in zip(keys, answers, strict=False):
+        fields = Fields(decode(data, limit_bytes=len(data), what="answer"), what="answer", count=2)
+        found[key] = _SharedAnswer(fields.text("code"), fields.array("result", most=len(data)))
+    return found
 
 
 def _split_queries(items: list[tuple[bytes, ReadRequest]]) -> Iterator[tuple[list[tuple[bytes, ReadRequest]], int]]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import field
-from typing import Any
+from typing import Any, Final
 
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.messages import Answer, Query
@@ -147,6 +147,13 @@ class PortBound:
     """The node listens on this port, which discovery announces to others."""
 
     port: int
+
+
+SHARED_CORE_INLINE_US: Final = 60_000
+"""The inline budget of a node without a core of its own, where a thread would only add hand-overs.
+
+With it, a node checks its clients' transactions and makes a batch once for each view (``Intake.is_holding``).
+"""
 
 
 @dataclass(frozen=True, slots=True)

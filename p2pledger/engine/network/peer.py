@@ -59,6 +59,7 @@ from p2pledger.engine.network.effects import (
     TimerFired,
 )
 from p2pledger.engine.network.events import (
+    SHARED_CORE_INLINE_US,
     InlineBudgetSet,
     MetersSet,
     OperatorSettings,
@@ -73,6 +74,7 @@ from p2pledger.engine.network.fetch import Fetcher
 from p2pledger.engine.network.freshness import Freshness
 from p2pledger.engine.network.gaps import HistoryGaps
 from p2pledger.engine.network.heaviest import HeaviestChainExchange
+from p2pledger.engine.network.heavy_queries import HeavyQueries, HeavyQuery
 from p2pledger.engine.network.last_vote import LAST_VOTE, REQUEST_ID, LastVotes
 from p2pledger.engine.network.node_protocol import NodeProtocol
 from p2pledger.engine.network.peer_protocol import PeerProtocol
@@ -82,15 +84,12 @@ from p2pledger.engine.network.prefetch import BatchPrefetcher
 from p2pledger.engine.network.queries import (
     CHECK_QUERY,
     FAILED_CODE,
-    PIPELINED_KINDS,
     RECENT_QUERY,
     NodeStatus,
     answer,
     answer_check,
     answer_or_fail,
     effort_of,
-    prepare_heavy_answer,
-    runs_programs,
     session_access,
 )
 from p2pledger.engine.network.read_index import CLAIM_QUERY, ReadIndex
@@ -107,7 +106,6 @@ from p2pledger.engine.node.effects import (
     Compute,
     Effect,
     Halt,
-    JobKind,
     Log,
     Persist,
     ReportAdmission,
@@ -164,22 +162,13 @@ from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.freshness import READ_INDEX_QUERY
 from p2pledger.primitives.responses.releases import RELEASE_QUERY
-from p2pledger.primitives.responses.storage import MAX_PIPELINED_QUERIES
 
 __all__ = ["Peer"]
 
 INLINE_US: Final = 1_000
 """The longest estimated work, in microseconds, that the server lets a node do in its main loop (``Node.inline_us``)."""
-SHARED_CORE_INLINE_US: Final = 60_000
-"""The same for a node without a core of its own, where a thread would only add hand-overs.
-
-Such a node checks its clients' transactions and makes a batch once for each view (``Intake.is_holding``).
-"""
 _MAX_OUTCOMES_PER_MESSAGE: Final = 4_096
 """The most transaction outcomes in one message to a client."""
-_MAX_ORPHANED_QUERIES: Final = 64
-"""The most heavy queries of closed sessions that may wait for a worker. Each pins a version of the state."""
-_MAX_QUEUED_QUERY_BYTES: Final = 256
 _CLIENT_MESSAGES: Final = (Query, Follow)
 _NODE_ONLY_MESSAGES: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Query)
 """The message types that change only the ``Node``. They do not set ``is_dirty``, since the node has its own flag."""
@@ -249,13 +238,7 @@ class Peer:
         self._timer_ms: int | None = None
         self._out: list[Effect] = []
         self._runs = SubmissionRuns(self)
-        self._heavy_query_sessions: set[int] = set()
-        self._computing_sessions: set[int] = set()
-        """The sessions, open or closed, whose query has been handed to the shell."""
-        self._queued_queries: dict[int, list[tuple[Query, AnswerMarker]]] = {}
-        """By session, the pipelined queries that wait for its running heavy query."""
-        self._program_queries: list[tuple[PeerSession, Query, AnswerMarker]] = []
-        """The queries that run ledger programs. Only one runs at a time, so that they cannot occupy all workers."""
+        self._heavy_queries = HeavyQueries(self, self._sessions, self._send_if_connected)
         self.is_dirty = False
         """Whether an event since the last ``poll`` may have changed this peer's state outside its ``Node``."""
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
@@ -517,7 +500,6 @@ class Peer:
         if session is None:
             return
         self.is_dirty = True
-        self._queued_queries.pop(number, None)
         key = session.key
         if session.is_client:
             self.node.close_client(number)
@@ -629,8 +611,8 @@ class Peer:
             self._send_answer(session, Answer(query.request, "not_entitled", ("only this node's key may ask that",)))
         elif query.kind in self.shell_queries:
             self._send_answer(session, answer_or_fail(query, partial(self.shell_queries[query.kind], query)))
-        elif effort_of(query, self.node) is not QueryEffort.LIGHT:
-            self._schedule_heavy_query(session, query, finish)
+        elif (effort := effort_of(query, self.node)) is not QueryEffort.LIGHT:
+            self._heavy_queries.schedule(HeavyQuery(session, query, finish, effort))
         else:
             work = partial(answer, query, self.node, self.status(), session.key, session.identity.name)
             self._send_answer(session, finish(answer_or_fail(query, work)))
@@ -648,56 +630,6 @@ class Peer:
     def _send_if_connected(self, session: PeerSession, reply: Answer | MarkedAnswer) -> None:
         if session.number in self._sessions:
             self._send_answer(session, reply)
-
-    def _schedule_heavy_query(self, session: PeerSession, query: Query, finish: AnswerMarker) -> None:
-        """Answer a heavy query in a ``Compute`` effect. Each client may have one running."""
-        if session.number in self._heavy_query_sessions:
-            if query.kind in PIPELINED_KINDS and len(query.encode()) <= _MAX_QUEUED_QUERY_BYTES:
-                queued = self._queued_queries.setdefault(session.number, [])
-                if len(queued) < MAX_PIPELINED_QUERIES:
-                    queued.append((query, finish))
-                    return
-            self._send_answer(
-                session, Answer(query.request, "busy", ("your previous query of this kind is still running",))
-            )
-            return
-        has_many_orphans = len(self._computing_sessions.difference(self._sessions)) >= _MAX_ORPHANED_QUERIES
-        if has_many_orphans and effort_of(query, self.node) is not QueryEffort.LOOKUP:
-            self._send_answer(session, Answer(query.request, "busy", ("too many queries are waiting",)))
-            return
-        self._heavy_query_sessions.add(session.number)
-        if is_trial := runs_programs(query, self.node):
-            self._drop_orphaned_queries()
-            self._program_queries.append((session, query, finish))
-        if not is_trial or len(self._program_queries) == 1:
-            self._compute_answer(session, query, finish, is_trial=is_trial)
-
-    def _drop_orphaned_queries(self) -> None:
-        self._program_queries[1:] = [each for each in self._program_queries[1:] if each[0].number in self._sessions]
-        self._heavy_query_sessions.intersection_update(self._sessions)
-
-    def _compute_answer(self, session: PeerSession, query: Query, finish: AnswerMarker, *, is_trial: bool) -> None:
-        run, cost_us = prepare_heavy_answer(query, self.node, session.key, session.identity.name)
-
-        def job() -> Answer:
-            is_awaited = session.number in self._sessions
-            return answer_or_fail(query, run) if is_awaited else Answer(query.request, "closed", ("nobody waits",))
-
-        def on_computed(result: Answer) -> None:
-            self._heavy_query_sessions.discard(session.number)
-            self._computing_sessions.discard(session.number)
-            self._send_if_connected(session, finish(result))
-            if queued := self._queued_queries.get(session.number):
-                self._schedule_heavy_query(session, *queued.pop(0))
-            if is_trial:
-                self._drop_orphaned_queries()
-                del self._program_queries[0]
-                if self._program_queries:
-                    self._compute_answer(*self._program_queries[0], is_trial=True)
-
-        kind = JobKind.LOOKUP if effort_of(query, self.node) is QueryEffort.LOOKUP else JobKind.QUERY
-        self._computing_sessions.add(session.number)
-        self.apply_effects(self.node.schedule_job(job, on_computed, cost_us=cost_us, kind=kind))
 
     def _on_node_message(self, session: PeerSession, message: Message, sender: bytes) -> None:
         match message:

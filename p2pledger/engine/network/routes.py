@@ -38,6 +38,7 @@ from p2pledger.engine.consensus.simplex import Simplex
 from p2pledger.engine.consensus.simplex.leaders import quorum_time_ms
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.effects import Log
 from p2pledger.engine.node.voting import MANY_VALIDATORS
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (
@@ -115,6 +116,7 @@ class Routes:
         self._routing = routing
         self._spare_cores = 0
         self._is_quorum_distant = False
+        self._logged_collects: bool | None = None
         self._leaders_ahead = 1
         self._engine: Simplex | None = None
         """The engine that was given the current collectors; None after the sessions have changed."""
@@ -167,6 +169,10 @@ class Routes:
         seated = [session for session in able if validators.signer_index(session.key) is not None]
         routing = self._choose_routing(seated)
         collects = bool(seated) and routing is not Routing.ALL_TO_ALL
+        if seated and collects != self._logged_collects:
+            self._logged_collects = collects
+            route = Routing.COLLECTED if collects else Routing.ALL_TO_ALL
+            self._host.emit(Log("info", "vote_routing", (("route", route.value), ("spare_cores", self._spare_cores))))
         # Without collectors, this only stretches the timers while views are slow, which many validators need.
         overlaps = routing is Routing.OVERLAPPING or len(validators) >= MANY_VALIDATORS
         keys = {self._node.keypair.public_key, *(session.key for session in seated)} if collects else ()

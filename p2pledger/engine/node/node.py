@@ -81,6 +81,7 @@ _MAX_LOGGED_FAULTS: Final = 32
 _MAX_BOUNDED_WORK: Final = 50_000
 """The most work (about microseconds) of a block that may be executed in the event loop."""
 _MAX_BOUNDED_IN_PYTHON: Final = 32
+_SLOW_EXECUTION_MS: Final = 5_000
 _CLEANUP_INTERVAL_BLOCKS: Final = 256
 """The number of heights between two clean-ups of stale records on disk."""
 
@@ -136,8 +137,8 @@ class Node:
         """Wraps the job that executes a block, so that the shell can time it."""
         self.give_way: Callable[[], None] = lambda: None
         """Called by long queries between their reads of the state, so that the shell can pause them."""
-        self._was_execution_slow = False
-        """Whether the last non-empty block ran programs, or many transactions in Python. Its work shows neither."""
+        self._slow_execution_until_ms = 0
+        """Until when blocks run in a thread, because the core has left many transactions to Python."""
         self.transactions_final = 0
         self.faults_contained = 0
         self.is_read_only = False
@@ -697,8 +698,8 @@ class Node:
                 return
             self.chain.record_outcome(entry, outcome)
             entry.executed_ms = self.out.now_ms
-            if batches:
-                self._was_execution_slow = bool(outcome.calls) or len(outcome.told) > _MAX_BOUNDED_IN_PYTHON
+            if len(outcome.told) > _MAX_BOUNDED_IN_PYTHON:
+                self._slow_execution_until_ms = self.out.now_ms + _SLOW_EXECUTION_MS
             self._proposals.size_limit.record_execution(size_bytes, self.out.now_ms - begun_ms)
             for item in outcome.due.dropped:
                 named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
@@ -715,7 +716,8 @@ class Node:
         work = sum([held.work_for_version(header.protocol_version) for held in batches])
         due_ms = self._next_task_ms(parent)
         has_tasks = due_ms is not None and due_ms <= header.time_ms
-        if has_tasks or work > _MAX_BOUNDED_WORK or (batches and self._was_execution_slow):
+        may_be_slow = begun_ms < self._slow_execution_until_ms or any(map(self.application.runs_programs, columns))
+        if has_tasks or work > _MAX_BOUNDED_WORK or (batches and may_be_slow):
             self.out.schedule_job(self.time_execution(run), on_executed, cost_us=cost_us, kind=JobKind.UNBOUNDED)
         else:
             self.out.schedule_inline_job(self.time_execution(run), on_executed, cost_us=cost_us, max_us=work)

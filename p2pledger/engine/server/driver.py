@@ -65,7 +65,7 @@ from p2pledger.engine.network.effects import (
     TimerFired,
     TraceMark,
 )
-from p2pledger.engine.network.peer import SHARED_CORE_INLINE_US
+from p2pledger.engine.network.events import SHARED_CORE_INLINE_US
 from p2pledger.engine.network.queries import is_pre_trade_check
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.node.effects import JobKind

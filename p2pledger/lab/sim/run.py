@@ -20,9 +20,9 @@ from typing import Final, TextIO
 import msgpack
 
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.engine.network.events import SpareCoresSet
+from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, SpareCoresSet
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
-from p2pledger.engine.network.peer import INLINE_US, SHARED_CORE_INLINE_US, Peer
+from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.business import Plan

@@ -41,10 +41,10 @@ from p2pledger.engine.network.effects import (
     Started,
     TimerFired,
 )
-from p2pledger.engine.network.events import InlineBudgetSet, SignerAvailable, SpareCoresSet
+from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, InlineBudgetSet, SignerAvailable, SpareCoresSet
 from p2pledger.engine.network.frames import HEADER_BYTES
 from p2pledger.engine.network.handshake import WIRE_VERSIONS
-from p2pledger.engine.network.peer import SHARED_CORE_INLINE_US, Peer
+from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.topology import NodeLinks, Topology
 from p2pledger.lab.sim.disk import Disk

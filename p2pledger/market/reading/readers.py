@@ -401,6 +401,7 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "recent": Tells.OWN,
         "log": Tells.OWN,  # and to the writers and readers of the channel
         "several": Tells.OWN,  # as each of its queries
+        "priority_reads": Tells.OWN,
     }
 )
 """Maps each kind of query to the readers that get an answer in a closed network."""

@@ -40,6 +40,7 @@ from p2pledger.primitives.responses import queries as answers
 _PAGE: Final = 1_000
 _MAX_VIEW_ARGUMENTS: Final = 16
 _MAX_SEVERAL_BYTES: Final = 262_144
+_BATCHED_KINDS: Final = ("several", answers.PRIORITY_READS_QUERY)
 _SMALL_VIEW_NAMES: Final = [(name,) for name in answers.SMALL_VIEWS]
 _ROW_US: Final = 15
 _SMALL_QUERY_US: Final = 50
@@ -109,7 +110,7 @@ def effort(query: Query, state: FinalState) -> QueryEffort:
     """
     if _runs_programs(query, state):
         return QueryEffort.TRIAL
-    if query.kind == "several" or (query.kind == "view" and query.arguments[:1] in _SMALL_VIEW_NAMES):
+    if query.kind in _BATCHED_KINDS or (query.kind == "view" and query.arguments[:1] in _SMALL_VIEW_NAMES):
         return QueryEffort.LOOKUP
     if query.kind == "simulate" and _has_due_tasks(state):
         return QueryEffort.HEAVY  # They run first.
@@ -134,7 +135,7 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
     if query.kind == "view":
         cost_us = _PROGRAM_US if _runs_programs(query, state) else _VIEW_US + sum(map(version.count, _READ_BY_VIEWS))
         return _view(state, Fields(query.arguments, what="query view", count=2), reader), cost_us
-    if query.kind == "several":
+    if query.kind in _BATCHED_KINDS:
         return _several(state, query, reader)
     if query.arguments:
         raise NoAnswer("bad_arguments", f"query {query.kind} takes no arguments")
@@ -384,7 +385,7 @@ _OF_STATES: Final[dict[str, tuple[int, Callable[[State, Fields, Reader], answers
 
 OF_ANY_STATE: Final = (*_OF_STATES, "supply")
 """The kinds of query that can be answered for a past state as well as for the newest one."""
-OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK_QUERY, "view", "several")
+OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK_QUERY, "view", *_BATCHED_KINDS)
 """The queries that the market answers for a node."""
 KINDS: Final = (*NODE_QUERY_KINDS, *OWN_KINDS)
 """All queries of a market's node."""

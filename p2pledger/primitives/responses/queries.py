@@ -49,6 +49,8 @@ __all__ = [
 
 MAX_BATCHED_QUERIES: Final = 256
 """The maximum number of queries that one ``several`` query may bundle."""
+PRIORITY_READS_QUERY: Final = "priority_reads"
+"""Another name for ``several``. Only a node that can answer it beside the session's long query knows this name."""
 SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order", "key_uses")
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 

@@ -1,6 +1,7 @@
 """Concurrent calls share requests, and stay independent."""
 
 import os
+import threading
 from collections import Counter
 
 import pytest
@@ -11,9 +12,11 @@ from p2pledger import Ledger, Reason, Transfer, asset_id
 from p2pledger.client.api.client import NotFinalInTime, RequestFailed
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.rpc import batching
+from p2pledger.market.serving import queries as serving
 from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 from p2pledger.primitives.responses.queries import PartyAnswer
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, register, requests_of, send_transfer
+from tests.polling import await_until
 
 
 def trade(ledger, seller="broker-1", buyer="broker-2", **more):
@@ -267,3 +270,24 @@ async def test_a_batched_query_takes_only_small_queries_and_may_end_early(monkey
         wrong, *replies = await client.read_shared(PartyAnswer, [("party", (b"short",)), *parties])
         assert wrong.code == "bad_arguments"
         assert [reply.name for reply in replies] == [member.name for member in cluster.genesis.members]
+
+
+async def test_a_payment_does_not_wait_for_a_long_query_on_its_connection(monkeypatch):
+    began, release = threading.Event(), threading.Event()
+    check = serving.check_conservation
+
+    def check_slowly(version):
+        began.set()
+        release.wait()
+        return check(version)
+
+    async with local_cluster() as cluster, trio.open_nursery() as nursery:
+        ledger = await cluster.ledger()
+        monkeypatch.setattr(serving, "check_conservation", check_slowly)
+        try:
+            with trio.fail_after(60):
+                nursery.start_soon(ledger.client.supply)
+                await await_until(began.is_set)
+                (await trade(ledger)).check()
+        finally:
+            release.set()

@@ -3,8 +3,7 @@
 import pytest
 
 from p2pledger.engine.network.effects import Compute, Disconnect, Persist, Received, Send
-from p2pledger.engine.network.events import InlineBudgetSet
-from p2pledger.engine.network.peer import SHARED_CORE_INLINE_US
+from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, InlineBudgetSet
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.effects import JobKind
 from p2pledger.primitives.chain.messages import Query, Submit, Submitted, decode_message

@@ -95,6 +95,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     parser.add_argument("--trace", type=Path, metavar="FILE", help="write the events of a single seed to this file")
     parser.add_argument("--replacements", action="store_true", help="run only the seeds that replace a node key")
+    parser.add_argument("--real-storage", action="store_true", help="run only the seeds on the real storage code")
     options = parser.parse_args(arguments)
     if options.jobs < 1:
         parser.error("--jobs must be at least 1")
@@ -111,6 +112,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             print(f"{progress.done:,} of {progress.total:,}, {progress.violations} violations", file=sys.stderr)
 
     seeds = [seed for seed in options.seeds if not options.replacements or draw_scenario(seed).replaced]
+    seeds = [seed for seed in seeds if not options.real_storage or draw_scenario(seed).real_storage]
     report = campaign(seeds, Orders(), jobs=options.jobs, failed=_print_violation, moved=moved, live=live)
     after, lacking = os.times(), missing(report.reached, report.done)
     if options.replacements:  # These seeds lack some faults of storage.
