@@ -161,7 +161,7 @@ def test_the_block_after_one_with_many_python_transactions_leaves_the_event_loop
     network.submit(1, *(network.transaction(define) for _ in range(40)))
     network.run(500)
     kinds = record_job_kinds(network.peers[1])
-    for _ in range(2):
+    for count in (1, 2, 2):  # The third comes after six seconds.
         network.submit(1, network.transfer())
-        network.run(500)
-        assert kinds == [JobKind.UNBOUNDED]
+        network.run(3_000)
+        assert kinds == [JobKind.UNBOUNDED] * count
