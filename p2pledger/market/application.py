@@ -32,7 +32,7 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
-from p2pledger.primitives.market.programs import CallProgram, DeployProgram
+from p2pledger.primitives.market.programs import CallProgram, DeployProgram, WakeProgram
 from p2pledger.primitives.text.dates import DAY_MS
 
 ROW_NAMES: Final = {
@@ -48,7 +48,7 @@ _READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS, Table.REG
 _TRANSACTION_US: Final = 8
 _CONFIDENTIAL_LEG_US: Final = 1_500
 _COUNT_PROGRAM_RUNS: Final = b"".join(
-    struct.pack(">II", code in (CallProgram.code, DeployProgram.code), 0) for code in range(256)
+    struct.pack(">II", code in (CallProgram.code, DeployProgram.code, WakeProgram.code), 0) for code in range(256)
 )
 """The charges by operation code with which ``Columns.work`` counts the runs of programs."""
 _POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})

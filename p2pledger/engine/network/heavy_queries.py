@@ -49,6 +49,8 @@ class HeavyQueries:
         session, query, running = heavy.session, heavy.query, self._running[heavy.kind]
         if (queued := running.get(session.number)) is not None:
             may_wait = query.kind in PIPELINED_KINDS and len(query.encode()) <= _MAX_QUEUED_QUERY_BYTES
+            if heavy.effort is QueryEffort.TRIAL and not queued:  # Its client may have expected a light query.
+                may_wait = all(trial.session is not session for trial in self._trials)
             if may_wait and len(queued) < MAX_PIPELINED_QUERIES:
                 queued.append(heavy)
             else:

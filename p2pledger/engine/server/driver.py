@@ -10,7 +10,7 @@ One task does all the work of a wake-up in one step, a *turn*:
 3. The records of the turn are committed as one group, if one of the node's own votes is among them. Other records wait
    for the next vote, or for 50 ms, and no send waits for them.
 4. A session is written before the commit if none of its frames waits for it, otherwise after it. Direct responses to
-   frames, such as a collector's certificate, leave before step 2.
+   frames, such as a collector's certificate, leave before step 2 if they have few receivers.
 
 A node that shares its core gains nothing from threads, and runs much larger jobs and commits inline. While its peer
 holds submissions for the next view, clients that only submit do not wake it.
@@ -88,6 +88,8 @@ _MAX_WORKERS: Final = 2
 """The maximum number of worker threads for ``Compute`` jobs."""
 _SHARED_CORE_COMMIT_BYTES: Final = 2 * 1_048_576
 """The largest inline commit of a node without a core of its own."""
+_MAX_EARLY_FLUSHES: Final = 4
+"""The most sessions that are written before the peer's poll. With more, their extra wake-ups outweigh the gain."""
 _MAX_DEFERRAL_S: Final = 0.1
 """The longest time for which clients that only submit are not read."""
 _INBOX_LIMIT_BYTES: Final = 8 * 1_048_576
@@ -382,8 +384,8 @@ class Driver:
         has_time = self._step_inbox(now_ms)
         while has_time and self._read_sockets():
             has_time = self._step_inbox(self._now_ms()) and not self._is_iteration_too_long()
-        if self._unflushed_sessions:  # The other validators can act on a certificate while this one does.
-            self._flush_free_sessions()
+        if 0 < len(self._unflushed_sessions) <= _MAX_EARLY_FLUSHES and not self._expects_pre_trade_checks:
+            self._flush_free_sessions()  # The other validators can act on a certificate while this one does.
         while self._halt is None:
             self._apply_effects(self._poll_peer(self._now_ms()), _NO_EVENT)
             if not (inbox and has_time) or self._halt is not None:

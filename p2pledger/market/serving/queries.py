@@ -113,7 +113,7 @@ def effort(query: Query, state: FinalState) -> QueryEffort:
     if query.kind in _BATCHED_KINDS or (query.kind == "view" and query.arguments[:1] in _SMALL_VIEW_NAMES):
         return QueryEffort.LOOKUP
     if query.kind == "simulate" and _has_due_tasks(state):
-        return QueryEffort.HEAVY  # They run first.
+        return QueryEffort.TRIAL  # They run first, and cannot be paused.
     return QueryEffort.HEAVY if query.kind in HEAVY else QueryEffort.LIGHT
 
 
