@@ -186,6 +186,9 @@ def test_a_repo_that_both_firms_write_to_files_opens_once(cluster, p2pledger, tm
     assert_refused(ledger.submit, Draft.load(first))
     assert ledger.submit(Draft.load(first), separate=True).check() == ledger.submit(Draft.load(first))
     assert_refused(ledger.sign_posted, early, by="broker-2")
+    for words in (("sign", early.hex(), "broker-2"), ("post", second, "--by", "broker-1")):
+        refused = draft(*words, "--for-approval")
+        assert (refused.code, "it is entered as repo" in refused.talk) == (2, True)
     ledger.decline(early, by="broker-2")
     assert_refused(ledger.submit, ledger.sign(Draft.load(second)))
     assert_refused(ledger.post, Draft.load(third), by="broker-1")

@@ -16,6 +16,7 @@ from itertools import zip_longest
 from typing import Final, TypeVar
 
 from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, operations_of, total_text
+from p2pledger.client.api.booking_warnings import require_no_unattributed
 from p2pledger.client.api.client import Client, Outcome, RequestFailed
 from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.drafts import Draft, format_columns
@@ -201,6 +202,8 @@ class ApprovalQueue:
             is_own = len(accounts) == 1 or isinstance(operations[0], DRAFT_OPERATIONS)
             steps.append((draft[:16] if draft else post.salt, operations if is_own else (post, SignDraft(post.id, by))))
         first = await self._find_first(by, salt) if once else b""
+        for operations in () if first or separate else transactions:
+            await self._read(partial(require_no_unattributed, self.client, operations, by))
         unique = {draft[:16] for draft in draft_ids}
         return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique))
 

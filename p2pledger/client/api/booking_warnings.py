@@ -60,7 +60,9 @@ async def require_no_unattributed(client: Client, operations: Sequence[Operation
     """Raise InvalidInput ``already_booked`` for an equal deal that the ledger would miss, as one from a file."""
     for each in await report_bookings(client, operations, [account], lambda sentence: None):
         if each.is_unattributed:
-            raise _already_booked(each, "Decline this draft if it is posted. Post a further deal with --separate")
+            raise _already_booked(
+                each, "Decline this draft if it is posted. A party to a further deal posts it with --separate"
+            )
 
 
 def _already_booked(warning: BookingWarning, hint: str) -> InvalidInput:

@@ -211,6 +211,7 @@ class PostedDrafts:
         operations = self._signing_operations(draft, by)
         if not operations:
             raise InvalidInput("this account has signed the draft already", code="usage")
+        await require_no_unattributed(self.client, draft.operations, by)
         window = self.client.genesis.parameters.replay_window
         transaction = await self.client.draft(operations, by, valid_heights=window)
         asked = {by: Policy.decode((await self.client.party(by)).policy)}

@@ -117,7 +117,13 @@ async def fetch_earlier_trades(
                 if past.of.height in heights:
                     continue
                 heights.add(past.of.height)
-                for key, line in (await fetch_trades(past, firm, days, is_wanted)).items():
+                try:
+                    found = await fetch_trades(past, firm, days, is_wanted)
+                except RequestFailed as error:
+                    if error.code != "unknown_account":
+                        raise
+                    continue  # The firm was registered later.
+                for key, line in found.items():
                     if line.status != "unmatched":
                         lines.setdefault(key, line)
     except RequestFailed as error:  # Without an index, ``check_new`` refuses the rows of retired days.
