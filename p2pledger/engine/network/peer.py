@@ -563,8 +563,8 @@ class Peer:
                 session.sender = session.sender or self._admission.sender_of(session.identity)
                 self._runs.add(session, message, len(payload))
                 return
-            if self._runs.session is not None:
-                self._runs.close()
+            if self._runs.session is session or (self._runs.session is not None and type(message) is not Query):
+                self._runs.close()  # Another client's query, such as a pre-trade check, need not wait for that.
             if not isinstance(message, _NODE_ONLY_MESSAGES):
                 self.is_dirty = True
             if isinstance(message, _CLIENT_MESSAGES):

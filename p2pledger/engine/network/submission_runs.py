@@ -23,7 +23,7 @@ _MAX_RUN_MESSAGES: Final = 128
 
 
 class SubmissionRuns:
-    """The open run of one peer. The peer calls ``close`` before it handles any other event, which keeps their order."""
+    """The open run of one peer. The peer calls ``close`` before any event that must not overtake it."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
