@@ -89,6 +89,8 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
     machine = describe_machine(folder)
     count = settings.plan.validators
     note = f"{count} validator{'s' * (count > 1)} and the generator shared {machine.cores} cores; sockets on loopback"
+    if plans[0].engine == "simplex":
+        note += f"; a block interval of at least {plans[0].cluster_parameters().block_interval_ms} ms"
     if settings.plan.through != NATIVE:
         note += f"; the load went through {settings.plan.through}"
     elif may_run_ahead():
