@@ -12,14 +12,17 @@ from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.cluster.node_recovery import prepare_node
 from p2pledger.engine.directory.contacts import Contact
 from p2pledger.engine.directory.trusted_header import format_trusted_block, load_trusted_header
-from p2pledger.engine.ledger.finality import FinalityProof, check_finality
+from p2pledger.engine.ledger.finality import FinalityProof, build_validator_proof, check_finality
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 from tests.cluster.institutions.market import p2pledger
+from tests.engine.network.changing_network import EPOCH_BLOCKS
 from tests.engine.network.handover import (
     GENESIS,
     HEIGHT,
+    SUCCESSORS,
     certify,
     forged_history,
     restarted_genesis,
@@ -106,6 +109,28 @@ def test_a_pruned_block_of_former_validators_needs_an_explicit_step(tmp_path, pi
     assert [verify(history, *accepted).code for history in (true, forged)] == [0, 1]
     assert verify(true, "--genesis-hash", GENESIS.hash.hex()).code == 0
     assert verify(true, "--genesis-hash", GENESIS.hash.hex(), *accepted).values["code"] == "usage"
+
+
+def test_names_that_retired_keys_can_forge_are_not_reported_as_verified(tmp_path):
+    def verify(turns, height, *options):
+        headers = (true.header(height).encode(),)
+        proof = FinalityProof(GENESIS.encode(), turns, headers, true.certificates[height].encode())
+        (file := tmp_path / "proof").write_bytes(proof.encode())
+        return p2pledger("verify", "--certificate", file, "-d", tmp_path, *options)
+
+    joined(tmp_path, stored=(1, 22))
+    true = true_history()
+    renamed = tuple(replace(seat, name="v0") for seat in SUCCESSORS.members)
+    with true.states[EPOCH_BLOCKS].branch() as branch:
+        branch.put(Table.VALIDATORS, validators_key(2), ValidatorsRow(renamed).encode())
+        state = branch.commit()
+    header = replace(true.header(EPOCH_BLOCKS + 1), parent_state_root=state.root())
+    forged = (build_validator_proof(state, [header], certify(header)),), 2 * EPOCH_BLOCKS + 1
+
+    signers = [{"name": "v0", "key": seat.key.hex()} for seat in renamed[:3]]
+    assert verify(*forged, "--json").values["unverified_signers"] == signers
+    assert f"signed by key {signers[0]['key'][:16]} (unverified name 'v0'), key" in verify(*forged).data
+    assert verify((), 3, "--json").values["unverified_signers"] == []
 
 
 def test_an_accepted_block_does_not_overrule_a_stored_one(tmp_path):

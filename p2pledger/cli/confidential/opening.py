@@ -17,7 +17,7 @@ from p2pledger.cli.options import (
     NodeOption,
 )
 from p2pledger.cli.output import command, counted, emit, say, short_id
-from p2pledger.cli.proofs.certificate import checked
+from p2pledger.cli.proofs.certificate import checked, format_signers, signer_fields
 from p2pledger.cli.shared.views import LookOption
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ def _print(opening: Opening) -> None:
     for leg in opening.legs:
         for line in _lines(leg):
             print(escape_invisible(line))
-    print(escape_invisible(f"signed by {', '.join(opening.finality.signers)}"))
+    print(f"signed by {format_signers(opening.finality)}")
     print(f"genesis {opening.finality.genesis_hash.hex()}")
 
 
@@ -176,7 +176,7 @@ def _values(opening: Opening) -> dict[str, Any]:
             for leg in opening.legs
         ],
         "blocks": list(map(format_trusted_block, opening.headers)),
-        "signers": list(opening.finality.signers),
+        **signer_fields(opening.finality),
         "genesis_hash": opening.finality.genesis_hash.hex(),
     }
 

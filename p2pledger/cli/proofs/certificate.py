@@ -101,9 +101,26 @@ def check_file(path: Path, genesis_hash: TrustedGenesis, *, as_json: bool) -> No
     print(f"  height {header.height}, epoch {header.epoch}, view {header.view}")
     if found.certified != header:
         print(f"  as an ancestor of the block at height {found.certified.height}")
-    print(f"  signed by {', '.join(found.signers)}: {counted(len(found.signers), 'validator')} of {len(validators)}")
+    print(f"  signed by {format_signers(found)}: {counted(len(found.signers), 'validator')} of {len(validators)}")
     known = "as known here" if genesis_hash is not None else "compare it with the one that you know"
     print(f"  genesis {found.genesis_hash.hex()} ({known})")
+
+
+def format_signers(found: Finality) -> str:
+    """Return the signers of a proof file. One whose name is unverified is shown by its key."""
+    from p2pledger.primitives.text.display import escape_invisible
+
+    names = list(found.signers)
+    for seat in found.unverified_signers:
+        names.remove(seat.name)
+    names += [f"key {seat.key.hex()[:16]} (unverified name {seat.name!r})" for seat in found.unverified_signers]
+    return escape_invisible(", ".join(names))
+
+
+def signer_fields(found: Finality) -> dict[str, Any]:
+    """Return the JSON fields for the signers of a proof file."""
+    unverified = [{"name": seat.name, "key": seat.key.hex()} for seat in found.unverified_signers]
+    return {"signers": list(found.signers), "unverified_signers": unverified}
 
 
 def _values(found: Finality) -> dict[str, Any]:
@@ -118,7 +135,7 @@ def _values(found: Finality) -> dict[str, Any]:
         "parent_state_root": header.parent_state_root.hex(),
         "certified_height": found.certified.height,
         "certified_epoch": found.certified.epoch,
-        "signers": list(found.signers),
+        **signer_fields(found),
         "validators": len(validators),
         "quorum": validators.quorum,
     }

@@ -17,7 +17,7 @@ from p2pledger.cli.options import (
     NodeOption,
 )
 from p2pledger.cli.output import command, emit, say
-from p2pledger.cli.proofs.certificate import checked, read_proof
+from p2pledger.cli.proofs.certificate import checked, format_signers, read_proof, signer_fields
 from p2pledger.cli.shared.views import LookOption, read_view
 from p2pledger.primitives.errors import InvalidInput
 
@@ -128,7 +128,7 @@ def _tell_record(
 
     lines, finality = retired_lines(found), found.finality
     if as_json:
-        signed = {"signers": list(finality.signers), "genesis_hash": finality.genesis_hash.hex()}
+        signed = {**signer_fields(finality), "genesis_hash": finality.genesis_hash.hex()}
         blocks = list(map(format_trusted_block, found.headers))
         emit(schema, {**about, "rows": [asdict(line) for line in lines], **signed, "blocks": blocks})
         return
@@ -147,7 +147,7 @@ def _tell_record(
             values = ", ".join(f"{each.name} {parties.get(each.value, each.value)}" for each in line.fields)
             print(escape_invisible(f"{indent}{line.record} {line.of}, retired at height {line.height}"))
             print(escape_invisible(f"{indent}  {values}"))
-    print(escape_invisible(f"signed by {', '.join(finality.signers)}"))
+    print(f"signed by {format_signers(finality)}")
     print(f"genesis {finality.genesis_hash.hex()}")
     say("Amounts are in smallest units: 10050 is 100.50 of a currency with two decimals.")
 
@@ -208,7 +208,7 @@ def verify_proof(
         if amount:
             print(f"  {amount} {asset}: {'unencumbered' if ok else 'NOT unencumbered: ' + found.why_not(units)}")
         how = "as known here" if known is not None else "compare it with the one that you know"
-        print(f"  signed by {', '.join(found.finality.signers)}")
+        print(f"  signed by {format_signers(found.finality)}")
         print(f"  genesis {found.finality.genesis_hash.hex()} ({how})")
         say("The proof holds as of that block. Lock the units if they must stay available.")
     if not ok:
@@ -241,6 +241,6 @@ def holding_values(found: ProvedHolding) -> dict[str, Any]:
         "height": found.height,
         "certified_height": found.finality.certified.height,
         "block": found.finality.header.id.hex(),
-        "signers": list(found.finality.signers),
+        **signer_fields(found.finality),
         "genesis_hash": found.finality.genesis_hash.hex(),
     }

@@ -40,6 +40,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from operator import attrgetter
 from typing import Final, Protocol, TypeAlias
 
@@ -222,6 +223,8 @@ class Finality:
     """The names of the signing validators' operators."""
     validators: Validators
     """The validators of the certificate's epoch."""
+    unverified_signers: tuple[Validator, ...] = ()
+    """The signers whose names only a proof file states. A block's hash covers their keys, but not their names."""
 
 
 def build_validator_proof(
@@ -339,7 +342,15 @@ def check_finality(data: bytes, genesis_hash: TrustedGenesis = None) -> Finality
             if trusted.epoch < len(sets):
                 require_validators_of(trusted, genesis, sets)
         anchor.require_tied(finality.header, finality.certified)
-    return finality
+    seats = [finality.validators.members[signer] for signer in Certificate.decode(proof.certificate).signers]
+    return replace(finality, unverified_signers=_not_named_by(genesis, seats))
+
+
+def _not_named_by(genesis: Genesis, seats: Sequence[Validator]) -> tuple[Validator, ...]:
+    """Return the validators whose names neither the genesis nor one of its restarts confirms."""
+    sets = (genesis.validator_set, *(restart.validators for restart in genesis.restarts))
+    named = {(seat.key, seat.name) for each in sets for seat in each.members}
+    return tuple(seat for seat in seats if (seat.key, seat.name) not in named)
 
 
 def check_validator_proof(turn: ValidatorSetProof, genesis: Chain, sets: ValidatorSets) -> Validators:
