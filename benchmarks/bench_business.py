@@ -48,14 +48,14 @@ from p2pledger import core
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Block, Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
-from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
-from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
@@ -78,6 +78,7 @@ from p2pledger.primitives.text.rates import read_rate
 
 HOUR_MS, DAY_MS, DAY = 3_600_000, 86_400_000, 20_514
 """The day is a Monday."""
+STEPS_PER_REQUEST = 100
 LIMITS = core.Limits(100_000, 256, 16, 65_536, 100_000)
 ROLES = {
     "csdc": ("depository", "operator", "issuer"),
@@ -239,6 +240,62 @@ def instructions(market: Market, by_venue: bool = False, factor: int = 1) -> lis
     ]
 
 
+def own_sides(market: Market, pair: Sequence[bytes] = ()) -> list[Instruct]:
+    """Return the seller's and the buyer's side of a trade, as an import makes them. It needs 0.5.0 or later."""
+    from p2pledger.primitives.market.instructions import own_reference_salt
+
+    *drawn, share, quantity = market.draw()
+    seller, buyer = pair or drawn
+    price, name = market.random.randint(9_000, 11_000), f"T-{int.from_bytes(market.salt())}"
+    legs = Leg(seller, buyer, share, quantity), Leg(buyer, seller, CASH, quantity * price)
+    return [
+        Instruct(by, own_reference_salt(name), Origin.PARTY, other, "", DAY, DAY + 1, "X", 0, 2, legs, name)
+        for by, other in ((seller, buyer), (buyer, seller))
+    ]
+
+
+def corrected(market: Market) -> list[bytes]:
+    """Return a trade whose seller mistypes the cash amount, and then corrects it."""
+    from p2pledger.primitives.market.instructions import CorrectInstruction
+
+    ours, theirs = own_sides(market)
+    delivery, payment = ours.legs
+    mistyped = replace(ours, legs=(delivery, replace(payment, amount=payment.amount + 27)))
+    correction = CorrectInstruction(ours.id, ours.by, "", DAY, DAY + 1, "X", ours.legs)
+    return [market.sign([each], each.by) for each in (theirs, mistyped, correction)]
+
+
+def held(market: Market) -> list[bytes]:
+    """Return a trade whose seller enters its side on hold, and releases it after the match."""
+    ours, theirs = own_sides(market)
+    hold, release = (SetHold(ours.id, ours.by, is_on) for is_on in (True, False))
+    return [market.sign([ours, hold], ours.by), market.sign([theirs], theirs.by), market.sign([release], ours.by)]
+
+
+def four_eyes(market: Market) -> list[bytes]:
+    """Return the trades of one approval request. One of the seller's keys prepares it, and the other approves."""
+    from p2pledger.primitives.market import approvals
+    from p2pledger.primitives.market.drafts import encode_operations
+
+    firm, second_key = BROKERS[0], COURT
+    ours, theirs = zip(*[own_sides(market, BROKERS[:2]) for _ in range(STEPS_PER_REQUEST)], strict=True)
+    digest, steps = bytes(32), list[tuple[bytes, tuple[bytes, ...], bytes]]()
+    for side in reversed(ours):
+        steps.insert(0, (market.salt(), encode_operations([side]), digest))
+        digest = approvals.step_digest(*steps[0])
+    request = approvals.RequestApproval(firm, market.salt(), digest, len(steps), market.now_ms + DAY_MS)
+    posts = [request, *(approvals.AddApprovalStep(request.id, firm, *step) for step in steps)]
+    decision = approvals.DecideApproval(request.id, firm, True, approvals.to_bitmap(2 ** len(steps) - 1))
+    keys = KEYS[firm].public_key, KEYS[second_key].public_key
+    runs = [(approvals.ExecuteApproved(request.id, firm, number, keys), side) for number, side in enumerate(ours, 1)]
+    return [
+        *(market.sign([side], side.by) for side in theirs),
+        *(market.sign(posts[at : at + 24], firm) for at in range(0, len(posts), 24)),
+        market.sign([decision], second_key, fee_payer=firm),
+        *(market.sign(run, second_key, fee_payer=firm) for run in runs),
+    ]
+
+
 def order(market: Market, off_tick: int = 0, account_of: Callable[[bytes], bytes] = bytes) -> list[bytes]:
     """Return a limit order within five ticks of one price. Most orders trade."""
     random, salt = market.random, market.salt()
@@ -353,6 +410,11 @@ def auctions(market: Market) -> None:
     market.do([SetBookPhase(VENUE, book_id(VENUE, f"S{n}"), BookPhase.BATCH) for n in range(len(SHARES))], VENUE)
 
 
+def two_keys(market: Market) -> None:
+    policy = Policy.of(KEYS[BROKERS[0]].public_key, KEYS[COURT].public_key, threshold=2, version=2)
+    market.do([SetPolicy(BROKERS[0], policy)], BROKERS[0])
+
+
 def repo_terms(market: Market) -> None:
     eligible = tuple(Eligible(each, read_rate("2%")) for each in SHARES)
     market.do([PublishValue(CSDC, asset_text(each), DAY, "100") for each in SHARES], CSDC)
@@ -368,6 +430,7 @@ class Kind:
     preparations: Sequence[Callable[[Market], None]] = ()
     share: float = 1.0
     is_refused: bool = False
+    items_per_call: int = 1
 
 
 KINDS = {
@@ -402,6 +465,9 @@ KINDS = {
     "refused-holder-rules": Kind(trade, [unmet_holder_rules], 0.25, is_refused=True),
     "refused-frozen": Kind(trade, [frozen_brokers], 0.25, is_refused=True),
     "refused-order-tick": Kind(partial(order, off_tick=1), [books], 0.25, is_refused=True),
+    "four-eyes": Kind(four_eyes, [two_keys], 0.25, items_per_call=STEPS_PER_REQUEST),
+    "corrected": Kind(corrected, share=0.1),
+    "held": Kind(held, share=0.1),
     "repo": Kind(repo, [repo_terms], 0.1),
     "netted-cash": Kind(partial(instructions, by_venue=True), [partial(netting, mode=NettingMode.CASH)], 0.25),
     "fail": Kind(partial(instructions, factor=10**8), share=0.25),
@@ -409,12 +475,13 @@ KINDS = {
 
 
 def measure(kind: Kind, options: argparse.Namespace, profile: cProfile.Profile | None = None) -> dict[str, float]:
-    market, items = Market(), max(1, int(options.count * kind.share))
+    market, calls = Market(), max(1, int(options.count * kind.share / kind.items_per_call))
+    items = calls * kind.items_per_call
     for prepare in kind.preparations:
         prepare(market)
     while market.next_task(market.now_ms + 1_000):
         pass
-    signed, index, size = [each for _ in range(items) for each in kind.item(market)], None, 0
+    signed, index, size = [each for _ in range(calls) for each in kind.item(market)], None, 0
 
     def store(min_blocks: int) -> None:
         if index and market.histories and len(market.histories) >= min_blocks:

@@ -31,7 +31,8 @@ ALONE = frozenset({56, 58})
 TOGETHER = frozenset({34, 50, 52, 56, 165, 166})
 """The operations of which the compiled core executes any mix: allocate, instruct, affirm, settle, enter, cancel."""
 APPEND_ENTRY = 141
-DEALINGS = ALONE | TOGETHER | {APPEND_ENTRY}
+EXECUTE_APPROVED = 234
+DEALINGS = ALONE | TOGETHER | {APPEND_ENTRY, EXECUTE_APPROVED}
 """The operations whose movements, if any, depend on the state, and not only on their fields."""
 INSTRUCT = 50
 PLACE_OFFER = 57
@@ -358,6 +359,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         code if has_first_schema or code in (INSTRUCT, AFFIRM, TAKE_OFFER) else 0 for code, _, has_first_schema in found
     ]
     is_entry = [code for code in codes if code != 1] == [APPEND_ENTRY]  # One entry, and any transfers.
+    is_approved_step = codes[0] == EXECUTE_APPROVED and {*codes[1:]} <= {1, INSTRUCT, AFFIRM}
     return Row(
         start=start,
         end=reader.position,
@@ -371,6 +373,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         is_of_one_group=any(group.issuperset(codes) and operation_count <= most for group, most in SIMPLE_GROUPS),
         is_simple_entry=is_entry and operation_count <= SIMPLE_OPERATIONS,
         bulk=is_entry
+        or is_approved_step
         or all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
         or all(number in TOGETHER for number in codes),
         rules_version=max(ONCE_RULES * has_once, *(rules_version for _, rules_version, _ in found)),

@@ -31,6 +31,7 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, PeerFault
+from p2pledger.primitives.market.approvals import ExecuteApproved
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Settle
 from p2pledger.primitives.market.links import Cross
@@ -41,7 +42,7 @@ from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTrading
 
 BULK_OPERATIONS: Final = (
     Transfer, Lock, Release, Instruct, Affirm, Settle, PlaceOffer, TakeOffer, EnterTradingOrder, CancelTradingOrder,
-    CallProgram, Allocate, Cross, AppendEntry,
+    CallProgram, Allocate, Cross, AppendEntry, ExecuteApproved,
 )  # fmt: skip
 """The operations that the compiled core may execute. Its C header of operation codes is generated from this list."""
 BULK_TASKS: Final = frozenset(

@@ -100,6 +100,7 @@ struct p2l_row {
     uint32_t plain; /* transfers, locks and releases alone */
     uint32_t bulk;  /* these, allocations, crossings, standing offers, instructions, trading orders and entries */
     uint32_t groups; /* the P2L_SIMPLE_ groups that have all of its operations */
+    uint32_t approved; /* execute_approved, and then only instructions, affirmations and transfers; implies `bulk` */
     uint32_t call;  /* one call of a program, and nothing else */
     uint32_t rules_version; /* the first that knows all of its operations */
 };

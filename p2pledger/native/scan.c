@@ -213,8 +213,12 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     schema = read_by_schemas(reader, SCHEMAS[number], count - 1, start);
     if (schema == NULL)
         return 0;
+    if (start == row->operations_at)
+        row->approved = number == EXECUTE_APPROVED;
+    else
+        row->approved &= number == INSTRUCT || number == AFFIRM || number == TRANSFER;
     if (schema != SCHEMAS[number] && number != TAKE_OFFER && number != INSTRUCT && number != AFFIRM) /* the core reads no other later schema */
-        row->plain = row->bulk = row->groups = *only_dealings = 0;
+        row->plain = row->bulk = row->groups = row->approved = *only_dealings = 0;
     if (number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
         number == CANCEL_TRADING_ORDER)
         row->groups &= P2L_SIMPLE_DEALINGS;
@@ -335,6 +339,7 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
             return P2L_MALFORMED;
     row->bulk |= only_dealings; /* what a settlement or a fill moves is told apart, and cannot be sorted among transfers */
     row->bulk |= (row->groups & P2L_SIMPLE_ENTRY) != 0;
+    row->bulk |= row->approved;
     row->once_at = 0;
     if (has_once && !read_once(reader, row))
         return P2L_MALFORMED;

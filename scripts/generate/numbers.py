@@ -25,6 +25,7 @@ from p2pledger.market.conditions.retired import Horizon, RetiredIds
 from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.containment import BULK_OPERATIONS
 from p2pledger.market.execution.surcharges import FREE_REFUSALS, FREE_TRADING_REFUSALS
+from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.channels.rows import ChannelRow
 from p2pledger.market.features.exchange import order_rules, rows, uncrossing
 from p2pledger.market.features.idempotency.rules import MAX_COMPARED, KeyPeriod, UsedKey
@@ -67,6 +68,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK, MAX_EFFORT
 from p2pledger.primitives.market import channels, trading
 from p2pledger.primitives.market.actions import Rounding
+from p2pledger.primitives.market.approvals import MAX_STEPS
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
@@ -229,6 +231,7 @@ def header() -> str:
         "CHANNEL_MAX_MEMBERS": channels.MAX_MEMBERS,
         "CHANNEL_KEY_TAG": channels.IDEMPOTENT_COMMAND_TAG[0],
     }
+    approvals = {"APPROVAL_ROW": ApprovalRow.kind, "APPROVAL_STEP": ApprovalStep.kind, "APPROVAL_MAX_STEPS": MAX_STEPS}
     selectors = {
         f"SYSTEM_{name.partition('(')[0].upper()}": int.from_bytes(core.keccak256(name.encode())[:4], signed=True)
         for name in host.SYSTEM_FUNCTIONS
@@ -271,6 +274,7 @@ def header() -> str:
         ("Programs: kinds of rows, gas and limits", programs),
         ("The selectors of the system functions, as signed numbers", selectors),
         ("Channels", entries),
+        ("Approval requests", approvals),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),

@@ -110,6 +110,7 @@ enum {
     GATE_ORDERED_SWEEP = 7,
     GATE_SIMPLE_ENTRIES = 7,
     GATE_FIRMS_MATCH = 8,
+    GATE_APPROVED_STEPS_IN_BULK = 8,
     GATE_DEALS_BOOKED_ONCE = 8,
     GATE_LATE_SIDES = 8,
 };
@@ -130,6 +131,7 @@ enum {
     ALLOCATE = 34,
     CROSS = 74,
     APPEND_ENTRY = 141,
+    EXECUTE_APPROVED = 234,
     DECLARE_DEFAULT = 101,
 };
 
@@ -601,6 +603,13 @@ enum {
     CHANNEL_ROW = 220,
     CHANNEL_MAX_MEMBERS = 32,
     CHANNEL_KEY_TAG = 242,
+};
+
+/* Approval requests. */
+enum {
+    APPROVAL_ROW = 3,
+    APPROVAL_STEP = 4,
+    APPROVAL_MAX_STEPS = 10000,
 };
 
 /* Who instructs. */

@@ -16,12 +16,14 @@
  * (conditions.c), as are omnibus accounts and trust limits, and instructions enter and settle (trades.h), as in market/. Everyday
  * refusals are decided here, with the name of their rule (refusals.h). Rare ones are left undecided, for Python.
  * Given the block's gas, plain calls of programs run here too (calls.h). So do channel entries (channels.h).
+ * An approved step counts as the signature of its account (approvals.h).
  *
  * Where work is counted, a simple transaction that meets flags may bear a surcharge (market/execution/surcharges.py). Python counts those, so
  * this path leaves it each transaction that bears one. Once the budget is spent, it answers block_full itself. */
 
 #include "allocator.h"
 #include "exchange/exchange.h"
+#include "market/approvals.h"
 #include "market/assets.h"
 #include "market/calls.h"
 #include "market/channels.h"
@@ -64,6 +66,7 @@ union terms {
     struct p2l_allocation allocation;
     struct p2l_crossing crossing;
     struct p2l_channel_entry entry;
+    struct p2l_approved_step approved;
 };
 
 /* One transaction of the window. */
@@ -161,6 +164,12 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
         operation->account = operation->other = terms->entry.by;
         return 1;
     }
+    if (operation->number == EXECUTE_APPROVED) {
+        if (!p2l_approved_step_read(reader, &terms->approved))
+            return 0;
+        operation->account = operation->other = terms->approved.by;
+        return 1;
+    }
     if (operation->number == ALLOCATE) {
         if (!p2l_allocation_read(reader, &terms->allocation))
             return 0;
@@ -193,12 +202,12 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
            p2l_read_bytes(reader, 32, &operation->other);
 }
 
-/* About an instruction, an offer or a trading order, which says itself what moves; or an allocation or entry, which moves nothing. */
+/* About an instruction, an offer or a trading order, which says itself what moves; or an allocation, entry or approval, which moves nothing. */
 static int is_dealing(const struct operation *operation)
 {
     return operation->number == INSTRUCT || operation->number == AFFIRM || operation->number == SETTLE ||
            operation->number == TAKE_OFFER || operation->number == ALLOCATE || operation->number == APPEND_ENTRY ||
-           is_trading(operation);
+           operation->number == EXECUTE_APPROVED || is_trading(operation);
 }
 
 /* The identifier of the instruction that an operation makes or names, or NULL. */
@@ -284,6 +293,8 @@ static uint32_t target_row(struct p2l_books *books, const struct operation *oper
 static int is_for_bulk(const struct execution *execution, const struct p2l_row *row)
 {
     const int is_known = row->bulk || (row->call && execution->calls != NULL);
+    if (row->approved && execution->place->rules_version < GATE_APPROVED_STEPS_IN_BULK)
+        return 0;
     return (row->plain || (is_known && execution->conditions != NULL)) &&
            row->rules_version <= execution->place->rules_version;
 }
@@ -446,9 +457,10 @@ static int one_key_policy(struct p2l_span value, const uint8_t **key, int *enoug
     return 1;
 }
 
-/* Rule 4 for one account. Keys and signers ascend, so one walk over both finds the common ones. */
+/* Rule 4 for one account. Keys and signers ascend, so one walk over both finds the common ones.
+ * `approver` is the account, if any, whose approved step the transaction is. */
 static int check_authority(const struct p2l_search *account, uint64_t allowed, const uint8_t *signers,
-                           size_t signer_count)
+                           size_t signer_count, const uint8_t *approver)
 {
     struct p2l_reader reader;
     struct p2l_policy policy;
@@ -456,6 +468,8 @@ static int check_authority(const struct p2l_search *account, uint64_t allowed, c
     size_t signer = 0;
     const uint8_t *key;
     int reason, enough;
+    if (approver != NULL && memcmp(account->key, approver, 32) == 0)
+        return check_row(account->value, allowed, &reader);
     if (account->value.data != NULL && one_key_policy(account->value, &key, &enough)) {
         for (; signer < signer_count; signer++)
             if (memcmp(signers + 32 * signer, key, 32) == 0)
@@ -477,7 +491,8 @@ static int check_authority(const struct p2l_search *account, uint64_t allowed, c
 }
 
 /* Rule 4 for an account whose own keys have not signed. A sub-account's broker signs for it, and pays its fee from `payer_row`. */
-static int check_broker(struct execution *execution, const struct p2l_row *row, const uint8_t *account, uint32_t *payer_row)
+static int check_broker(struct execution *execution, const struct p2l_row *row, const uint8_t *account, uint32_t *payer_row,
+                        const uint8_t *approver)
 {
     const uint8_t *signers = execution->columns->public_keys + 32 * (size_t)row->first_signature;
     int is_frozen = 0, reason;
@@ -486,7 +501,7 @@ static int check_broker(struct execution *execution, const struct p2l_row *row, 
         return P2L_REASON_UNAUTHORISED;
     if (execution->conditions == NULL || !p2l_state_get(execution->state, ACCOUNTS, broker.key, &broker.value))
         return UNDECIDED;
-    if ((reason = check_authority(&broker, UINT64_MAX, signers, row->signature_count)) != P2L_REASON_OK)
+    if ((reason = check_authority(&broker, UINT64_MAX, signers, row->signature_count, approver)) != P2L_REASON_OK)
         return reason;
     if (is_frozen || (p2l_account_flags(execution->state, account) & ACCOUNT_EXPELLED))
         return !row->plain ? UNDECIDED : is_frozen ? P2L_REASON_ORDER_STOPS : P2L_REASON_EXPELLED;
@@ -620,6 +635,8 @@ static int apply(struct execution *execution, const struct operation *operation)
         return p2l_allocation_apply(dealings, &terms->allocation);
     if (operation->number == APPEND_ENTRY)
         return p2l_channel_append(dealings, execution->columns, &terms->entry, &execution->paid_key);
+    if (operation->number == EXECUTE_APPROVED)
+        return p2l_step_mark_executed(&dealings->journal, &terms->approved) ? P2L_REASON_OK : UNDECIDED;
     if (operation->number == CROSS)
         return cross(execution, operation, &terms->crossing);
     if (operation->number == PLACE_OFFER)
@@ -802,6 +819,19 @@ static int was_for_python(const struct execution *execution, const struct step *
            (flags != 0 && !has_only_dealings);
 }
 
+/* Whether an approved step runs here. A transfer does not if its asset may have gone ex-dividend since the step was prepared. */
+static int is_usual_step(struct execution *execution, const struct step *step, const struct p2l_row *row)
+{
+    const struct window *window = &execution->window;
+    for (size_t i = step->operations_at; i < step->operations_at + row->operation_count; i++) {
+        const struct operation *operation = &window->operations[i];
+        if (operation->number == TRANSFER && p2l_asset_find(&execution->assets, execution->state, operation->asset)->flags & ASSET_CLAIMS)
+            return 0;
+    }
+    return p2l_step_is_approved(execution->state, execution->columns, row, &window->terms[step->operations_at].approved,
+                                execution->place->time_ms);
+}
+
 /* One transaction of the window. P2L_OK: decided, and its code written. */
 static int execute_one(struct execution *execution, size_t start, size_t index, uint8_t code[4])
 {
@@ -816,6 +846,9 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     struct p2l_books_row *payer = NULL;
     struct p2l_rule *rule = &execution->dealings.rule;
     const uint64_t allowed = row->call ? 0 : judged_flags(execution); /* operations rely on rule 4 for other flags */
+    const uint8_t *approver = row->approved ? operations[0].account : NULL;
+    /* An approval covers neither a fee nor an idempotency key. */
+    const uint8_t *payer_approver = execution->place->fee == 0 && row->once_at == 0 ? approver : NULL;
     uint64_t due = 0;
     size_t moved;
     int reason;
@@ -826,7 +859,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         decide(code, P2L_REASON_BLOCK_FULL, WHOLE_TRANSACTION);
         return P2L_OK;
     }
-    if (guarding > RULED)
+    if (guarding > RULED || (row->approved && !is_usual_step(execution, step, row)))
         return UNDECIDED;
 
     /* Rules 1 to 3 */
@@ -839,9 +872,9 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     else if (execution->place->fee != 0 && execution->place->fee > row->max_fee / row->operation_count)
         reason = P2L_REASON_FEE_TOO_LOW;
     else /* Rule 4: the payer of the fee, then the debited side of every operation */
-        reason = check_authority(&window->accounts[step->payer_at], allowed, signers, row->signature_count);
+        reason = check_authority(&window->accounts[step->payer_at], allowed, signers, row->signature_count, payer_approver);
     if (reason == P2L_REASON_UNAUTHORISED)
-        reason = check_broker(execution, row, window->accounts[step->payer_at].key, &step->payer_row);
+        reason = check_broker(execution, row, window->accounts[step->payer_at].key, &step->payer_row, payer_approver);
     if (reason != P2L_REASON_OK)
         return refuse(code, reason, WHOLE_TRANSACTION, row, guarding);
     if (row->once_at != 0 && (reason = p2l_once_check(execution->state, columns, start + index, execution->place, rule)) != P2L_REASON_OK) {
@@ -862,9 +895,9 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
             return UNDECIDED;
         if (debited == checked && !is_entry)
             continue;
-        reason = check_authority(&window->accounts[debited], allowed, signers, row->signature_count);
+        reason = check_authority(&window->accounts[debited], allowed, signers, row->signature_count, approver);
         if (reason == P2L_REASON_UNAUTHORISED)
-            reason = is_entry ? UNDECIDED : check_broker(execution, row, window->accounts[debited].key, NULL);
+            reason = is_entry ? UNDECIDED : check_broker(execution, row, window->accounts[debited].key, NULL, approver);
         if (reason != P2L_REASON_OK)
             return refuse(code, reason, i, row, guarding);
         checked = debited;

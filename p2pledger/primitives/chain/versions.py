@@ -166,6 +166,7 @@ class Gate(Enum):
         8,
         "Instructions match by firm, and a common reference names one trade. A rejected side can be resent.",
     )
+    APPROVED_STEPS_IN_BULK = 8, "The compiled core executes approved instructions, affirmations and transfers."
     DEALS_BOOKED_ONCE = 8, "The draft of a trade, repo or contract that the other firm has booked is refused."
     LATE_SIDES = 8, "An unmatched instruction can still match after a reorganisation, or after the duplicate window."
 
