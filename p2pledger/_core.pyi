@@ -1,6 +1,6 @@
 """The typed face of the compiled core. The same names stand in _reference/, with the longer explanations."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, NoReturn, Self, TypeAlias, final
 
@@ -271,3 +271,26 @@ class Branch:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None: ...
+
+@final
+class Accelerated:
+    def __new__(cls, name: str, reference: Callable[..., Any], context: tuple[object, ...]) -> Self: ...
+    def __call__(self, *args: Any, **kwargs: Any) -> Any: ...
+    def __get__(self, instance: object, owner: type | None = None, /) -> Callable[..., Any]: ...
+
+@final
+class Layout:
+    def __new__(cls, kind: type, names: tuple[str, ...], has_post_init: bool) -> Self: ...
+
+@final
+class Conversion:
+    def __new__(
+        cls,
+        form: str,
+        parts: tuple[Conversion, ...],
+        *,
+        members: dict[Any, Any] = ...,
+        layout: Layout = ...,
+        counts: tuple[int, ...] = ...,
+        defaults: tuple[Any, ...] = ...,
+    ) -> Self: ...

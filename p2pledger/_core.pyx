@@ -56,6 +56,7 @@ from p2pledger._reference.values import StateUnreadable as _StateUnreadable
 include "native/binding/declarations.pxi"
 include "native/binding/arguments.pxi"
 include "native/binding/codec.pxi"
+include "native/binding/rows.pxi"
 include "native/binding/hashing.pxi"
 include "native/binding/signatures.pxi"
 include "native/binding/proofs.pxi"

@@ -166,6 +166,7 @@ def _validate_by_libsodium(data: Buffer, network_id: bytes, limits: Limits) -> t
 
 if TYPE_CHECKING:
     # Both implementations have one face; the stub of the compiled one is its written form.
+    from p2pledger._core import Accelerated as Accelerated
     from p2pledger._core import (
         Branch,
         Columns,
@@ -221,6 +222,8 @@ if TYPE_CHECKING:
         verify_all,
         verify_columns,
     )
+    from p2pledger._core import Conversion as Conversion
+    from p2pledger._core import Layout as Layout
     from p2pledger._core import PageCache as PageCache
     from p2pledger._core import ristretto_valid as _ristretto_valid
     from p2pledger._core import verify_batch as _verify_batch
@@ -242,10 +245,12 @@ else:
     if (
         any(not hasattr(_chosen.Branch, name) for name in vars(_reference.Branch) if not name.startswith("_"))
         or any(not hasattr(_chosen, name) for name in set(__all__) & set(_reference.__all__) - {"verify_zip215"})
-        or (compiled and not hasattr(_chosen, "PageCache"))
+        or (compiled and not hasattr(_chosen, "Accelerated"))
     ):
         raise ImportError("the compiled core is older than its sources: rebuild it with `make environment`")
 
+    if compiled:  # Their references are the functions that they accelerate (primitives/accelerators.py).
+        Accelerated, Conversion, Layout = _chosen.Accelerated, _chosen.Conversion, _chosen.Layout
     Branch = _chosen.Branch
     Columns = _chosen.Columns
     PageCache = _chosen.PageCache if compiled else None  # The reference core keeps every state in memory.

@@ -2,8 +2,8 @@
  *
  * This folder holds the CPU dispatch, the allocator and the MessagePack scan. crypto/ holds hashes, signatures and proofs,
  * state/ the state tree with its cache and undo log, market/ the bulk execution of transactions, exchange/ its order
- * books, evm/ the interpreter of programs, binding/ the parts of _core.pyx, and generated/ the headers written from the
- * Python definitions. Includes name their path from this folder. */
+ * books, evm/ the interpreter of programs, rows/ the accelerators of the rules in Python, binding/ the parts of _core.pyx, and
+ * generated/ the headers written from the Python definitions. Includes name their path from this folder. */
 
 #ifndef P2L_INTERNAL_H
 #define P2L_INTERNAL_H

@@ -20,6 +20,8 @@ from functools import cache
 from types import CodeType
 from typing import TYPE_CHECKING, Any, Final
 
+from p2pledger.primitives.accelerators import accelerate, layout_of
+
 __all__ = ["dataclass", "defer"]
 
 
@@ -146,7 +148,7 @@ def _make_init(kind: type[Any]) -> Any:
         lines.append("self.__post_init__()")
     method = _compile_method(kind, "__init__", ", ".join(["self", *parameters]), lines, **names)
     method.__annotations__ = {**{one.name: one.type for one in own}, "return": None}
-    return method
+    return method if by_name else accelerate("init", layout_of(kind), method.__defaults__ or ())(method)
 
 
 def _parameter_source(field: dataclasses.Field[Any]) -> str:

@@ -15,6 +15,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.primitives.accelerators import accelerate, layout_of
 
 __all__ = ["replace"]
 
@@ -69,6 +70,7 @@ if TYPE_CHECKING:
     from dataclasses import replace
 else:
 
+    @accelerate("replace", layout_of)
     def replace(record, /, **changes):
         """Return a copy of a record with new values in the named fields."""
         return _make_replacer(type(record), tuple(changes))(record, *changes.values())

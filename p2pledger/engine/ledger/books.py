@@ -10,7 +10,6 @@ Rows are values, and stay as they are in the journal: however often an operation
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, Protocol, Self, TypeVar, cast
@@ -39,17 +38,14 @@ from p2pledger.engine.ledger.tables import (
     lock_key,
     validators_key,
 )
+from p2pledger.primitives.accelerators import accelerate
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["Books", "Readable", "Row", "read_row", "validators_in_force"]
 
 _PAGE_ROWS: Final = 256
-_MAX_CACHED_ROWS: Final = 65_536
-"""The decoded rows kept of each kind, since an audit or export reads the whole state through one ``Books``.
-
-A state that ``is_metered`` would charge for a row again, and ``assets_read`` needs every asset.
-"""
 _FIRST_PAGE_ROWS: Final = 16
 _MAX_ROW_BYTES: Final = 16 * 2**20
 """The largest row that both cores accept."""
@@ -158,6 +154,7 @@ def _entry_as_row(kind: type[RowT], entry: JournalEntry) -> RowT | None:
     return decode_row(kind, _encode_entry(entry))
 
 
+@accelerate("decode_any", dict(_DECODERS))
 def decode_row(kind: type[RowT], stored: bytes) -> RowT:
     """Decode a row of the state. Raise BrokenState if it is invalid."""
     decode: Callable[[bytes], RowT] = _DECODERS.get(kind, kind.decode)
@@ -174,6 +171,18 @@ def _check_key(table: Table, key: bytes) -> bytes:
     if len(key) != KEY_WIDTHS[table]:
         raise ValueError(f"a key of table {table.name} must have {KEY_WIDTHS[table]} bytes, not {len(key)}")
     return key
+
+
+@accelerate("encode_journal", _MAX_ROW_BYTES)
+def _encode_journal(table: Table, journal: dict[bytes, JournalEntry]) -> None:
+    for key, row in journal.items():
+        _check_key(table, key)
+        if row is not None:
+            journal[key] = data = _encode_entry(row)
+            if len(data) > _MAX_ROW_BYTES:
+                raise ValueError(
+                    f"a row of table {table.name} has {len(data)} bytes, over the limit of {_MAX_ROW_BYTES}"
+                )
 
 
 _NO_HOLDING: Final = Holding()
@@ -193,6 +202,11 @@ class Books:
         "report_entries",
         "signed",
     )
+    _max_cached_rows: ClassVar[int] = 65_536
+    """The decoded rows kept of each kind, since an audit or export reads the whole state through one ``Books``.
+
+    A state that ``is_metered`` would charge for a row again, and ``assets_read`` needs every asset.
+    """
 
     def __init__(self, state: Readable) -> None:
         self._state = state
@@ -235,6 +249,7 @@ class Books:
             journal = self._journal[table] = {}
         journal[key] = row
 
+    @accelerate("get", decode_row)
     def row(self, kind: type[RowT], key: bytes) -> RowT | None:
         """Return the decoded row with this key in the table of ``kind``, or None. Own writes are visible."""
         journal = self._journal.get(kind.table)
@@ -247,12 +262,13 @@ class Books:
             seen = self._row_cache[kind] = {}
         elif key in seen:
             return seen[key]
-        elif len(seen) >= _MAX_CACHED_ROWS and kind is not Asset and not getattr(self._state, "is_metered", False):
+        elif len(seen) >= self._max_cached_rows and kind is not Asset and not getattr(self._state, "is_metered", False):
             seen.clear()
         stored = self._state.get(kind.table, _check_key(kind.table, key))
         row = seen[key] = None if stored is None else decode_row(kind, stored)
         return row
 
+    @accelerate("put")
     def put(self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
         """Write a typed row to the journal. None deletes the row."""
         self._write_journal(kind.table, key, row)
@@ -344,14 +360,7 @@ class Books:
     def encode_rows(self) -> None:
         """Replace the rows in the journal by their bytes. Raises for any row or key that the state would not take."""
         for table, journal in self._journal.items():
-            for key, row in journal.items():
-                _check_key(table, key)
-                if row is not None:
-                    journal[key] = data = _encode_entry(row)
-                    if len(data) > _MAX_ROW_BYTES:
-                        raise ValueError(
-                            f"a row of table {table.name} has {len(data)} bytes, over the limit of {_MAX_ROW_BYTES}"
-                        )
+            _encode_journal(table, journal)
 
     def post(self, branch: core.Branch) -> None:
         """Write the journal to the state atomically, and add its ``RowWritten`` report entries.
@@ -360,14 +369,14 @@ class Books:
         """
         if self._journal:
             self.encode_rows()
-        for table, journal in self._journal.items():
+        for table, journal in cast("dict[Table, dict[bytes, bytes | None]]", self._journal).items():
             if table in _REPORTED_TABLES:
                 self.report_entries += [RowWritten(table, key) for key in journal]
             for key, row in journal.items():
                 if row is None:
                     branch.delete(table, key)
                 else:
-                    branch.put(table, key, _encode_entry(row))
+                    branch.put(table, key, row)
         self._journal.clear()
         self._row_cache.clear()
 

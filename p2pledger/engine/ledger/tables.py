@@ -12,6 +12,8 @@ from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
+from p2pledger import core
+from p2pledger.primitives.accelerators import accelerate
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import U64_MAX, Value, decode_trusted, encode
 from p2pledger.primitives.deferred import dataclass
@@ -20,6 +22,7 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import (
     SchemaRecord,
+    conversion_of,
     generate_function,
     schema_history_of,
     since,
@@ -317,6 +320,7 @@ class TableRow(SchemaRecord):
         restore, what, counts = trusted_decoder_of(cls), cls.table.name, schema_history_of(cls).counts
         count_of: dict[Value, int] = dict(enumerate(counts, 1))
 
+        @accelerate("decode", conversion_of(cls), core.decode_value)
         def decode(row: bytes) -> Any:
             values = _decode_values(row, what)
             count = count_of.get(values[0]) if values else 0
@@ -328,6 +332,7 @@ class TableRow(SchemaRecord):
 
         if cls.form:
             write = generate_function(cls, "lambda self: _encode({numbered})", _encode=encode)
+            write = accelerate("encode", conversion_of(cls), core.encode_value)(write)
         else:  # Its key says all, and the row is always the same.
             write = generate_function(cls, "lambda self: _row", _row=encode((1,)))
         return {"encode": write, "decode": staticmethod(decode)}
@@ -361,11 +366,13 @@ class PartRow(TableRow):
     kind: ClassVar[int]
 
     @classmethod
+    @accelerate("key", 0)
     def prefix(cls, *identifiers: bytes) -> bytes:
         """Return the key prefix of all rows of this kind that begin with these identifiers."""
         return b"".join([cls.kind.to_bytes(1, "big"), *identifiers])
 
     @classmethod
+    @accelerate("key", PART_KEY_WIDTH)
     def key(cls, *identifiers: bytes) -> bytes:
         """Return the key of the row with these identifiers, which may have at most 80 bytes together."""
         named = cls.prefix(*identifiers)

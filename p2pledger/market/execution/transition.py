@@ -100,7 +100,7 @@ from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake
+from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake, decode_scanned
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MAX_EFFORT, cost_tables, is_simple, simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
@@ -163,7 +163,7 @@ def _execute(
     if place.has(Gate.FAULTS_ARE_CONTAINED):
         require_default_interpreter()
     parameters = spec.parameters
-    window, least_fee, limit_bytes = parameters.replay_window, parameters.least_fee, parameters.max_transaction_bytes
+    window, least_fee = parameters.replay_window, parameters.least_fee
     with parent.branch() as branch:
         elections.open_block(branch, header, spec)
         # An expired transaction is refused by its height alone. Each block forgets more than it adds.
@@ -229,11 +229,9 @@ def _execute(
                         codes[4 * at : 4 * at + 4] = _BLOCK_FULL
                         at += 1
                 if at < columns.count:
-                    # The core's scan has validated its encoding already; PeerFault here would mean that two scanners
-                    # differ.
                     known_id, data = columns.ids[32 * at : 32 * at + 32], columns.transaction(at)
                     signed = decoded.get(data) if decoded else None
-                    signed = signed or SignedTransaction.decode(data, limit_bytes=limit_bytes, known_id=known_id)
+                    signed = signed or decode_scanned(data, known_id)
                     lacks_room = surcharges and not surcharges.admit(columns.maker, signed.transaction)
                     if lacks_room or (claims is not None and not only_claims(branch, signed)):
                         receipt, books, paid, rule = _deferred(signed), None, 0, ""

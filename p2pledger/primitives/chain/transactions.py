@@ -33,6 +33,7 @@ from p2pledger.primitives.schema.forms import (
     Record,
     limit_raised,
     operation_name,
+    trusted_decoder_of,
     values_of,
     within,
 )
@@ -440,6 +441,17 @@ def decode_operation(data: bytes) -> Operation:
     return read_operation(decode(data, limit_bytes=len(data), what="operation"))
 
 
+def _restore_operation(values: Value) -> Operation:
+    kind = _loaded_operations.get(values[0]) or all_operations()[values[0]]
+    operation: Operation = trusted_decoder_of(kind)(*values[1:])
+    return operation
+
+
+def decode_stored_operation(data: bytes) -> Operation:
+    """Like ``decode_operation``, for bytes that a rule validated before it stored them."""
+    return _restore_operation(decode(data, limit_bytes=len(data), what="operation"))
+
+
 @dataclass(frozen=True, slots=True)
 class Transaction:
     """The body of a transaction, which its signers sign. All operations succeed, or nothing changes.
@@ -516,7 +528,7 @@ class SignedTransaction:
 
     @property
     def signers(self) -> tuple[bytes, ...]:
-        return tuple(key for key, _ in self.signatures)
+        return tuple([key for key, _ in self.signatures])
 
     @classmethod
     def decode(cls, data: bytes, *, limit_bytes: int = 65_536, known_id: bytes = b"") -> SignedTransaction:
@@ -540,6 +552,16 @@ class SignedTransaction:
                 code="malformed",
             )
         return cls(transaction, known_id or transaction.id, tuple(signatures))
+
+
+def decode_scanned(data: bytes, identifier: bytes) -> SignedTransaction:
+    """Like ``SignedTransaction.decode``, for a transaction that the core's scan has validated and hashed."""
+    body, signatures = decode(data, limit_bytes=len(data), what="transaction")
+    _, network_id, valid_until, salt, fee_payer, max_fee, encoded, *key = body
+    operations = tuple(map(_restore_operation, encoded))
+    once = Once.decode(key[0], len(operations)) if key else None
+    transaction = Transaction(network_id, valid_until, salt, fee_payer, operations, max_fee, once)
+    return SignedTransaction(transaction, identifier, signatures)
 
 
 def delivery_versus_payment(

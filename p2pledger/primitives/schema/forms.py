@@ -56,7 +56,9 @@ from typing import (
     get_type_hints,
 )
 
+from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.primitives.accelerators import accelerate, layout_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass, defer
@@ -525,7 +527,36 @@ def trusted_decoder_of(kind: type[Any]) -> Callable[..., Any]:
     values = [_decode_source(field, name, names) for field, name in zip(form, given, strict=True)]
     for at, default in enumerate(schema_history_of(kind).defaults, schema_history_of(kind).counts[0]):
         given[at] += f"={default!r}"
-    return generate_constructor(kind, given, values, names)
+    return accelerate("restore", conversion_of(kind))(generate_constructor(kind, given, values, names))
+
+
+@cache_per_class
+def conversion_of(kind: type[Any]) -> core.Conversion | None:
+    """Describe a record's schema to the compiled core; None if the core cannot construct such records."""
+    form, layout, history = schema_of(kind), layout_of(kind), schema_history_of(kind)
+    if layout is None or [one.name for one in form] != [one.name for one in fields(kind)]:
+        return None
+    parts = tuple(map(_field_conversion, form))
+    return core.Conversion("record", parts, layout=layout, counts=history.counts, defaults=history.defaults)
+
+
+def _field_conversion(field: Field) -> core.Conversion:
+    """Return the core's counterpart of ``_encode_source`` and ``_decode_source``."""
+    unsupported = core.Conversion("unsupported", ())
+    match field:
+        case Choice() | Word():
+            return core.Conversion("enumeration", (), members=_EnumLookup(field.kind))
+        case Record():
+            return conversion_of(field.kind) or unsupported
+        case ListOf():
+            return core.Conversion("list", (_field_conversion(field.item),))
+        case Row():
+            return core.Conversion("tuple", tuple(map(_field_conversion, field.form)))
+        case Maybe():
+            return core.Conversion("optional", (_field_conversion(field.item),))
+        case SigningPolicy():
+            return conversion_of(Policy) or unsupported
+    return core.Conversion("plain", ()) if type(field).encode is Field.encode else unsupported
 
 
 def _bind_name(thing: Any, names: dict[str, Any]) -> str:
@@ -771,6 +802,7 @@ def encodings_of(kind: type[Operation]) -> tuple[OperationEncoding, ...]:
     return tuple(found.values())
 
 
+@cache_per_class
 def operation_name(kind: type[Operation]) -> str:
     """Return an operation's name in snake case, such as ``set_hold``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", kind.__name__).lower()

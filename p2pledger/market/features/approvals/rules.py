@@ -6,6 +6,9 @@ its own. So a replaced key stops counting at once, and a refused step holds up n
 
 One key of the policy suffices for these four operations (``clerk_account``). It can make the account do nothing else:
 the account pays no fee and uses no idempotency key on the signature of too few keys.
+
+The compiled core accepts an approved step as the authority for instructions, affirmations and transfers
+(``native/market/approvals.c``). It leaves a request's last step, and every refusal about a request, to these rules.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.reading.asset_indexes import ANY_ASSET
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
-from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer, decode_operation
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer, decode_stored_operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -312,7 +315,7 @@ def void_step(books: Books, place: BlockContext, change: Change, key: bytes, ste
 
 def assets_of(books: Books, key: bytes, step: ApprovalStep) -> Iterator[bytes]:
     """Yield the assets under which a step is indexed, so that a reorganisation does not read whole imports."""
-    for each in with_drafts_expanded(map(decode_operation, step.operations)):
+    for each in with_drafts_expanded(map(decode_stored_operation, step.operations)):
         if isinstance(each, Instruct):
             yield from (leg.asset for leg in each.legs)
         elif not isinstance(each, PostDraft | SignDraft | Affirm | PairBooking):
@@ -320,7 +323,7 @@ def assets_of(books: Books, key: bytes, step: ApprovalStep) -> Iterator[bytes]:
 
 
 def _names_asset(books: Books, step: ApprovalStep, asset: bytes) -> bool:
-    for each in with_drafts_expanded(map(decode_operation, step.operations)):
+    for each in with_drafts_expanded(map(decode_stored_operation, step.operations)):
         data = encode(each.values())
         book = books.row(BookRow, BookRow.key(each.book)) if isinstance(each, EnterTradingOrder) else None
         is_linked = isinstance(each, AgreeLink) and asset[:12] in data and asset[12:] in data

@@ -38,7 +38,7 @@ def test_locks_are_checked_in_constant_memory(monkeypatch):
 
 @pytest.mark.parametrize(("is_metered", "kept"), [(False, 10), (True, 100)])
 def test_an_audit_keeps_few_of_the_rows_that_it_has_read(monkeypatch, is_metered, kept):
-    monkeypatch.setattr("p2pledger.engine.ledger.books._MAX_CACHED_ROWS", 10)
+    monkeypatch.setattr(Books, "_max_cached_rows", 10)
     state = core.empty_state(KEY_WIDTHS)
     books = Books(Redacted(Budgeted(state, "view", 200) if is_metered else state, {}))
     for number in range(100):

@@ -1,0 +1,205 @@
+/* Keys, and the reads and writes of Books, as in engine/ledger/tables.py and engine/ledger/books.py. */
+
+#include "rows/rows.h"
+
+#include <string.h>
+
+enum name { KIND, TABLE, KEY_WIDTH, DECODE, ENCODE, GET, STATE, JOURNAL, ROW_CACHE, MAX_CACHED_ROWS, NAME_COUNT };
+static PyObject *names[NAME_COUNT];
+
+int p2l_rows_intern_names(void)
+{
+    static const char *const TEXTS[NAME_COUNT] = {"kind", "table",  "key_width", "decode",     "encode",
+                                                  "get",  "_state", "_journal",  "_row_cache", "_max_cached_rows"};
+    for (int i = 0; i < NAME_COUNT; i++)
+        if ((names[i] = PyUnicode_InternFromString(TEXTS[i])) == NULL)
+            return -1;
+    return 0;
+}
+
+/* An attribute. A missing one declines. */
+static PyObject *get_attribute(PyObject *owner, enum name name)
+{
+    PyObject *value = PyObject_GetAttr(owner, names[name]);
+    if (value == NULL && PyErr_ExceptionMatches(PyExc_AttributeError))
+        PyErr_Clear();
+    return value;
+}
+
+/* Negative unless the value is a natural number that fits. */
+static long as_natural(PyObject *value)
+{
+    int overflow;
+    return value != NULL && PyLong_Check(value) ? PyLong_AsLongAndOverflow(value, &overflow) : -1;
+}
+
+static long get_natural(PyObject *owner, enum name name)
+{
+    PyObject *value = get_attribute(owner, name);
+    const long number = as_natural(value);
+    Py_XDECREF(value);
+    return number;
+}
+
+/* The dict `getattr(books, name)[key]`. A missing one is added, or else given as None. */
+static PyObject *get_inner_dict(PyObject *books, enum name name, PyObject *key, int adds)
+{
+    PyObject *outer = get_attribute(books, name), *inner = NULL;
+    if (outer != NULL && PyDict_Check(outer)) {
+        inner = Py_XNewRef(PyDict_GetItemWithError(outer, key));
+        if (inner != NULL && !PyDict_CheckExact(inner)) {
+            Py_CLEAR(inner);
+        } else if (inner == NULL && !PyErr_Occurred()) {
+            inner = adds ? PyDict_New() : Py_NewRef(Py_None);
+            if (adds && inner != NULL && PyDict_SetItem(outer, key, inner) < 0)
+                Py_CLEAR(inner);
+        }
+    }
+    Py_XDECREF(outer);
+    return inner;
+}
+
+/* PartRow.key(cls, *identifiers) and PartRow.prefix. Context: the width to pad to; 0 for a prefix. */
+PyObject *p2l_rows_key(const struct p2l_python_call *call)
+{
+    const long kind = call->count > 0 ? get_natural(call->arguments[0], KIND) : -1;
+    Py_ssize_t size = 1, width;
+    PyObject *key;
+    char *out;
+    if (kind < 0 || kind > UINT8_MAX)
+        return NULL;
+    for (Py_ssize_t i = 1; i < call->count; i++) {
+        if (!PyBytes_CheckExact(call->arguments[i]) || PyBytes_GET_SIZE(call->arguments[i]) > PY_SSIZE_T_MAX - size)
+            return NULL;
+        size += PyBytes_GET_SIZE(call->arguments[i]);
+    }
+    if ((width = as_natural(call->context[0])) == 0)
+        width = size;
+    if (size > width || (key = PyBytes_FromStringAndSize(NULL, width)) == NULL)
+        return NULL;
+    out = PyBytes_AS_STRING(key);
+    *out++ = (char)kind;
+    for (Py_ssize_t i = 1; i < call->count; i++) {
+        memcpy(out, PyBytes_AS_STRING(call->arguments[i]), (size_t)PyBytes_GET_SIZE(call->arguments[i]));
+        out += PyBytes_GET_SIZE(call->arguments[i]);
+    }
+    memset(out, 0, (size_t)(width - size));
+    return key;
+}
+
+/* decode_row(kind, stored). Context: a dict of the decoders that replace a class's own. */
+PyObject *p2l_rows_decode_any(const struct p2l_python_call *call)
+{
+    PyObject *decode, *row;
+    if (call->count != 2 || !PyType_Check(call->arguments[0]))
+        return NULL;
+    decode = Py_XNewRef(PyDict_GetItemWithError(call->context[0], call->arguments[0]));
+    if (decode == NULL && (PyErr_Occurred() || (decode = get_attribute(call->arguments[0], DECODE)) == NULL))
+        return NULL;
+    row = PyObject_CallOneArg(decode, call->arguments[1]);
+    Py_DECREF(decode);
+    return row != NULL ? row : p2l_rows_decline_invalid();
+}
+
+/* Reads a row from the state, and decodes it. Once it has read, it does not decline. */
+static PyObject *load_row(PyObject *books, PyObject *kind, PyObject *table, PyObject *key, PyObject *decode_row)
+{
+    PyObject *state, *stored, *row;
+    if (PyBytes_GET_SIZE(key) != get_natural(table, KEY_WIDTH) || (state = get_attribute(books, STATE)) == NULL)
+        return NULL;
+    PyObject *const reading[] = {state, table, key};
+    stored = PyObject_VectorcallMethod(names[GET], reading, 3, NULL);
+    Py_DECREF(state);
+    if (stored == NULL || stored == Py_None)
+        return stored;
+    PyObject *const decoding[] = {kind, stored};
+    row = PyObject_Vectorcall(decode_row, decoding, 2, NULL);
+    Py_DECREF(stored);
+    return row;
+}
+
+static PyObject *get_stored_row(PyObject *books, PyObject *kind, PyObject *table, PyObject *key, PyObject *decode_row)
+{
+    PyObject *cache = get_inner_dict(books, ROW_CACHE, kind, 1), *row;
+    if (cache == NULL)
+        return NULL;
+    row = Py_XNewRef(PyDict_GetItemWithError(cache, key));
+    if (row == NULL && !PyErr_Occurred() && PyDict_GET_SIZE(cache) < get_natural(books, MAX_CACHED_ROWS)) {
+        row = load_row(books, kind, table, key, decode_row);
+        if (row != NULL && PyDict_SetItem(cache, key, row) < 0)
+            Py_CLEAR(row);
+    }
+    Py_DECREF(cache);
+    return row;
+}
+
+/* Books.row(self, kind, key). Context: decode_row. */
+PyObject *p2l_rows_get(const struct p2l_python_call *call)
+{
+    PyObject *table, *journal, *row = NULL;
+    if (call->count != 3)
+        return NULL;
+    PyObject *books = call->arguments[0], *kind = call->arguments[1], *key = call->arguments[2];
+    if (!PyBytes_CheckExact(key) || (table = get_attribute(kind, TABLE)) == NULL)
+        return NULL;
+    if ((journal = get_inner_dict(books, JOURNAL, table, 0)) != NULL) {
+        PyObject *written = journal == Py_None ? NULL : PyDict_GetItemWithError(journal, key);
+        if (written == NULL)
+            row = PyErr_Occurred() ? NULL : get_stored_row(books, kind, table, key, call->context[0]);
+        else if (written == Py_None || (PyObject *)Py_TYPE(written) == kind)
+            row = Py_NewRef(written);
+        Py_DECREF(journal);
+    }
+    Py_DECREF(table);
+    return row;
+}
+
+/* Books.put(self, kind, key, row). */
+PyObject *p2l_rows_put(const struct p2l_python_call *call)
+{
+    PyObject *table, *journal;
+    int status;
+    if (call->count != 4 || (table = get_attribute(call->arguments[1], TABLE)) == NULL)
+        return NULL;
+    journal = get_inner_dict(call->arguments[0], JOURNAL, table, 1);
+    Py_DECREF(table);
+    if (journal == NULL)
+        return NULL;
+    status = PyDict_SetItem(journal, call->arguments[2], call->arguments[3]);
+    Py_DECREF(journal);
+    return status < 0 ? NULL : Py_NewRef(Py_None);
+}
+
+static int encode_entry(PyObject *journal, PyObject *key, PyObject *row, long max_bytes)
+{
+    PyObject *data;
+    int is_done;
+    if (PyBytes_Check(row))
+        return PyBytes_GET_SIZE(row) <= max_bytes;
+    Py_INCREF(key); /* The journal has only lent these two, and Python code runs now. */
+    Py_INCREF(row);
+    data = PyObject_CallMethodNoArgs(row, names[ENCODE]);
+    is_done = data != NULL && PyBytes_CheckExact(data) && PyBytes_GET_SIZE(data) <= max_bytes && PyDict_SetItem(journal, key, data) == 0;
+    Py_XDECREF(data);
+    Py_DECREF(row);
+    Py_DECREF(key);
+    return is_done;
+}
+
+/* _encode_journal(table, journal). Context: the size limit of a row. It may decline midway, since bytes are not encoded again. */
+PyObject *p2l_rows_encode_journal(const struct p2l_python_call *call)
+{
+    const long max_bytes = as_natural(call->context[0]);
+    PyObject *key, *row;
+    Py_ssize_t position = 0;
+    long width;
+    if (call->count != 2 || !PyDict_CheckExact(call->arguments[1]) || (width = get_natural(call->arguments[0], KEY_WIDTH)) < 0)
+        return NULL;
+    while (PyDict_Next(call->arguments[1], &position, &key, &row)) {
+        if (!PyBytes_CheckExact(key) || PyBytes_GET_SIZE(key) != width)
+            return NULL;
+        if (row != Py_None && !encode_entry(call->arguments[1], key, row, max_bytes))
+            return NULL;
+    }
+    Py_RETURN_NONE;
+}
