@@ -5,6 +5,8 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Final
 
+from p2pledger.primitives.accelerators import accelerate
+
 __all__ = [
     "ACCOUNT_TAG",
     "BATCH_HEAD_TAG",
@@ -118,6 +120,7 @@ IDEMPOTENCY_TAG: Final = b"p2pl.ik1"
 ZERO_HASH: Final = bytes(32)
 
 
+@accelerate("hash")
 def tagged_hash(tag: bytes, data: bytes) -> bytes:
     """Return the SHA-256 of an 8-byte domain tag followed by ``data``."""
     return sha256(tag + data).digest()

@@ -29,6 +29,7 @@ from p2pledger.primitives.chain.transactions import (
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.hashing import tagged_hash
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import fields, forms
 from p2pledger.primitives.schema.forms import schema_history_of, since, trusted_decoder_of
@@ -210,12 +211,18 @@ def test_keys():
             compare(PartRow.prefix.__func__, owner, *parts)
 
 
+def test_hashes():
+    for tag in (b"p2pl.tx1", b"short", "p2pl.tx1"):
+        for data in (*map(random.Random(5).randbytes, range(300)), bytearray(3), None):
+            compare(tagged_hash, tag, data)
+
+
 class NativeBooks(Books):
     _max_cached_rows = 3
 
 
 class ReferenceBooks(NativeBooks):
-    row, put = inspect.unwrap(Books.row), inspect.unwrap(Books.put)
+    read, row, put = map(inspect.unwrap, (Books.read, Books.row, Books.put))
 
     def encode_rows(self):
         for table, journal in self._journal.items():
@@ -238,7 +245,8 @@ def test_books_read_write_and_meter_alike():
         native, reference = both = NativeBooks(Metered(state)), ReferenceBooks(Metered(state))
         for _ in range(25):
             place, row = rng.choice(places), rng.choice((None, SAMPLE, SAMPLE, Holding(7), replace(SAMPLE, limit=-1)))
-            name, *arguments = rng.choices((("row", *place), ("put", *place, row), ("encode_rows",)), (8, 2, 1))[0]
+            calls = ("row", *place), ("read", Table.SHARED, place[1]), ("put", *place, row), ("encode_rows",)
+            name, *arguments = rng.choices(calls, (8, 3, 2, 1))[0]
             assert outcome(getattr(native, name), *arguments) == outcome(getattr(reference, name), *arguments)
             assert (native._journal, native._row_cache) == (reference._journal, reference._row_cache)
             assert native.state.rows == reference.state.rows

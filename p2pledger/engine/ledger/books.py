@@ -149,6 +149,8 @@ def _encode_entry(entry: Row | bytes) -> bytes:
 
 def _entry_as_row(kind: type[RowT], entry: JournalEntry) -> RowT | None:
     """Convert a row to this class. A table may be read with a different row class than it was written with."""
+    if type(entry) is bytes:
+        return decode_row(kind, entry)
     if entry is None or isinstance(entry, kind):
         return entry
     return decode_row(kind, _encode_entry(entry))
@@ -231,6 +233,7 @@ class Books:
         self.notes_made = 0
         """The number of confidential notes that the transaction has created so far."""
 
+    @accelerate("read")
     def read(self, table: Table, key: bytes) -> bytes | None:
         """Return a row, including this transaction's own writes."""
         journal = self._journal.get(table)
@@ -287,7 +290,8 @@ class Books:
             return  # Most searches find nothing.
         ahead = [key for key in journal if key.startswith(prefix) and (after is None or key > after)]
         written = sorted(ahead, reverse=True)
-        for key, stored in _iterate_pages(page, self._state, kind.table, prefix):
+        is_whole = len(page) < _FIRST_PAGE_ROWS
+        for key, stored in page if is_whole else _iterate_pages(page, self._state, kind.table, prefix):
             while written and written[-1] <= key:
                 earlier = written.pop()
                 if earlier != key and (row := _entry_as_row(kind, journal[earlier])) is not None:

@@ -158,7 +158,8 @@ def party_of(books: Books, account: bytes) -> bytes | None:
 
 def holder_of(books: Books, account: bytes) -> bytes:
     """Return the holder of an account's units: its party, or the account itself if it has none."""
-    return party_of(books, account) or account
+    owner = books.row(Owner, account)
+    return account if owner is None else owner.owner
 
 
 def same_party(books: Books, one: bytes, two: bytes) -> bool:

@@ -10,7 +10,7 @@ cdef bytes as_bytes(object value, str name):
         raise TypeError(f"{name} must be bytes-like, not {type(value).__name__}") from None
 
 
-# The next three accept the usual argument at once, and leave conversions and errors to the shared checks.
+# The next five accept the usual argument at once, and leave conversions and errors to the shared checks.
 
 cdef bytes as_width(object value, object width, str name):
     if type(value) is bytes and PyBytes_GET_SIZE(value) == width:
@@ -24,6 +24,17 @@ cdef object as_index(object value, object size, str name):
 
 cdef object as_limit(object value):
     return value if PyLong_CheckExact(value) and 0 <= value < 2**31 else _arguments.as_limit(value)
+
+
+cdef object as_uint64(object value, str name):
+    return value if PyLong_CheckExact(value) and 0 <= value <= _UINT64_MAX else _arguments.as_uint64(value, name)
+
+
+cdef object as_gas(object gas):
+    if type(gas) is not tuple or len(gas) != 7 or type(gas[6]) is not bytes or len(gas[6]) % 40:
+        return _arguments.as_gas(gas)
+    for number in gas[:6]:
+        as_uint64(number, "gas")
 
 
 cdef list as_bytes_list(object values, str name):

@@ -994,6 +994,11 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     execution.state = state;
     execution.columns = columns;
     execution.place = place;
+    if (start >= columns->count || !(columns->rows[start].bulk || columns->rows[start].call)) {
+        *collected = 0; /* Python asks before each of its transactions, so nothing is set up in vain. */
+        *next = start;
+        return P2L_OK;
+    }
     if (place->judges_rules)
         execution.conditions = p2l_conditions_open(state, place->time_ms);
     execution.dealings.conditions = execution.conditions;

@@ -19,6 +19,8 @@ static const struct accelerator {
     {"decode", p2l_rows_decode, 0, {&P2L_CONVERSION_TYPE, &PyBaseObject_Type}},
     {"encode", p2l_rows_encode, 0, {&P2L_CONVERSION_TYPE, &PyBaseObject_Type}},
     {"key", p2l_rows_key, 0, {&PyLong_Type}},
+    {"hash", p2l_rows_hash, 0, {NULL}},
+    {"read", p2l_rows_read, 0, {NULL}},
     {"decode_any", p2l_rows_decode_any, 0, {&PyDict_Type}},
     {"get", p2l_rows_get, 0, {&PyBaseObject_Type}},
     {"put", p2l_rows_put, 0, {NULL}},

@@ -2,6 +2,8 @@
 
 #include "rows/rows.h"
 
+#include "p2l.h"
+
 #include <string.h>
 
 enum name { KIND, TABLE, KEY_WIDTH, DECODE, ENCODE, GET, STATE, JOURNAL, ROW_CACHE, MAX_CACHED_ROWS, NAME_COUNT };
@@ -87,6 +89,20 @@ PyObject *p2l_rows_key(const struct p2l_python_call *call)
     return key;
 }
 
+/* tagged_hash(tag, data), of which many keys are made. Long data is for hashlib, which releases the GIL. */
+PyObject *p2l_rows_hash(const struct p2l_python_call *call)
+{
+    enum { TAG_SIZE = 8, DATA_SIZE_MAX = 256 };
+    uint8_t hash[32];
+    if (call->count != 2)
+        return NULL;
+    PyObject *tag = call->arguments[0], *data = call->arguments[1];
+    if (!PyBytes_CheckExact(tag) || PyBytes_GET_SIZE(tag) != TAG_SIZE || !PyBytes_CheckExact(data) || PyBytes_GET_SIZE(data) > DATA_SIZE_MAX)
+        return NULL;
+    p2l_sha256_tagged(PyBytes_AS_STRING(tag), (const uint8_t *)PyBytes_AS_STRING(data), (size_t)PyBytes_GET_SIZE(data), hash);
+    return PyBytes_FromStringAndSize((const char *)hash, sizeof hash);
+}
+
 /* decode_row(kind, stored). Context: a dict of the decoders that replace a class's own. */
 PyObject *p2l_rows_decode_any(const struct p2l_python_call *call)
 {
@@ -101,15 +117,36 @@ PyObject *p2l_rows_decode_any(const struct p2l_python_call *call)
     return row != NULL ? row : p2l_rows_decline_invalid();
 }
 
-/* Reads a row from the state, and decodes it. Once it has read, it does not decline. */
-static PyObject *load_row(PyObject *books, PyObject *kind, PyObject *table, PyObject *key, PyObject *decode_row)
+/* A row's bytes in the state, or None. The read may be metered, so the caller must not decline after it. */
+static PyObject *read_stored(PyObject *books, PyObject *table, PyObject *key)
 {
-    PyObject *state, *stored, *row;
+    PyObject *state, *stored;
     if (PyBytes_GET_SIZE(key) != get_natural(table, KEY_WIDTH) || (state = get_attribute(books, STATE)) == NULL)
         return NULL;
     PyObject *const reading[] = {state, table, key};
     stored = PyObject_VectorcallMethod(names[GET], reading, 3, NULL);
     Py_DECREF(state);
+    return stored;
+}
+
+/* Books.read(self, table, key), of a row that these books have not written. */
+PyObject *p2l_rows_read(const struct p2l_python_call *call)
+{
+    PyObject *journal;
+    int is_written;
+    if (call->count != 3)
+        return NULL;
+    PyObject *books = call->arguments[0], *table = call->arguments[1], *key = call->arguments[2];
+    if (!PyBytes_CheckExact(key) || (journal = get_inner_dict(books, JOURNAL, table, 0)) == NULL)
+        return NULL;
+    is_written = journal == Py_None ? 0 : PyDict_Contains(journal, key);
+    Py_DECREF(journal);
+    return is_written == 0 ? read_stored(books, table, key) : NULL;
+}
+
+static PyObject *load_row(PyObject *books, PyObject *kind, PyObject *table, PyObject *key, PyObject *decode_row)
+{
+    PyObject *stored = read_stored(books, table, key), *row;
     if (stored == NULL || stored == Py_None)
         return stored;
     PyObject *const decoding[] = {kind, stored};

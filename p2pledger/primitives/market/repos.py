@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from enum import IntEnum
+from functools import lru_cache
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
@@ -67,6 +68,7 @@ class Adjusted(IntEnum):
     COLLATERAL = 1
 
 
+@lru_cache(maxsize=1_024)
 def agreement_id(one: bytes, other: bytes, money: bytes) -> bytes:
     """Return the identifier of the master agreement of two accounts in one money.
 

@@ -6,7 +6,6 @@ Margin and close-out use the same sum: margin at published prices less haircuts,
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from fractions import Fraction
 
 from p2pledger.engine.ledger.books import Books
@@ -27,6 +26,7 @@ from p2pledger.market.features.repo.rows import (
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,

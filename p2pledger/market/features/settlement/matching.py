@@ -116,11 +116,11 @@ class Statement(TableRow):
         legs: Iterable[tuple[Leg, AssetKind]],
     ) -> Self:
         """Build a statement from an instruction's terms, and its legs with the kinds of their assets."""
-        rows = sorted((kind, leg.giver, leg.taker, leg.asset, leg.amount) for leg, kind in legs)
+        rows = sorted([(kind, leg.giver, leg.taker, leg.asset, leg.amount) for leg, kind in legs])
         sides, amounts = [], []
         for wanted in (AssetKind.SECURITY, AssetKind.MONEY):
-            sides.append(_digest(tuple(row[1:4] for row in rows if row[0] is wanted)))
-            amounts.append(tuple(row[4] for row in rows if row[0] is wanted))
+            sides.append(_digest(tuple([row[1:4] for row in rows if row[0] is wanted])))
+            amounts.append(tuple([row[4] for row in rows if row[0] is wanted]))
         return cls(
             by,
             counterparty,
