@@ -26,6 +26,8 @@ from p2pledger._reference import (
     Verdict,
     verify_zip215,
 )
+from p2pledger._reference.arguments import as_bytes as as_bytes
+from p2pledger._reference.arguments import as_rows as as_rows
 from p2pledger._reference.evm import opcodes, trace_program
 from p2pledger._reference.evm import values as evm
 from p2pledger._reference.proofs import range_statement

@@ -14,6 +14,7 @@ from hypothesis import HealthCheck, settings
 
 from p2pledger import core
 from tests import forking, shares, skips
+from tests.foreign_values import one_digit_context
 from tests.public_data import DATA, PublicData
 from tests.sizes import FULL_SIZE
 
@@ -142,6 +143,13 @@ def fork_server() -> Iterator[None]:
 def new_interpreters(monkeypatch: pytest.MonkeyPatch) -> None:
     """The test's processes are not forked."""
     monkeypatch.setattr(subprocess, "Popen", forking.POPEN)
+
+
+@pytest.fixture
+def no_decimal_context() -> Iterator[None]:
+    """Decimal arithmetic raises unless it names its own context."""
+    with one_digit_context():
+        yield
 
 
 @pytest.fixture

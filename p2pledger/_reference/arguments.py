@@ -1,18 +1,46 @@
 """The checks of arguments, for both cores: a wrong type raises TypeError, a wrong size ValueError."""
 
 from collections.abc import Iterable, Sequence
+from operator import index
 
 from p2pledger._reference.values import GENERATORS, KEY_WIDTH_MAX, RANGE_BITS, UINT64_MAX, Buffer, Limits, ProofKind
 
 
+def as_view(value: object, name: str) -> memoryview:
+    """Return a new view of any buffer of data. NumPy also exports its texts and the addresses of objects."""
+    try:
+        view = memoryview(value)  # type: ignore[arg-type]
+    except TypeError:
+        view = None
+    if view is None or isinstance(value, str):
+        raise TypeError(f"{name} must be bytes-like, not {type(value).__name__}")
+    if view.itemsize > 1:
+        codes = "".join(view.format.split(":")[::2])  # The names of a record's fields stand between colons.
+        if "O" in codes or "w" in codes:
+            raise TypeError(f"{name} must be bytes-like, not an array of objects or texts")
+    return view
+
+
 def as_bytes(value: object, name: str) -> bytes:
     """Return the bytes of any buffer. ``bytes(value)`` would wrongly accept an int as a length."""
-    if type(value) is bytes:
-        return value
+    return value if type(value) is bytes else as_view(value, name).tobytes()
+
+
+def as_matrix(values: object, name: str) -> memoryview | None:
+    """Return a view of an array of two or more dimensions, or None for anything else."""
     try:
-        return memoryview(value).tobytes()  # type: ignore[arg-type]
-    except TypeError:
-        raise TypeError(f"{name} must be bytes-like, not {type(value).__name__}") from None
+        dimensions = memoryview(values).ndim  # type: ignore[arg-type]
+    except (TypeError, ValueError):
+        return None
+    return as_view(values, name) if dimensions > 1 else None
+
+
+def as_rows(values: Iterable[object], name: str) -> list[bytes]:
+    """Return the bytes of each buffer of an iterable, or of each row of an array."""
+    matrix = as_matrix(values, name)
+    if matrix is None:
+        return [value if type(value) is bytes else as_bytes(value, name) for value in values]
+    return [matrix[at : at + 1].tobytes() for at in range(len(matrix))]
 
 
 def as_width(value: object, width: int, name: str) -> bytes:
@@ -22,17 +50,19 @@ def as_width(value: object, width: int, name: str) -> bytes:
     return data
 
 
-def check_int(value: object, name: str) -> None:
-    if not isinstance(value, int):
-        raise TypeError(f"{name} must be an int, not {type(value).__name__}")
+def check_int(value: object, name: str) -> int:
+    """Return an object with ``__index__`` as an int."""
+    try:
+        return index(value)  # type: ignore[arg-type]
+    except TypeError:
+        raise TypeError(f"{name} must be an int, not {type(value).__name__}") from None
 
 
 def as_uint64(value: object, name: str) -> int:
-    if not isinstance(value, int):
-        raise TypeError(f"{name} must be an int, not {type(value).__name__}")
-    if not 0 <= value <= UINT64_MAX:
+    number = check_int(value, name)
+    if not 0 <= number <= UINT64_MAX:
         raise ValueError(f"{name} must be 0 .. 2^64 - 1")
-    return int(value)
+    return number
 
 
 def as_search(start: object, count: object, target: object) -> tuple[int, bytes]:
@@ -40,20 +70,18 @@ def as_search(start: object, count: object, target: object) -> tuple[int, bytes]
     first = as_uint64(start, "start")
     if first + as_uint64(count, "count") > UINT64_MAX + 1:
         raise ValueError("start + count must be at most 2^64")
-    if not isinstance(target, int):
-        raise TypeError(f"target must be an int, not {type(target).__name__}")
-    if not 0 <= target < 2**256:
+    limit = check_int(target, "target")
+    if not 0 <= limit < 2**256:
         raise ValueError("target must be 0 .. 2^256 - 1")
-    return first, target.to_bytes(32, "big")
+    return first, limit.to_bytes(32, "big")
 
 
 def as_limit(value: object) -> int:
     """Check an argument that limits the number of items."""
-    if not isinstance(value, int):
-        raise TypeError(f"limit must be an int, not {type(value).__name__}")
-    if value < 0:
+    limit = check_int(value, "limit")
+    if limit < 0:
         raise ValueError("limit must not be negative")
-    return min(int(value), 2**63 - 1)
+    return min(limit, 2**63 - 1)
 
 
 def as_range(start: object, end: object, size: int) -> tuple[int, int]:
@@ -73,11 +101,10 @@ def as_codes(value: object, count: int) -> bytes:
 
 
 def as_index(value: object, size: int, name: str) -> int:
-    if not isinstance(value, int):
-        raise TypeError(f"{name} must be an int, not {type(value).__name__}")
-    if not 0 <= value < size:
-        raise ValueError(f"{name} must be 0 .. {size - 1}, not {value}")
-    return int(value)
+    number = check_int(value, name)
+    if not 0 <= number < size:
+        raise ValueError(f"{name} must be 0 .. {size - 1}, not {number}")
+    return number
 
 
 def check_limits(limits: object) -> Limits:
@@ -126,7 +153,7 @@ def check_batch_arguments(
     public_keys: Buffer, signatures: Buffer, messages: Sequence[Buffer]
 ) -> tuple[bytes, bytes, list[bytes]]:
     """Check the lengths of the arguments of ``verify_batch``, and return them as bytes."""
-    signed = [as_bytes(message, "messages") for message in messages]
+    signed = as_rows(messages, "messages")
     keys = as_width(public_keys, 32 * len(signed), "public_keys")
     return keys, as_width(signatures, 64 * len(signed), "signatures"), signed
 

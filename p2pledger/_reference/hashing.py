@@ -1,9 +1,9 @@
 """Hashing of many messages, and the proof-of-work search (native/crypto/sha256.c, sha512.c, pow.c)."""
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Iterable
 
-from p2pledger._reference.arguments import as_bytes, as_search
+from p2pledger._reference.arguments import as_bytes, as_rows, as_search, check_int
 from p2pledger._reference.values import Buffer
 
 
@@ -11,14 +11,14 @@ def sha256(data: bytes) -> bytes:
     return hashlib.sha256(data).digest()
 
 
-def sha256_many(messages: Sequence[Buffer]) -> bytes:
+def sha256_many(messages: Iterable[Buffer]) -> bytes:
     """Return the SHA-256 of each message, concatenated: n x 32 bytes."""
-    return b"".join([sha256(as_bytes(message, "messages")) for message in messages])
+    return b"".join([sha256(message) for message in as_rows(messages, "messages")])
 
 
-def sha512_many(messages: Sequence[Buffer]) -> bytes:
+def sha512_many(messages: Iterable[Buffer]) -> bytes:
     """Return the SHA-512 of each message, concatenated: n x 64 bytes."""
-    return b"".join([hashlib.sha512(as_bytes(message, "messages")).digest() for message in messages])
+    return b"".join([hashlib.sha512(message).digest() for message in as_rows(messages, "messages")])
 
 
 def pow_search(prefix: Buffer, start: int, count: int, target: int) -> int | None:
@@ -29,7 +29,7 @@ def pow_search(prefix: Buffer, start: int, count: int, target: int) -> int | Non
     """
     middle = hashlib.sha256(as_bytes(prefix, "prefix"))
     first, limit = as_search(start, count, target)
-    for nonce in range(first, first + count):
+    for nonce in range(first, first + check_int(count, "count")):
         whole = middle.copy()
         whole.update(nonce.to_bytes(8, "big"))
         if sha256(whole.digest()) <= limit:

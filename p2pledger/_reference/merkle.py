@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from p2pledger._reference.arguments import as_bytes, as_index, check_int
+from p2pledger._reference.arguments import as_bytes, as_index, as_rows, check_int
 from p2pledger._reference.hashing import sha256
 from p2pledger._reference.messagepack import encode_uint
 from p2pledger._reference.values import UINT64_MAX, Buffer
@@ -32,7 +32,7 @@ def merkle_range(hashes: list[bytes], start: int, end: int) -> bytes:
 
 def merkle_root(leaves: Sequence[Buffer]) -> bytes:
     """Return the root over the leaves' data (RFC 9162, section 2.1.1). Without leaves it is the hash of no bytes."""
-    hashes = [leaf_hash(as_bytes(leaf, "leaves")) for leaf in leaves]
+    hashes = [leaf_hash(leaf) for leaf in as_rows(leaves, "leaves")]
     return merkle_range(hashes, 0, len(hashes))
 
 
@@ -54,7 +54,7 @@ def merkle_path(hashes: list[bytes], index: int) -> list[bytes]:
 
 def merkle_proof(leaves: Sequence[Buffer], index: int) -> list[bytes]:
     """Return the inclusion proof of leaf `index` (RFC 9162, section 2.1.3.1): 32-byte hashes, leaf to root."""
-    hashes = [leaf_hash(as_bytes(leaf, "leaves")) for leaf in leaves]
+    hashes = [leaf_hash(leaf) for leaf in as_rows(leaves, "leaves")]
     return merkle_path(hashes, as_index(index, len(hashes), "index"))
 
 
@@ -70,8 +70,7 @@ def merkle_verify_hash(root: Buffer, leaf_hash: Buffer, index: int, size: int, p
     """Verify an inclusion proof as ``merkle_verify`` does, given only the leaf's hash, SHA-256(0x00 || data)."""
     wanted, running = as_bytes(root, "root"), as_bytes(leaf_hash, "leaf_hash")
     path = [as_bytes(sibling, "proof") for sibling in proof]
-    for number, name in ((index, "index"), (size, "size")):
-        check_int(number, name)
+    index, size = check_int(index, "index"), check_int(size, "size")
     if len(wanted) != 32 or len(running) != 32 or any(len(sibling) != 32 for sibling in path):
         return False
     if not 0 <= index < size <= UINT64_MAX:

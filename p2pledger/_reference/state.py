@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import Self
 
-from p2pledger._reference.arguments import as_bytes, as_gas, as_index, as_limit, as_uint64, as_width
+from p2pledger._reference.arguments import as_bytes, as_gas, as_index, as_limit, as_uint64, as_width, check_int
 from p2pledger._reference.codec import decode_value, encode_value, has_shape
 from p2pledger._reference.execute import (
     PLAIN_WIDTHS,
@@ -40,11 +40,10 @@ def empty_state(key_widths: Mapping[int, int]) -> "Version":
     widths = [0] * TABLES
     for table, width in key_widths.items():
         number = as_index(table, TABLES, "table")
-        if not isinstance(width, int):
-            raise TypeError(f"key width must be an int, not {type(width).__name__}")
+        width = check_int(width, "key width")
         if not 1 <= width <= KEY_WIDTH_MAX:
             raise ValueError(f"key width must be 1 .. {KEY_WIDTH_MAX}, not {width}")
-        widths[number] = int(width)
+        widths[number] = width
     return Version(Tables(tuple(widths), [None] * TABLES, [0] * TABLES))
 
 
@@ -394,7 +393,7 @@ class Branch:
             at_height, window = as_uint64(height, "height"), as_uint64(replay_window, "replay_window")
             due = as_uint64(fee, "fee")
             if time_ms is not None:
-                as_uint64(time_ms, "time_ms")
+                time_ms = as_uint64(time_ms, "time_ms")
             rules = as_uint64(rules_version, "rules_version")
             has_surcharges = as_index(surcharges, 3, "surcharges") != 0
             self._matches_left = as_uint64(matches, "matches")

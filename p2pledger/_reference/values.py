@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from enum import IntEnum
+from operator import index
 from typing import Final, NamedTuple, TypeAlias
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
@@ -73,8 +74,10 @@ class Limits:
     def __post_init__(self) -> None:
         for name in self.__slots__:
             value = getattr(self, name)
-            if type(value) is not int:
+            if isinstance(value, bool) or not hasattr(value, "__index__"):
                 raise TypeError(f"{name} must be an int")
+            value = index(value)
+            object.__setattr__(self, name, value)
             if not 0 < value <= UINT64_MAX:
                 raise ValueError(f"{name} must be 1 .. 2^64 - 1, not {value}")
         if self.max_operations > WHOLE_TRANSACTION:

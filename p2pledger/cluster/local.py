@@ -69,6 +69,7 @@ from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.dates import time_text
@@ -132,20 +133,21 @@ class Cluster:
     ) -> None:
         self._start_ms = None if start is None else start_ms(start)
         self._name = name
-        self._validators = validators
-        self._seed = seed
+        self._validators: int | Sequence[str] | None = convert_integer(validators)
+        self._seed: int | None = convert_integer(seed)
         self._given_directory = None if directory is None else Path(directory)
-        self._brokers = brokers
+        self._brokers: int = convert_integer(brokers)
         self._members = tuple(members)
         self._parameters = parameters
-        self._overrides = dict(overrides or {})
+        self._overrides = {name: convert_integer(value) for name, value in dict(overrides or {}).items()}
         self._profile = profile
         self._engine = engine
         self._network = network
-        self._rules = rules
+        self._rules: int | None = convert_integer(rules)
         self._opening = opening
         self._clients: set[Client] = set()
         self._lock: DirectoryLock | None = None
+        degree = convert_integer(degree)
         self._nodes = Nodes(trace=trace, degree=degree, ready_within_s=ready_within_s, processes=processes, index=index)
 
     # --- start and end ----------------------------------------------------------------------------------------------

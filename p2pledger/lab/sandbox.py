@@ -17,6 +17,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, asset_id
@@ -54,6 +55,7 @@ class Sandbox(Chain):
     ) -> None:
         if isinstance(accounts, str) or _ISSUER in (names := list(accounts)):
             raise InvalidInput(f"accounts must be a list of names other than {_ISSUER!r}", code="usage")
+        seed = convert_integer(seed)
         roles = {_ISSUER: ("bank", "depository", "issuer", "operator", "venue")}
         self._keys = {name: development_keypair(seed, "member", name) for name in (_ISSUER, *names)}
         node_key, assets = development_keypair(seed, "node", _ISSUER), [asset_id(asset) for asset in holdings]
@@ -70,7 +72,7 @@ class Sandbox(Chain):
                 for code in sorted({asset[12:].rstrip(b"\0").decode() for asset in assets})
             ),
             parameters=Parameters().with_overrides(overrides or {}),
-            rules=rules,
+            rules=convert_integer(rules),
         )
         super().__init__(genesis, node_key)
         self._accounts = {member.name: member.account for member in genesis.members}
@@ -119,7 +121,8 @@ class Sandbox(Chain):
         step = max(
             1, min(parameters.max_operations, (parameters.max_transaction_bytes - _ENVELOPE_BYTES) // _ISSUE_BYTES)
         )
-        issues = [Issue(identifier, self._accounts[name], units) for name in names] if _checked_units(units) else []
+        units = _checked_units(units)
+        issues = [Issue(identifier, self._accounts[name], units) for name in names] if units else []
         define = Define(identifier, int(kind), 0, self._accounts[_ISSUER], instrument)
         groups: list[Sequence[Operation]] = [[define], *(issues[at : at + step] for at in range(0, len(issues), step))]
         for operations in groups:
@@ -130,6 +133,7 @@ class Sandbox(Chain):
 
 
 def _checked_units(units: int) -> int:
+    units = convert_integer(units)
     if type(units) is not int or not 0 <= units <= U64_MAX:
         raise InvalidInput(f"an amount must be an integer from 0 to 2^64 - 1, not {units!r}", code="bad_amount")
     return units

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from p2pledger import core
+from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
@@ -15,12 +16,12 @@ _INVALID_KEY_AND_SIGNATURE: Final = bytes(32), b"\xff" * 64
 
 def sha256_each(messages: Iterable[bytes]) -> list[bytes]:
     """Return the SHA-256 of each message. The core hashes many at once."""
-    return _split(core.sha256_many(list(messages)), 32)
+    return _split(core.sha256_many(messages), 32)
 
 
 def sha512_each(messages: Iterable[bytes]) -> list[bytes]:
     """Return the SHA-512 of each message. The core hashes many at once."""
-    return _split(core.sha512_many(list(messages)), 64)
+    return _split(core.sha512_many(messages), 64)
 
 
 def _split(column: bytes, width: int) -> list[bytes]:
@@ -35,6 +36,8 @@ def verify_signatures(signed: Iterable[tuple[bytes, bytes, bytes]]) -> core.Flag
     """
     keys, signatures, messages = [], [], []
     for key, signature, message in signed:
+        if type(key) is not bytes or type(signature) is not bytes:
+            key, signature = core.as_bytes(key, "key"), core.as_bytes(signature, "signature")
         if len(key) != 32 or len(signature) != 64:  # It would shift all later ones in their column.
             key, signature = _INVALID_KEY_AND_SIGNATURE
         keys.append(key)
@@ -60,14 +63,14 @@ class MerkleProof:
 
 
 class MerkleTree:
-    """The Merkle tree of RFC 9162, section 2.1, over a list of leaves.
+    """The Merkle tree of RFC 9162, section 2.1, over a list of buffers or the rows of an array.
 
     It keeps every level, 64 bytes for each leaf, so a proof needs no hashing. Any thread may use it.
     """
 
     def __init__(self, leaves: Iterable[bytes]) -> None:
         try:
-            level = core.sha256_many([b"\0" + leaf for leaf in leaves])
+            level = core.sha256_many([b"\0" + leaf for leaf in core.as_rows(leaves, "leaves")])
         except TypeError as error:
             raise InvalidInput("leaves must be a list of bytes", why=str(error), code="usage") from error
         self._levels = [level]
@@ -87,6 +90,7 @@ class MerkleTree:
 
     def proof(self, index: int) -> MerkleProof:
         """Return the inclusion proof of a leaf, counted from 0. Raises IndexError if there is no such leaf."""
+        index = convert_integer(index)
         if not 0 <= index < len(self):
             raise IndexError(f"there is no leaf {index} in a Merkle tree of {len(self)} leaves")
         path, at = [], index

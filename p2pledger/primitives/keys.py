@@ -31,6 +31,7 @@ class Keypair:
     @classmethod
     def from_seed(cls, seed: bytes) -> Keypair:
         """Derive a key pair. Raises ValueError unless ``seed`` has 32 bytes."""
+        seed = core.as_bytes(seed, "seed")
         if len(seed) != 32:
             raise ValueError(f"seed must have 32 bytes, not {len(seed)}")
         public_key, secret = crypto_sign_seed_keypair(seed)
@@ -43,7 +44,7 @@ class Keypair:
 
     def sign(self, message: bytes) -> bytes:
         """Return the 64-byte Ed25519 signature (RFC 8032) of ``message``."""
-        return crypto_sign(message, self._secret)[:64]
+        return crypto_sign(core.as_bytes(message, "message"), self._secret)[:64]
 
     def sign_transaction(self, message: bytes, body: bytes) -> bytes:
         """Sign a transaction's message, which is a hash. An external signer also receives the ``body``."""

@@ -12,13 +12,14 @@ charge that the seller bears is negative. A stated net amount is paid as it is; 
 
 from __future__ import annotations
 
-from decimal import Context, Decimal, localcontext
+from decimal import Decimal, localcontext
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-EXACT: Final = Context(prec=400)
-"""A context in which sums and products of stated numbers are not rounded."""
-_SHOWN: Final = Context(prec=24)
+from p2pledger.primitives.decimals import EXACT, make_context
+from p2pledger.primitives.text.amounts import amount_of
+
+_SHOWN: Final = make_context(24)
 _ONE: Final = Decimal(1)
 
 
@@ -166,7 +167,7 @@ class TradeAmounts(NamedTuple):
 @lru_cache(maxsize=64)
 def price_rounding(decimals: int) -> Decimal:
     """Return the rounding of a price with these decimals. Trailing zeros get lost, so two are assumed at least."""
-    return Decimal(5).scaleb(-1 - max(decimals, 2))
+    return amount_of(5, 1 + max(decimals, 2))
 
 
 def _text(number: Decimal) -> str:

@@ -413,21 +413,15 @@ def test_a_branch_outlives_its_parent(core: ModuleType) -> None:
     assert second.table_root(2) == bytes(32)
 
 
-class Nosy(int):
-    """A number that looks at the state while it is being compared."""
+class Nosy:
+    """A number that looks at the state while it is being converted."""
 
-    def __new__(cls, value: int, look: Any) -> "Nosy":
-        number = super().__new__(cls, value)
-        number.look = look  # type: ignore[attr-defined]
-        return number
+    def __init__(self, value: int, look: Any) -> None:
+        self.value, self.look = value, look
 
-    def __ge__(self, other: int) -> bool:
-        self.look()  # type: ignore[attr-defined]
-        return int(self) >= other
-
-    def __lt__(self, other: int) -> bool:
-        self.look()  # type: ignore[attr-defined]
-        return int(self) < other
+    def __index__(self) -> int:
+        self.look()
+        return self.value
 
 
 def test_a_branch_in_use_refuses_a_second_user(core: ModuleType) -> None:
@@ -441,7 +435,7 @@ def test_a_branch_in_use_refuses_a_second_user(core: ModuleType) -> None:
                 call()
             refused += 1
 
-    with pytest.raises(ValueError):  # The compiled core compares only a number that it is about to refuse.
+    with pytest.raises(ValueError):
         branch.put(Nosy(-1, intrude), b"k", b"v")
     assert refused == 4
     branch.put(0, b"k", b"v")

@@ -15,6 +15,7 @@ from p2pledger.cli.output import command, counted, emit, list_command, print_lis
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, day_text, emit_statement, plain_of, who_text
+from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
@@ -77,6 +78,7 @@ def _number(text: str | Decimal) -> str:
     return f"{Decimal(text):,f}" if text != "" else ""
 
 
+@exactly
 def _percent(part: str | Decimal, whole: str) -> str:
     return f"{100 * Decimal(part) / Decimal(whole):.2f}" if Decimal(whole) else ""
 
@@ -106,7 +108,7 @@ def show(
     found = answer.statement
     classes = {each.asset: each.name for each in found.classes}
     stakes = [(each.name or who_text(names, each.account), each) for each in found.stakes]
-    stakes.sort(key=lambda each: (-Decimal(each[1].fully_diluted), each[0], classes[each[1].asset]))
+    stakes.sort(key=lambda each: (Decimal(each[1].fully_diluted).copy_negate(), each[0], classes[each[1].asset]))
     if certificates:
         print_list(
             ((name, stake, each) for name, stake in stakes for each in stake.certificates),

@@ -11,6 +11,7 @@ import typer
 
 from p2pledger.cli.output import command, counted, emit, list_command, listing, print_list, say, short_id
 from p2pledger.cli.shared.views import CurrentQuery, Query, emit_statement, time_text, who_text
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.names import asset_text
 
 if TYPE_CHECKING:
@@ -172,7 +173,7 @@ def subscriptions(
         return
 
     def refunded(line: SubscriptionLine) -> str:
-        return "" if line.result == "pending" else f"{Decimal(line.funds) - Decimal(line.paid):,f}"
+        return "" if line.result == "pending" else f"{EXACT.subtract(Decimal(line.funds), Decimal(line.paid)):,f}"
 
     def bids(line: SubscriptionLine) -> str:
         return "; ".join(f"{_number(each.quantity)} at {each.bid}" for each in line.bids if each.bid)

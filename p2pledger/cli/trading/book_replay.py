@@ -14,7 +14,9 @@ import typer
 
 from p2pledger.cli.options import CsvOption, JsonOption
 from p2pledger.cli.output import ExitCode, command, counted, emit, one_format, say, table
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.csv_writer import compact_csv
 
 if TYPE_CHECKING:
@@ -108,7 +110,7 @@ def _terms(auction: str, tick: str, lot: str, buy_lot: str, reference: str, pric
     }
     values = {name: parse_scalar(form[name], text, Names(say=say)) for name, text in texts.items()}
     for name, text in ("lot", lot), ("buy_lot", buy_lot or "0"):
-        values[name] = Decimal(parse_amount(text, 8, f"--{name.replace('_', '-')}")).scaleb(-8)
+        values[name] = amount_of(parse_amount(text, 8, f"--{name.replace('_', '-')}"), 8)
     return Terms(**values)
 
 
@@ -161,7 +163,7 @@ def _progress(total: int) -> Callable[[int], None]:
 
 
 def _quantity(number: str | Decimal) -> str:
-    return f"{Decimal(number).normalize():f}"
+    return f"{Decimal(number).normalize(EXACT):f}"
 
 
 def _indicative_rows(result: Replayed, numbers: Sequence[int]) -> Iterator[tuple[object, ...]]:
@@ -191,7 +193,7 @@ def _print_trades(result: Replayed, terms: Terms, form: str, count: int) -> None
             x.row,
             x.buy_order,
             x.sell_order,
-            price_text(int(x.price.scaleb(PRICE_DECIMALS)), terms.tick),
+            price_text(int(x.price.scaleb(PRICE_DECIMALS, EXACT)), terms.tick),
             _quantity(x.quantity),
         )
         for x in result.trades

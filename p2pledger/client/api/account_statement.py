@@ -30,6 +30,7 @@ from p2pledger.client.api.ledger import all_decimals
 from p2pledger.client.api.party_cache import PartyCache
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.codec import Value
+from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text
@@ -37,6 +38,7 @@ from p2pledger.primitives.responses.history import BlockEntries, DealingKind, Mo
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.responses.shares import ShareHistory, ShareVersion
 from p2pledger.primitives.responses.views import PositionLine
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day
 
@@ -125,7 +127,7 @@ class Balance:
 
     @property
     def is_reconciled(self) -> bool:
-        return self.opening + self.moved == self.closing
+        return EXACT.add(self.opening, self.moved) == self.closing
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +191,7 @@ class AccountStatement:
         for row in self._file.execute(_SELECT_LINES_SQL):
             account, asset, bucket, height, time_ms, what, reference, counterparty, amount, id_, *why = row
             place, change = (account, asset, bucket), Decimal(amount)
-            balances[place] += change
+            balances[place] = EXACT.add(balances[place], change)
             yield Line(*place, height, time_ms, what, reference, counterparty, change, balances[place], id_, *why)
 
 
@@ -244,7 +246,7 @@ async def account_statement(
             owed = await _fetch_obligations(past, accounts, asset, closings)
         balances = []
         for place in sorted({*before, *lines.net_movements, *after}):
-            nothing = Decimal(0).scaleb(-decimals[asset_id(place[1])])
+            nothing = amount_of(0, decimals[asset_id(place[1])])
             balances.append(
                 Balance(*place, *(each.get(place, nothing) for each in (before, lines.net_movements, after)))
             )
@@ -331,6 +333,7 @@ class _LineWriter:
             if isinstance(event, Moved):
                 self._add_movement(account, event)
 
+    @exactly
     def add_share(
         self, share: ShareVersion, opening: dict[_BalanceKey, Decimal], closing: dict[_BalanceKey, Decimal]
     ) -> None:
@@ -338,7 +341,7 @@ class _LineWriter:
         if share.asset not in self._assets:
             return
         asset, decimals = self._assets[share.asset]
-        place, amount = (share.account, asset, SHARE_BUCKET), Decimal(share.amount).scaleb(-decimals)
+        place, amount = (share.account, asset, SHARE_BUCKET), amount_of(share.amount, decimals)
         if self._is_listed(share.asset, share.height):
             change, words = amount - closing.get(place, 0), ("allocation", "", "", "")
             why = "allocation", "", "", "", ""
@@ -355,6 +358,7 @@ class _LineWriter:
         span = self._spans.get(asset[12:]) if asset in self._assets else None
         return span is not None and span.opening.height < height <= span.closing.height
 
+    @exactly
     def _add_movement(self, account: bytes, event: Moved) -> None:
         parts, transaction = [], event.transaction or b""
         if event.change <= 0:
@@ -439,8 +443,9 @@ async def _fetch_balances(
         for line in lines:
             if line.asset[12:] in those and asset in ("", asset_text(line.asset)):
                 for part in line.buckets:
-                    amount = Decimal(part.amount).scaleb(-line.decimals)
-                    held[line.account, asset_text(line.asset), part.bucket] += amount
+                    amount = amount_of(part.amount, line.decimals)
+                    key = line.account, asset_text(line.asset), part.bucket
+                    held[key] = EXACT.add(held[key], amount)
     return held
 
 

@@ -35,6 +35,8 @@ from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
 from p2pledger.engine.rpc.staleness import StaleAnswer, is_stale_allowed
 from p2pledger.primitives.chain.transactions import operation_with_code
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.conversions import convert_integer
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.buckets import Bucket
@@ -54,6 +56,7 @@ from p2pledger.primitives.responses.history import (
 )
 from p2pledger.primitives.schema.fields import Account, AssetName
 from p2pledger.primitives.schema.forms import operation_name, reader_of, schema_of
+from p2pledger.primitives.text.amounts import amount_of
 
 __all__ = ["Changed", "Event", "Events", "Moved", "events_of"]
 
@@ -191,6 +194,7 @@ class Stream(Generic[_EventT]):
         ``look_up`` returns the names of the accounts that it lacks.
         """
         self._client = client
+        after, until = convert_integer(after), convert_integer(until)
         if isinstance(until, str) and until != "now":
             raise InvalidInput(f"{until!r} is not a height", hint="Give a number, or 'now'", code="bad_height")
         self._until = until
@@ -396,15 +400,15 @@ def _to_movement_event(
     asset: str,
     decimals: int,
 ) -> Moved:
-    nothing = Decimal((0, (0,), -decimals))
-    amount = Decimal(entry.amount).scaleb(-decimals)
+    nothing = amount_of(0, decimals)
+    amount = amount_of(entry.amount, decimals)
     came = amount if entry.target == account else nothing
     went = amount if entry.source == account else nothing
-    change = came - went
+    change = EXACT.subtract(came, went)
     is_plain = entry.source_bucket == entry.target_bucket == 0
     free = change
     if not is_plain:
-        free = (nothing if entry.target_bucket else came) - (nothing if entry.source_bucket else went)
+        free = EXACT.subtract(nothing if entry.target_bucket else came, nothing if entry.source_bucket else went)
     return Moved(
         *common,
         asset,

@@ -27,6 +27,7 @@ from p2pledger.primitives.responses.executions import (
     trade_id,
 )
 from p2pledger.primitives.responses.history import BlockEntries, EventsAnswer
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 
@@ -118,10 +119,9 @@ def to_execution(
     height = common[0]
     (security, unit_decimals), (money, money_decimals) = asset_of(book.security), asset_of(book.money)
     quantity, filled, remaining, fill_quantity = (
-        Decimal(each).scaleb(-unit_decimals)
-        for each in (entry.quantity, entry.filled, entry.remaining, entry.fill_quantity)
+        amount_of(each, unit_decimals) for each in (entry.quantity, entry.filled, entry.remaining, entry.fill_quantity)
     )
-    value, fill_value = (Decimal(each).scaleb(-money_decimals) for each in (entry.value, entry.fill_value))
+    value, fill_value = (amount_of(each, money_decimals) for each in (entry.value, entry.fill_value))
     price, fill_price = (Decimal(price_text(each, book.tick)) for each in (entry.price, entry.fill_price))
     paid = entry.value * book.quoted_per * PRICE_SCALE * 10**unit_decimals
     average = round(Fraction(paid, entry.filled * 10**money_decimals)) if entry.filled else 0

@@ -9,7 +9,6 @@ Workers of different releases must recognise each other's calls, so the digests 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from decimal import Decimal
 from hashlib import sha256
 from typing import Any, Final
 
@@ -25,10 +24,12 @@ from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once, key_diges
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Value, encode
+from p2pledger.primitives.conversions import convert_buffer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.text.amounts import number_text
 
 _LAG_PAUSE_S: Final = 0.05
 _SIGNATURE_BYTES: Final = 105
@@ -45,11 +46,12 @@ def _canonical(value: object) -> Value:
         return value.encode(errors="surrogatepass")
     if isinstance(value, Mapping):
         return 0, *[(_canonical(x), _canonical(value[x])) for x in sorted(value, key=str) if value[x] is not None]
+    value = convert_buffer(value)
     if isinstance(value, bytes):
         return 1, value
     if isinstance(value, Sequence):
         return 2, *map(_canonical, value)
-    return _canonical(f"{value:f}" if isinstance(value, Decimal) else str(value))
+    return _canonical(number_text(value))
 
 
 def content_digest(operations: Sequence[Operation], written: Iterable[Mapping[str, Any]], known: bytes = b"") -> bytes:

@@ -11,7 +11,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from decimal import Decimal, localcontext
+from decimal import Decimal
 from typing import Final, TypeVar
 
 import trio
@@ -25,6 +25,7 @@ from p2pledger.engine.rpc.staleness import StaleAnswer, accept_stale, is_stale_a
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.executions import Bar, BookBars, BookTrades
 from p2pledger.primitives.responses.freshness import Staleness
@@ -216,11 +217,8 @@ class Earlier(IndexClient):
 
 def _merge_bars(earlier: Bar, later: Bar) -> Bar:
     """Join two parts of one bar."""
-    with localcontext(prec=80):
-        volume, turnover = (
-            Decimal(earlier.volume) + Decimal(later.volume),
-            Decimal(earlier.turnover) + Decimal(later.turnover),
-        )
+    volume = EXACT.add(Decimal(earlier.volume), Decimal(later.volume))
+    turnover = EXACT.add(Decimal(earlier.turnover), Decimal(later.turnover))
     high, low = max(earlier.high, later.high, key=Decimal), min(earlier.low, later.low, key=Decimal)
     count = earlier.trades + later.trades
     return Bar(later.time_ms, earlier.open, high, low, later.close, f"{volume:f}", f"{turnover:f}", count)

@@ -41,6 +41,7 @@ from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
@@ -49,7 +50,7 @@ from p2pledger.primitives.notation.operations import parse_operation
 from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.text.amounts import SMALLEST_UNITS_NOTE, amount_of, parse_amount
+from p2pledger.primitives.text.amounts import SMALLEST_UNITS_NOTE, amount_of, number_text, parse_amount
 from p2pledger.primitives.text.display import html_table
 
 if TYPE_CHECKING:
@@ -457,7 +458,7 @@ class LedgerBase:
                     found = (await past.holdings(account)).lines
             if any(line.asset not in names.decimals for line in found):
                 names = await self._resolver.load()
-            free = {line.asset: Decimal(line.free).scaleb(-names.decimals[line.asset]) for line in found}
+            free = {line.asset: amount_of(line.free, names.decimals[line.asset]) for line in found}
             return Holdings({asset_text(asset): amount for asset, amount in free.items()})
 
         return await self._read_with_retry(lambda: self._resolver.run(fetch_holdings, [who]))
@@ -577,12 +578,11 @@ async def build_draft(
 
 def normalise_value(name: str, value: Any) -> Any:
     """Convert a value for ``parse_operation``. Numbers become texts, so that they do not mean smallest units."""
+    value = convert_argument(value)
     if isinstance(value, _UNCONVERTED_TYPES):
         return value
-    if isinstance(value, int):
-        return str(value)
-    if isinstance(value, Decimal):
-        return f"{value:f}"
+    if isinstance(value, (int, Decimal)):
+        return number_text(value)
     if type(value) is dict or (type(value) is not list and isinstance(value, Mapping)):
         return {key: x if type(x) is str else normalise_value(f"{name}.{key}", x) for key, x in value.items()}
     if type(value) is list or isinstance(value, Sequence):

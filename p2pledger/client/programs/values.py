@@ -29,6 +29,7 @@ from typing import Any, Final, TypeAlias
 from p2pledger import core
 from p2pledger.client.programs.interface import AbiEntry, Interface, Parameter, decode_values, encode_values
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import ADDRESS_BYTES, Allowance, address_of
 from p2pledger.primitives.names import asset_id, asset_text, suggest_name
@@ -36,7 +37,7 @@ from p2pledger.primitives.notation.quoting import split, unquote_name
 from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.responses.programs import ProgramEvent
 from p2pledger.primitives.schema.forms import Account, Switch
-from p2pledger.primitives.text.amounts import parse_amount
+from p2pledger.primitives.text.amounts import number_text, parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
@@ -249,6 +250,7 @@ class AbiCoder:
         kind = parameter.coded_as
         if parameter.item is not None:
             return [self._parse_value(parameter.item, each) for each in _array_items(parameter, parameter.item, given)]
+        given = convert_argument(given)
         if parameter.members:
             return self._parse_record(parameter.members, _split_parts(given, ","))
         if kind == "bool":
@@ -287,7 +289,7 @@ class AbiCoder:
             raise ValueError("use a string, an int or a Decimal; a float is not exact")
         if isinstance(given, Decimal) and not (given.is_finite() and abs(given.adjusted()) < 100):
             raise ValueError("it is out of range")
-        text = f"{given:f}" if isinstance(given, Decimal) else str(given)
+        text = number_text(given)
         if unit == "rate" and not isinstance(given, Decimal):
             if not text.endswith("%"):
                 raise ValueError("a rate must end in %")

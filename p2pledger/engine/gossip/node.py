@@ -21,6 +21,7 @@ from p2pledger.engine.gossip.links import KEY_BYTES
 from p2pledger.engine.gossip.mesh import Counters, Message, PeerEvent
 from p2pledger.engine.gossip.subscription import Inbox, PeerEvents, Subscription
 from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.primitives.conversions import convert_buffer
 from p2pledger.primitives.errors import InvalidInput, require_type
 from p2pledger.primitives.keys import Keypair
 
@@ -240,6 +241,8 @@ def _validate_topic(topic: object) -> str:
 
 def _validate_data(data: object) -> bytes:
     """Return a copy of a buffer, which the caller might change before it is sent."""
+    if not isinstance(data, bytes | bytearray | memoryview):
+        data = convert_buffer(data)
     if not isinstance(data, bytes | bytearray | memoryview):
         raise InvalidInput(f"the data of a message must be bytes, not {type(data).__name__}", hint="Encode it first")
     if (size_bytes := memoryview(data).nbytes) > MAX_MESSAGE_BYTES:

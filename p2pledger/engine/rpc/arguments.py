@@ -15,6 +15,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import Operation, read_operation
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 
@@ -29,7 +30,8 @@ _MAX_SHOWN_CHARACTERS: Final = 60
 def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
     """Decorate a method so that an argument that violates its annotation raises RequestFailed ``bad_arguments``.
 
-    Schema types such as ``Account`` give the length in bytes. The method checks unions itself.
+    Schema types such as ``Account`` give the length in bytes. The method checks unions itself. It gets
+    integers as ``int`` and buffers as ``bytes``.
     """
 
     @cache
@@ -46,7 +48,11 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
     async def check_and_call(*given: _P.args, **named: _P.kwargs) -> _T:
         known, checkers, positional = parameter_checkers()
         for name, value in (*zip(positional, given, strict=False), *named.items()):
-            wanted = name in checkers and checkers[name](value)
+            if name not in checkers:
+                continue
+            if type(value) is not str and convert_argument(value) is not value:
+                return await _call_converted(check_and_call, given, named)
+            wanted = checkers[name](value)
             if wanted and value != known.parameters[name].default:
                 try:
                     if known.bind(*given, **named).arguments.get(name) is not value:
@@ -60,6 +66,10 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
         return await method(*given, **named)
 
     return check_and_call
+
+
+def _call_converted(call: Callable[..., _T], given: Iterable[object], named: Mapping[str, object]) -> _T:
+    return call(*map(convert_argument, given), **{name: convert_argument(value) for name, value in named.items()})
 
 
 def copy_signature(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:

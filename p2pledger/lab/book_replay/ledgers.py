@@ -32,6 +32,7 @@ from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import ExecutionKind
 from p2pledger.primitives.responses.trading import BookDepth
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 
 if TYPE_CHECKING:
@@ -114,8 +115,8 @@ class LocalLedger:
             raise P2PLedgerError("a rule of the ledger has failed", why=str(done.faults[0]), code="internal_error")
         for each in executions_of(self._version, done.version, time_ms, told(done, batches)):
             if each.kind is ExecutionKind.FILL or each.cancelled_by == "owner":
-                quantity = Decimal(each.fill_quantity or each.quantity - each.filled).scaleb(-self._decimals)
-                price, liquidity = Decimal(each.fill_price).scaleb(-PRICE_DECIMALS), each.liquidity.name.lower()
+                quantity = amount_of(each.fill_quantity or each.quantity - each.filled, self._decimals)
+                price, liquidity = amount_of(each.fill_price, PRICE_DECIMALS), each.liquidity.name.lower()
                 self._events.append(OrderEvent(height, each.order, quantity, price, liquidity if each.trade else ""))
         self._version, self._place = done.version, BlockContext(height, time_ms, spec, rules)
         return [

@@ -16,6 +16,7 @@ from p2pledger.lab.book_replay.files import Row
 from p2pledger.lab.book_replay.ledgers import TRADERS, VENUE, OrderEvent, ReplayLedger, new_ledger
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instruments import SetVenue
@@ -33,6 +34,7 @@ from p2pledger.primitives.market.trading import (
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, object_id
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.trading import BookDepth
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 from p2pledger.primitives.text.rates import NO_RATE
 
@@ -104,7 +106,7 @@ async def replay(
 ) -> Replayed:
     """Replay rows, and read the book after those in ``stops``. Raises InvalidInput if the ledger refuses the terms."""
     decimals = max(map(decimals_in, (terms.lot, terms.buy_lot, *(row.quantity or terms.lot for row in rows))))
-    money_decimals = decimals_in(terms.lot * Decimal(terms.tick).scaleb(-PRICE_DECIMALS))
+    money_decimals = decimals_in(EXACT.multiply(terms.lot, amount_of(terms.tick, PRICE_DECIMALS)))
     async with new_ledger(validators, decimals) as ledger:
         await _open(ledger, terms, decimals, money_decimals)
         sender = _Sender(ledger, rows, decimals)
@@ -112,8 +114,8 @@ async def replay(
         events = await ledger.events()
         trades = tuple(sender.trades_in(events))
         findings = await ledger.findings()
-        bought = sum(int(each.quantity.scaleb(decimals)) for each in trades)
-        paid = sum(int((each.quantity * each.price).scaleb(money_decimals)) for each in trades)
+        bought = sum(int(each.quantity.scaleb(decimals, EXACT)) for each in trades)
+        paid = sum(int(EXACT.multiply(each.quantity, each.price).scaleb(money_decimals, EXACT)) for each in trades)
         for side, asset, units in (Side.BUY, _SECURITY, bought), (Side.SELL, _MONEY, paid):
             if (held := await ledger.holding(TRADERS[side], asset)) != units:
                 findings.append(f"the {TRADERS[side]} have received {held:,} units, but the trades give {units:,}")
@@ -121,13 +123,13 @@ async def replay(
 
 
 def decimals_in(number: Decimal) -> int:
-    return max(0, -int(number.normalize().as_tuple().exponent))
+    return max(0, -int(number.normalize(EXACT).as_tuple().exponent))
 
 
 async def _open(ledger: ReplayLedger, terms: Terms, decimals: int, money_decimals: int) -> None:
     """List the book, and give the sellers all units and the buyers all money that an asset can have."""
     depository, bank = genesis_account_id("CSDC"), genesis_account_id("ICBC")
-    lot, buy_lot = int(terms.lot.scaleb(decimals)), int(terms.buy_lot.scaleb(decimals))
+    lot, buy_lot = int(terms.lot.scaleb(decimals, EXACT)), int(terms.buy_lot.scaleb(decimals, EXACT))
     prices = terms.reference_price, terms.price_limit, terms.auction_rule
     operations = (
         Define(_SECURITY, int(AssetKind.SECURITY), decimals, depository, "Replayed security"),
@@ -204,7 +206,7 @@ class _Sender:
             return SetBookPhase(_VENUE, _BOOK, BookPhase.CALL if row.action == "call" else BookPhase.CONTINUOUS)
         if row.action == "cancel":
             return CancelTradingOrder(_ACCOUNTS[row.side], _identifier(row))
-        units = int((row.quantity or Decimal(0)).scaleb(self._decimals))
+        units = int((row.quantity or Decimal(0)).scaleb(self._decimals, EXACT))
         return EnterTradingOrder(_ACCOUNTS[row.side], _salt(row), _BOOK, row.side, units, row.price, row.time_in_force)
 
     def trades_in(self, events: Sequence[OrderEvent]) -> Iterator[Trade]:

@@ -12,6 +12,7 @@ from p2pledger.client.api.cap_table import fetch_cap_table
 from p2pledger.client.api.client import Client
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import View, texts_of
+from p2pledger.primitives.decimals import EXACT
 
 
 async def _viewed(view: View, client: Client, identifier: bytes) -> dict[str, str]:
@@ -22,7 +23,8 @@ async def _viewed(view: View, client: Client, identifier: bytes) -> dict[str, st
 async def _cap_table(client: Client, company: bytes) -> dict[str, str]:
     table, shares = (await fetch_cap_table(client, company)).statement, defaultdict[str, Decimal](Decimal)
     for stake in table.stakes:
-        shares[stake.name or stake.account.hex()] += Decimal(stake.shares)
+        holder = stake.name or stake.account.hex()
+        shares[holder] = EXACT.add(shares[holder], Decimal(stake.shares))
     holders = str(sum(map(bool, shares.values())))
     return {name: f"{amount:f}" for name, amount in shares.items()} | texts_of(table) | {"holders": holders}
 

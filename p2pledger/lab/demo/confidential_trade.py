@@ -27,6 +27,7 @@ from p2pledger.lab.demo.scenario import CONFIDENTIAL_TRADE
 from p2pledger.lab.demo.story import Story
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.market.confidential import OpenPool, TransferNotes
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.reasons import Reason
@@ -126,7 +127,7 @@ class _Story(Story):
             self.view.say(f"              {asset_text(operation.asset)} spends the notes {spent}, and makes")
             for note in operation.leg.outputs:
                 self.view.say(f"                owner {note.ticket.hex()[:16]}...  amount {note.low.hex()[:16]}...")
-        secrets = {"the price": encode(int(_PRICE * 100))}
+        secrets = {"the price": encode(int(EXACT.multiply(_PRICE, 100)))}
         for party in (_SELLER, _BUYER):
             secrets[f"the name {party}"] = party.encode()
             secrets[f"the account of {party}"] = consortium.account(party)

@@ -18,6 +18,7 @@ from p2pledger.lab.demo.live import View
 from p2pledger.lab.demo.play import PlayReport, audited
 from p2pledger.lab.demo.scenario import PROGRAMS
 from p2pledger.lab.demo.story import Story
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.reasons import Reason
 
 _TITLE: Final = "An escrow, a revenue share and an autocallable note"
@@ -117,5 +118,8 @@ class _Story(Story):
         self._begin(chapter)
 
     async def _gained(self, expected: str, title: str = "the result") -> None:
-        gains = [f"{who} {(await self.ledger.holdings(who))[_CNY] - had:+,f}" for who, had in self.opening.items()]
+        gains = [
+            f"{who} {EXACT.subtract((await self.ledger.holdings(who))[_CNY], had):+,f}"
+            for who, had in self.opening.items()
+        ]
         self._saw(title, expected, ", ".join(gains))

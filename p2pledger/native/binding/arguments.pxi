@@ -1,13 +1,16 @@
 # Part of _core.pyx: checks and conversions of arguments.
 
+cdef object as_view(object value, str name):
+    if type(value) is bytearray or (type(value) is memoryview and PyMemoryView_GET_BUFFER(value).itemsize == 1):
+        return memoryview(value)
+    return _arguments.as_view(value, name)
+
+
 cdef bytes as_bytes(object value, str name):
     """The bytes of any buffer. They never change while C works on them."""
     if type(value) is bytes:
         return <bytes> value
-    try:
-        return memoryview(value).tobytes()
-    except TypeError:
-        raise TypeError(f"{name} must be bytes-like, not {type(value).__name__}") from None
+    return as_view(value, name).tobytes()
 
 
 # The next five accept the usual argument at once, and leave conversions and errors to the shared checks.
@@ -73,9 +76,58 @@ cdef p2l_span *spans_of(list items) except NULL:
     return spans
 
 
-cdef list gathered(object values, str name, p2l_span **spans):
-    """as_bytes_list and spans_of together. Of a list or tuple of bytes every item is touched once only: they may be
-    spread over more memory than the caches hold."""
+cdef object borrow(object value, str name, p2l_span *span):
+    """Point a span at a buffer, and return the object that keeps it valid. Only a buffer with gaps is copied.
+
+    Another thread may write to the buffer meanwhile, so C may hash the span, but must never parse or keep it.
+    """
+    if type(value) is not bytes:
+        view = as_view(value, name)
+        if view.c_contiguous and view.nbytes:
+            span.data = <const uint8_t *> PyMemoryView_GET_BUFFER(view).buf
+            span.size = <size_t> PyMemoryView_GET_BUFFER(view).len
+            return view
+        value = view.tobytes()
+    span[0] = span_of(<bytes> value)
+    return value
+
+
+cdef list borrow_buffers(object values, str name, p2l_span **spans, size_t *total):
+    """The general case of borrow_all: the rows of an array, or the buffers of any iterable."""
+    cdef object matrix = _arguments.as_matrix(values, name)
+    cdef list owners = []
+    if type(values) is list or type(values) is tuple:
+        owners = list(values)
+    elif matrix is None:  # A generator may fill the same buffer again for its next item.
+        owners = [as_bytes(value, name) for value in values]
+    cdef size_t count = len(owners) if matrix is None else len(matrix), i
+    cdef p2l_span whole
+    cdef p2l_span *out = <p2l_span *> calloc(count + 1, sizeof(p2l_span))
+    if out == NULL:
+        raise MemoryError
+    try:
+        if matrix is None:
+            for i in range(count):
+                owners[i] = borrow(owners[i], name, &out[i])
+        else:
+            owners.append(borrow(matrix, name, &whole))
+            for i in range(count):
+                out[i].size = whole.size // count
+                out[i].data = whole.data + i * out[i].size
+    except BaseException:
+        free(out)
+        raise
+    spans[0] = out
+    total[0] = count
+    return owners
+
+
+cdef list borrow_all(object values, str name, p2l_span **spans, size_t *total):
+    """Borrow each item, and return the objects that keep the spans valid. The caller frees the spans.
+
+    Of a list or tuple of bytes every item is touched once only: they may be spread over more memory than the caches
+    hold.
+    """
     cdef list items
     cdef PyObject **given
     cdef p2l_span *out
@@ -95,9 +147,8 @@ cdef list gathered(object values, str name, p2l_span **spans):
                 out[i].size = <size_t> size_of(given[i])
                 keep_item(items, i, counted(given[i]))
             else:
+                total[0] = count
                 return items
             free(out)
         items = None  # nobody ever sees a list with holes
-    items = as_bytes_list(values, name)
-    spans[0] = spans_of(items)
-    return items
+    return borrow_buffers(values, name, spans, total)

@@ -3,12 +3,12 @@
 def sha256_many(messages):
     """The SHA-256 of each message, concatenated: n x 32 bytes."""
     cdef p2l_span *spans = NULL
-    cdef list items = gathered(messages, "messages", &spans)
-    cdef size_t count = len(items)
+    cdef size_t count = 0
+    cdef list owners = borrow_all(messages, "messages", &spans, &count)
     cdef bytes hashes
     cdef uint8_t *out
     try:
-        hashes = PyBytes_FromStringAndSize(NULL, 32 * len(items))
+        hashes = PyBytes_FromStringAndSize(NULL, 32 * count)
         out = <uint8_t *> PyBytes_AS_STRING(hashes)
         with nogil:
             p2l_sha256_many(spans, count, out)
@@ -25,7 +25,7 @@ def pow_search(prefix, start, count, target):
     cdef const uint8_t *bytes_at = <const uint8_t *> PyBytes_AS_STRING(data)
     cdef const uint8_t *target_at = <const uint8_t *> PyBytes_AS_STRING(wanted)
     cdef size_t size = len(data)
-    cdef uint64_t begin = first, some = count, nonce = 0
+    cdef uint64_t begin = first, some = check_int(count, "count"), nonce = 0
     cdef int found
     with nogil:
         found = p2l_pow_search(bytes_at, size, begin, some, target_at, &nonce)
@@ -35,8 +35,8 @@ def pow_search(prefix, start, count, target):
 def merkle_root(leaves):
     """The root of RFC 9162, section 2.1.1, over the leaves' data; of no leaves SHA-256 of nothing."""
     cdef p2l_span *spans = NULL
-    cdef list items = gathered(leaves, "leaves", &spans)
-    cdef size_t count = len(items)
+    cdef size_t count = 0
+    cdef list owners = borrow_all(leaves, "leaves", &spans, &count)
     cdef uint8_t root[32]
     with nogil:
         p2l_merkle_root(spans, count, root)
@@ -46,18 +46,20 @@ def merkle_root(leaves):
 
 def merkle_proof(leaves, index):
     """The inclusion proof of leaf `index` (RFC 9162, section 2.1.3.1): 32-byte hashes, leaf to root."""
-    cdef list items = as_bytes_list(leaves, "leaves")
-    cdef size_t count = len(items), at = as_index(index, len(items), "index"), length, i
+    cdef p2l_span *spans = NULL
+    cdef size_t count = 0, at, length, i
+    cdef list owners = borrow_all(leaves, "leaves", &spans, &count)
     cdef uint8_t path[64][32]
-    cdef uint8_t *hashes
-    cdef p2l_span *spans = spans_of(items)
-    hashes = <uint8_t *> malloc(32 * count)
-    if hashes == NULL:
-        free(spans)
-        raise MemoryError
-    with nogil:
-        p2l_merkle_leaves(spans, count, hashes)
-        length = p2l_merkle_path(hashes, count, at, path[0])
+    cdef uint8_t *hashes = NULL
+    try:
+        at = as_index(index, count, "index")
+        hashes = <uint8_t *> malloc(32 * count)
+        if hashes == NULL:
+            raise MemoryError
+        with nogil:
+            p2l_merkle_leaves(spans, count, hashes)
+            length = p2l_merkle_path(hashes, count, at, path[0])
+    finally:
         free(hashes)
         free(spans)
     return [copied(path[i], 32) for i in range(length)]
@@ -65,8 +67,8 @@ def merkle_proof(leaves, index):
 
 def merkle_verify(root, leaf, index, size, proof):
     """True if `proof` shows that `leaf` (its data) is number `index` of `size` leaves under `root`."""
-    cdef bytes data = as_bytes(leaf, "leaf")
-    cdef p2l_span span = span_of(data)
+    cdef p2l_span span
+    cdef object owner = borrow(leaf, "leaf", &span)
     cdef uint8_t leaf_hash[32]
     with nogil:
         p2l_merkle_leaves(&span, 1, leaf_hash)
@@ -80,8 +82,8 @@ def merkle_verify_hash(root, leaf_hash, index, size, proof):
     cdef uint64_t number, total
     cdef size_t count = len(siblings)
     cdef bint verified
-    check_int(index, "index")
-    check_int(size, "size")
+    index = check_int(index, "index")
+    size = check_int(size, "size")
     if len(wanted) != 32 or len(leaf) != 32 or any([len(<bytes> sibling) != 32 for sibling in siblings]):
         return False
     if not 0 <= index < size <= _UINT64_MAX:

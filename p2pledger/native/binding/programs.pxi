@@ -55,8 +55,8 @@ cdef tuple evm_statuses = tuple(_evm.Status)
 
 def keccak256(data):
     """Return the Keccak-256 hash of some bytes."""
-    cdef bytes message = as_bytes(data, "data")
-    cdef p2l_span span = evm_span(message)
+    cdef p2l_span span
+    cdef object owner = borrow(data, "data", &span)
     cdef uint8_t hash[32]
     if span.size < 65536:  # getting the GIL back can take longer than the hash
         p2l_keccak256(span.data, span.size, hash)

@@ -2,15 +2,19 @@
 
 def sha512_many(messages):
     """The SHA-512 of each message, concatenated: n x 64 bytes."""
-    cdef list items = as_bytes_list(messages, "messages")
-    cdef size_t count = len(items)
-    cdef bytes hashes = PyBytes_FromStringAndSize(NULL, 64 * len(items))
-    cdef uint8_t *out = <uint8_t *> PyBytes_AS_STRING(hashes)
-    cdef p2l_span *spans = spans_of(items)
+    cdef p2l_span *spans = NULL
+    cdef size_t count = 0
+    cdef list owners = borrow_all(messages, "messages", &spans, &count)
+    cdef bytes hashes
+    cdef uint8_t *out
     cdef int status
-    with nogil:
-        status = p2l_sha512_many(spans, count, out)
-    free(spans)
+    try:
+        hashes = PyBytes_FromStringAndSize(NULL, 64 * count)
+        out = <uint8_t *> PyBytes_AS_STRING(hashes)
+        with nogil:
+            status = p2l_sha512_many(spans, count, out)
+    finally:
+        free(spans)
     if status != P2L_OK:
         raise MemoryError
     return hashes
@@ -19,17 +23,18 @@ def sha512_many(messages):
 def verify_batch(public_keys, signatures, messages):
     """n flags, 1 = valid under ZIP 215. public_keys n x 32 bytes, signatures n x 64 bytes, n messages."""
     cdef p2l_span *spans = NULL
-    cdef list items = gathered(messages, "messages", &spans)
-    cdef size_t count = len(items)
+    cdef size_t count = 0
+    cdef list owners = borrow_all(messages, "messages", &spans, &count)
     cdef bytes keys, both, flags
     cdef const uint8_t *first_key
     cdef const uint8_t *first_signature
     cdef uint8_t *out
     cdef int status
     try:
+        # These are copied: a key that changed during the call could spoil the cache of keys.
         keys, both = as_width(public_keys, 32 * count, "public_keys"), as_width(signatures, 64 * count, "signatures")
         first_key, first_signature = pointer(keys), pointer(both)
-        flags = PyBytes_FromStringAndSize(NULL, len(items))
+        flags = PyBytes_FromStringAndSize(NULL, count)
         out = <uint8_t *> PyBytes_AS_STRING(flags)
         with nogil:
             status = p2l_ed25519_verify(first_key, first_signature, spans, count, out)

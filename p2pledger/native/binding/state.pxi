@@ -101,7 +101,7 @@ cdef int read_widths(object key_widths, uint8_t *widths) except -1:
     memset(widths, 0, P2L_TABLES)
     for table, width in key_widths.items():
         number = as_index(table, P2L_TABLES, "table")
-        check_int(width, "key width")
+        width = check_int(width, "key width")
         if not 1 <= width <= _KEY_WIDTH_MAX:
             raise ValueError(f"key width must be 1 .. {_KEY_WIDTH_MAX}, not {width}")
         widths[<unsigned> number] = width

@@ -31,7 +31,9 @@ from p2pledger.oversight.data.columns import Kind
 from p2pledger.oversight.data.source import Source, pages
 from p2pledger.oversight.data.sql import MOST_DISK_BYTES, RESULT_FILE, Limits, too_much_memory
 from p2pledger.oversight.data.tables import TABLES, DataTable
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.text.amounts import amount_of
 
 __all__ = ["main"]
 
@@ -224,7 +226,7 @@ def _plain(value: Any) -> Any:
         case bytes():
             return value.hex()
         case pyarrow.MonthDayNano():
-            return f"P{value.months}M{value.days}DT{Decimal(value.nanoseconds).scaleb(-9).normalize():f}S"
+            return f"P{value.months}M{value.days}DT{amount_of(value.nanoseconds, 9).normalize(EXACT):f}S"
         case list() | tuple():
             return [_plain(each) for each in value]
         case dict():

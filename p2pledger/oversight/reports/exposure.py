@@ -14,6 +14,7 @@ from p2pledger.market.conditions.parties import accounts_of, holder_of, sub_acco
 from p2pledger.market.feature import NotApplicable
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.names import party_text
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.text.amounts import amount_of
 
 __all__ = ["Exposure", "exposures"]
@@ -75,4 +76,4 @@ def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple
         net = gross[place] - gross.get((other, one, owed), 0)
         numbers = *(columns[name] for name in _DEBTS), gross[place], net, columns["secured"], columns["conditional"]
         lines.append(Exposure(*place, *(amount_of(number, read.decimals(owed)) for number in numbers)))
-    return tuple(sorted(lines, key=lambda line: (line.asset, -line.gross, line.creditor, line.debtor)))
+    return tuple(sorted(lines, key=lambda line: (line.asset, EXACT.minus(line.gross), line.creditor, line.debtor)))

@@ -54,7 +54,7 @@ def exposure_svg(report: ValuedReport, captions: Sequence[str] = ()) -> str:
     largest, height = max((line.gross or 0 for line in lines), default=0) or 1, _HEIGHT + 20 * len(captions)
     arrows, labels, taken = [], [], list(places.values())
     for line in lines:
-        width = 1.5 + 8 * float((line.gross or 0) / largest)
+        width = 1.5 + 8 * float(line.gross or 0) / float(largest)
         arrow, label = _arrow(line, places[line.debtor], places[line.creditor], width, taken)
         arrows.append(arrow)
         labels.append(label)

@@ -20,6 +20,7 @@ from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.outcomes import Timeline, is_failing
 from p2pledger.oversight.reports.period import reading_at
+from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.amounts import amount_of
@@ -112,6 +113,7 @@ def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fa
         yield Fail(*common, amount_of(paid[money], read.decimals(money)) if money else None, money, standing.sentence)
 
 
+@exactly
 def grouped(found: Iterable[Fail]) -> tuple[FailGroup, ...]:
     """Return the number and value of the fails in total, and grouped by party, by reason and by age.
 

@@ -16,8 +16,10 @@ from p2pledger.market.features.exchange.rows import BookOfSecurity, BookRow, Tic
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.oversight.reports.names import party_text
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
@@ -108,7 +110,7 @@ class Prices:
         source = "; ".join(texts) or "the same currency"
         if fault:
             return Price(asset, fault, None, source)
-        shown = Decimal(f"{round(quote.value * 10**_DECIMALS)}e-{_DECIMALS}").normalize()
+        shown = amount_of(round(quote.value * 10**_DECIMALS), _DECIMALS).normalize(EXACT)
         return Price(asset, "current" if texts else "par", shown, source)
 
     def _misquoted_book(self, name: str, publisher: bytes, value: Fraction) -> BookRow | None:

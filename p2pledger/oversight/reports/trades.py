@@ -39,6 +39,7 @@ from p2pledger.oversight.reports.instructions import Change, Found, Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.successors import agreed_legs
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.board import AcceptQuote, SendQuote
 from p2pledger.primitives.market.business_causes import BusinessCause
@@ -256,6 +257,7 @@ def total_by_asset(legs: Sequence[LegRow]) -> list[LegRow]:
     return list(totals.values())
 
 
+@exactly
 def price_of(value: Decimal, quantity: Decimal) -> Decimal:
     """Return the price of one unit, rounded to 8 decimals."""
     price = value / quantity

@@ -9,12 +9,14 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime
-from decimal import ROUND_HALF_UP, Context, Decimal
+from decimal import ROUND_HALF_UP, Decimal
 from typing import Final
 
+from p2pledger.primitives.decimals import make_context
 from p2pledger.primitives.market.instruments import is_valid_cfi, is_valid_mic
 from p2pledger.primitives.market.parties import is_valid_lei
 from p2pledger.primitives.names import is_valid_isin
+from p2pledger.primitives.text.amounts import amount_of
 
 DATES: Final = (11, 15, 20, 24, 54, 55)
 INDICATORS: Final = (5, 25, 64, 65)
@@ -28,7 +30,7 @@ MONEY_DECIMALS: Final = 5
 NO_PRICE: Final = ("PNDG", "NOAP")
 """The codes that RTS 22 allows in place of a price: pending, and not applicable."""
 _DIGITS: Final = 18
-_ROUNDING: Final = Context(prec=2 * _DIGITS, rounding=ROUND_HALF_UP)
+_ROUNDING: Final = make_context(2 * _DIGITS, ROUND_HALF_UP)
 _LEI_SHAPE: Final = re.compile("[A-Z0-9]{18}[0-9]{2}")
 _COUNTRIES: Final = """
     AD AE AF AG AI AL AM AO AQ AR AS AT AU AW AX AZ BA BB BD BE BF BG BH BI BJ BL BM BN BO BQ BR BS BT BV BW BY BZ
@@ -145,7 +147,7 @@ def rounded(number: int, value: Decimal, decimals: int = _DIGITS) -> Decimal:
     if (room := _DIGITS - max(value.adjusted() + 1, 0)) < 0:
         raise ValueError(f"a number with at most {_DIGITS} digits")
     if -int(value.as_tuple().exponent) > (decimals := min(decimals, room, DECIMALS[number])):
-        return rounded(number, _ROUNDING.quantize(value, Decimal(1).scaleb(-decimals)))  # It may have gained a digit.
+        return rounded(number, _ROUNDING.quantize(value, amount_of(1, decimals)))  # It may have gained a digit.
     if (number in (30, 46) and value <= 0) or (number == 35 and value < 0):
         raise ValueError("at least 0" if number == 35 else "above 0")
     return value

@@ -29,6 +29,7 @@ from p2pledger.oversight.reports.transaction_formats import (
     valid_number,
 )
 from p2pledger.oversight.reports.transaction_report import FIELDS, ReportedTrade, is_debt, is_listed, transaction_report
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.csv_writer import unescape_cell
@@ -196,7 +197,8 @@ def completed_report(
             why = f"field 34 is {given[34]}, but {line.f2_reference} was paid in {asset_text(trade.money)}"
             raise supplement.fault(key, why, "Give the price in that currency as field 33")
         if trade.price and given.get(33, "NOAP") not in NO_PRICE and not _changes_currency(trade, given):
-            if 900 * Decimal(given[33]) < trade.price < 1_100 * Decimal(given[33]):  # A thousands point was misread.
+            low, high = (EXACT.multiply(factor, Decimal(given[33])) for factor in (900, 1_100))
+            if low < trade.price < high:  # A thousands point was misread.
                 key = [key for key in keys if 33 in supplement.rows.get(key, {})][-1]
                 why = f"field 33 is {given[33]}, a thousandth of the price of {line.f2_reference}"
                 raise supplement.fault(key, why, "Write the price without a thousands separator")

@@ -14,6 +14,7 @@ from p2pledger.market.conditions.claims import claim_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.exposure import Exposure
 from p2pledger.oversight.reports.prices import MAX_AGE_DAYS, Price, Prices
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.groups import DIRECT_PARENT, LEI_FLAGGED, ULTIMATE_PARENT, ultimate_parent
 from p2pledger.primitives.text.amounts import amount_of
@@ -147,4 +148,4 @@ def _added(lines: Iterable[tuple[str, str, Exposure]], prices: Prices, decimals:
         unvalued = tuple(sorted({asset for each in totals for asset in each.unvalued}))
         found.append(ValuedExposure(creditor, debtor, gross, net, secured, conditional, unvalued))
     # A debt of unknown value may be the largest.
-    return tuple(sorted(found, key=lambda x: (x.gross is not None, -(x.gross or 0), x.creditor, x.debtor)))
+    return tuple(sorted(found, key=lambda x: (x.gross is not None, EXACT.minus(x.gross or 0), x.creditor, x.debtor)))

@@ -41,6 +41,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.conversions import convert_buffer, convert_integer
 from p2pledger.primitives.errors import InvalidInput, PeerFault, require_type
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, genesis_account_id
@@ -228,6 +229,7 @@ class Chain:
         if proposer is None or seat is None or self.genesis.engine != "simplex":
             why = "building needs the simplex engine, and a current validator's node key as the chain's proposer"
             raise InvalidInput("this chain cannot build blocks", why=why, code="no_proposer")
+        time_ms = convert_integer(time_ms)
         if time_ms is None:
             time_ms = parent.time_ms + parameters_in_force(self.state).block_interval_ms
         if type(time_ms) is not int or not parent.time_ms < time_ms <= U64_MAX:
@@ -280,10 +282,11 @@ class Chain:
     def _screened(self, transactions: Iterable[bytes]) -> CheckedTransactions:
         genesis, max_work = self.genesis, block_limits(self.state).batch_work
         signed = tuple(transactions)
-        first: object = signed[0] if signed else b""
+        first: object = convert_buffer(signed[0]) if signed else b""
         if not isinstance(first, bytes | bytearray | memoryview):  # The core checks the others.
             hint = "Sign the operations, and pass even one transaction in a list"
             raise InvalidInput("transactions must be a list of bytes", hint=hint, code="usage")
+        signed = tuple(core.as_rows(signed, "transactions"))
         return check_transactions(signed, genesis.network_id, genesis.parameters, self._next_rules, max_work)
 
     def _batches_of(self, checked: CheckedTransactions, maker: Keypair, epoch: int) -> list[core.Columns]:

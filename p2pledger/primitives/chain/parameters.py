@@ -12,6 +12,7 @@ from typing import Annotated, Final
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import suggest_name
@@ -206,7 +207,7 @@ class Parameters:
         for name in overrides:
             if name not in known:
                 raise InvalidInput(f"no parameter is called {name!r}", hint=suggest_name(name, known), code="usage")
-        changed = replace(self, **overrides)
+        changed = replace(self, **{name: convert_integer(value) for name, value in overrides.items()})
         changed.check()
         return changed
 

@@ -12,6 +12,7 @@ from fractions import Fraction
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note, normalise_characters, normalise_number
 
@@ -129,7 +130,12 @@ def decimal_text(units: int, decimals: int) -> str:
 
 def amount_of(units: int, decimals: int) -> Decimal:
     """Convert a count of smallest units to an exact decimal number of whole units."""
-    return Decimal(f"{units}E-{decimals}")
+    return Decimal(f"{units}E{-decimals}")
+
+
+def number_text(number: object) -> str:
+    """Return a caller's string, integer or Decimal as text, with all its digits and without an exponent."""
+    return f"{number:f}" if isinstance(number, Decimal) else str(convert_integer(number))
 
 
 def amount_text(units: int, decimals: int) -> str:

@@ -15,12 +15,13 @@ from decimal import ROUND_HALF_UP, Decimal
 from itertools import product
 from typing import Final, NamedTuple, TypeAlias
 
+from p2pledger.primitives.decimals import EXACT, QUOTIENT, exactly
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.services.face_values import SET_FACE_VALUE_HINT
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.importing.vocabulary import FACE, FACE_OR_UNITS, GROSS, NET, PER_UNIT, PERCENT, UNITS
 from p2pledger.services.trade_amounts import (
-    EXACT,
     Amount,
     ForeignCurrency,
     Mismatch,
@@ -98,6 +99,7 @@ def convert_face_amount(amounts: TradeAmounts) -> str:
     return units
 
 
+@exactly
 def resolve_legs(row: StatedAmounts, format: Format, face_value: Decimal | None = None, decimals: int = 2) -> Legs:
     """Return the legs of a row, or raise ``BadCell``. ``decimals`` are those of its currency."""
     failures: list[tuple[TradeAmounts, Mismatch | UnknownFaceValue]] = []
@@ -252,7 +254,10 @@ def _exchange_rates(row: StatedAmounts) -> list[Amount | None]:
         return [None]
     text, currency, decimals = row.exchange_rate
     rate, rounding = Decimal(text), price_rounding(max(4, decimals))
-    return [Amount(rate, currency, rounding), Amount(1 / rate, currency, rounding / rate**2)]
+    return [
+        Amount(rate, currency, rounding),
+        Amount(QUOTIENT.divide(1, rate), currency, QUOTIENT.divide(rounding, rate**2)),
+    ]
 
 
 def _is_clean(notation: TradeAmounts, gross: Amount) -> bool:
@@ -291,7 +296,7 @@ def _legs(
         if payment < 0:
             raise BadCell("amount", f"interest and charges make it negative, {plain_text(payment)}")
     if format.round_amounts:
-        payment = payment.quantize(Decimal(1).scaleb(-decimals), ROUND_HALF_UP, EXACT)
+        payment = payment.quantize(amount_of(1, decimals), ROUND_HALF_UP, EXACT)
     if reading.is_face_amount and not reading.face_value:
         reading, doubt = reading._replace(face_value=Decimal(1)), doubt or NO_FACE_VALUE
     if not (row.quantity_type or row.price or row.dirty_price) and _may_be_face_amount(reading, payment):
@@ -349,7 +354,7 @@ def _explain(row: StatedAmounts, failure: Mismatch) -> Doubt:
 
 
 def _money(number: Number, decimals: int) -> Amount:
-    return Amount(Decimal(number[0]), number[1], Decimal(1).scaleb(-min(number[2], decimals)))
+    return Amount(Decimal(number[0]), number[1], amount_of(1, min(number[2], decimals)))
 
 
 def _price(number: Number | None) -> Amount | None:

@@ -16,6 +16,7 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final
 
+from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.services.importing.arithmetic import (
     MAX_PRICE_OF_PAR,
     Doubt,
@@ -42,7 +43,6 @@ from p2pledger.services.importing.vocabulary import (
     VOID,
     Unit,
 )
-from p2pledger.services.trade_amounts import EXACT
 
 TERMS: Final[tuple[str, ...]] = ("price", "dirty_price", "gross_amount", "accrued_interest", "exchange_rate")
 """The columns that explain an amount. Their cells reach ``RowReader`` unconverted."""
@@ -181,6 +181,7 @@ class RowReader:
         currency, minor = _currency("amount", code, self._headings["amount"].unit, unit)
         return number, currency, self._power("amount", unit) + minor
 
+    @exactly
     def _state_amounts(
         self,
         values: dict[str, Any],

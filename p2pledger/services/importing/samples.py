@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, timedelta
-from decimal import Decimal
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -13,6 +12,7 @@ from typing import Final
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.parties import is_valid_lei
 from p2pledger.primitives.names import is_valid_isin
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.csv_writer import csv_lines
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.workbook import require_openpyxl
@@ -66,7 +66,7 @@ def write_sample(path: str | Path, trades: int = 200) -> None:
     codes = (f"XS99{number:07}" for number in range(1, len(_SECURITIES) + 1))
     isins = [next(filter(is_valid_isin, (f"{code}{digit}" for digit in range(10)))) for code in codes]
     holdings = [
-        (name, code, Decimal(_FEN).scaleb(-2) if code == _MONEY else _UNITS)
+        (name, code, amount_of(_FEN, 2) if code == _MONEY else _UNITS)
         for name, _, _ in _FIRMS
         for code in (_MONEY, *isins)
     ]
@@ -98,7 +98,7 @@ def _trades(count: int, isins: Sequence[str]) -> Iterator[Sequence[object]]:
         )
         traded = today - timedelta(days=(4, 4, 4, 3, 3, 3, 2, 2, 2, 0)[10 * number // count])
         number += 1
-        dates, amount = (traded, traded + timedelta(days=2)), Decimal(fen).scaleb(-2)
+        dates, amount = (traded, traded + timedelta(days=2)), amount_of(fen, 2)
         yield f"T-{number:04}", *dates, seller, buyer, isin, quantity, amount, _MONEY, ""
 
 

@@ -14,6 +14,7 @@ from functools import partial
 from itertools import product
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.services.importing.arithmetic import plain_text
 from p2pledger.services.importing.cells import (
     Cell,
@@ -48,7 +49,6 @@ from p2pledger.services.importing.vocabulary import (
     unit_of,
 )
 from p2pledger.services.importing.workbook import HIDDEN
-from p2pledger.services.trade_amounts import EXACT
 
 Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell], str]]
 """A table's rows, each with its line, and a word such as ``hidden`` if its sender may not have meant to include it."""
@@ -377,7 +377,8 @@ class TableReader:
                     continue
                 if isinstance(cells, tuple):
                     if number := self._number_or_none(cells[0])[0]:  # It counts like a cancellation.
-                        self._sums["", 0, "", True, number[0] == "-"] += abs(Decimal(number))
+                        group = "", 0, "", True, number[0] == "-"
+                        self._sums[group] = EXACT.add(self._sums[group], Decimal(number).copy_abs())
                     continue
                 values, state = fixed.copy(), State.NEW
                 for (name, read), cell in zip(readers, cells, strict=False):
@@ -438,6 +439,7 @@ class TableReader:
         except ValueError:
             return _NO_NUMBER
 
+    @exactly
     def _adds_up(self, cell: Cell, before: dict[tuple[str, int, str, bool, bool], Decimal]) -> bool:
         """Return whether a total matches the sum of all rows so far, or of the rows since the last total.
 

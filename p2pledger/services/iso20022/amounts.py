@@ -11,6 +11,7 @@ from decimal import Decimal
 from itertools import product
 from xml.etree.ElementTree import Element
 
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.services.iso20022.incoming import Rejected
 from p2pledger.services.iso20022.settings import SETTINGS_FILE
 from p2pledger.services.trade_amounts import (
@@ -28,7 +29,7 @@ def check_amounts(root: Element, trade: TradeAmounts, decimals: int, *, pays: bo
 
     ``decimals`` are those of the currency. A yield, a discount, a premium and another currency are not checked.
     """
-    step = Decimal(1).scaleb(-decimals)
+    step = amount_of(1, decimals)
     components: dict[str, tuple[Amount, bool]] = {}
     for element in root.iterfind("{*}OthrAmts/*"):
         if (amount := _read_amount(element.find("{*}Amt"))) and amount.value:

@@ -37,6 +37,7 @@ from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.fails import AllowPartial, part_id
@@ -53,6 +54,7 @@ from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.amounts import check_amounts
@@ -444,7 +446,8 @@ class Gateway:
         for leg in (each for each in found.legs if is_security(each.asset)):
             face = (face_value_of(self.settings.face_values, leg.asset) or 0) if request.is_face_amount else 1
             settled = sum(each.amount for part in parts for each in part.legs if each.asset == leg.asset)
-            if request.quantity.scaleb(leg.decimals) in (leg.amount * face, (leg.amount + settled) * face):
+            quantities = (amount_of(units, leg.decimals) for units in (leg.amount, leg.amount + settled))
+            if request.quantity in (EXACT.multiply(each, face) for each in quantities):
                 return True
         return False
 

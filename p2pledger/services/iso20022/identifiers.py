@@ -8,6 +8,7 @@ from decimal import Decimal
 from fractions import Fraction
 
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.decimals import EXACT, QUOTIENT
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import asset_text, match_known_name
 from p2pledger.primitives.notation.descriptions import suggest_closest
@@ -127,7 +128,7 @@ class Identifiers:
         decimals = self.names.decimals[asset]
         units = Fraction(whole_units) * 10**decimals
         if units.denominator != 1 or not 0 < units <= U64_MAX:
-            per_unit = (amount / whole_units).normalize() if whole_units else Decimal(1)
-            why = f"it must be a positive multiple of {per_unit.scaleb(-decimals):f}, within 64 bits"
+            per_unit = QUOTIENT.divide(amount, whole_units).normalize(EXACT) if whole_units else Decimal(1)
+            why = f"it must be a positive multiple of {per_unit.scaleb(-decimals, EXACT):f}, within 64 bits"
             raise Rejected(f"{amount:f} is not a valid amount of {asset_text(asset)}", why=why, code=code)
         return int(units)

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final
 
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
@@ -19,6 +20,7 @@ from p2pledger.primitives.responses.views import (
     PositionLine,
     Positions,
 )
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.entering import denial_of, is_security, replacement_of
@@ -198,7 +200,7 @@ class _Trade:
             goes_along = payment.giver == leg.giver or payment.taker == leg.taker
             pays = request.pays if request else delivers == goes_along
             amount = {
-                "Amt": {"@Ccy": _instrument(payment.asset), "#": Decimal(payment.amount).scaleb(-payment.decimals)},
+                "Amt": {"@Ccy": _instrument(payment.asset), "#": amount_of(payment.amount, payment.decimals)},
                 "CdtDbtInd": "DBIT" if pays else "CRDT",
             }
         face_values = {} if request and not request.is_face_amount else to.settings.face_values
@@ -304,8 +306,8 @@ def _register(asset: bytes) -> str:
 
 
 def _quantity(asset: bytes, units: int, decimals: int, face_values: Mapping[str, Decimal]) -> _Content:
-    amount, face = Decimal(units).scaleb(-decimals), face_value_of(face_values, asset)
-    return {"FaceAmt": amount * face} if face else {"Unit": amount}
+    amount, face = amount_of(units, decimals), face_value_of(face_values, asset)
+    return {"FaceAmt": EXACT.multiply(amount, face)} if face else {"Unit": amount}
 
 
 def _name(account: bytes, to: Recipient) -> str:

@@ -18,10 +18,12 @@ from p2pledger.client.api.account_statement import SHARE_BUCKET, BlockRange, acc
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.events import Changed, Event, Moved, events_of
 from p2pledger.client.api.index import Earlier, open_historical
+from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.views import InstructionStatement, LegLine
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.typed_times import read_day
 from p2pledger.services.face_values import face_value_of
@@ -57,8 +59,9 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
     opening, closing = (defaultdict[tuple[bytes, str], Decimal](Decimal) for _ in range(2))
     for balance in balances:
         if is_security(asset_id(balance.asset)) and balance.bucket != SHARE_BUCKET:  # Shares have no postings.
-            opening[balance.account, balance.asset] += balance.opening
-            closing[balance.account, balance.asset] += balance.closing
+            holding = balance.account, balance.asset
+            opening[holding] = EXACT.add(opening[holding], balance.opening)
+            closing[holding] = EXACT.add(closing[holding], balance.closing)
     span_of = {register: span for span in spans for register in span.registers}
     assets = {asset: (asset_text(asset), decimals) for asset, decimals in answers.names.decimals.items()}
     postings, reached, count = defaultdict[tuple[bytes, str], list[_Content]](list), opening.copy(), 0
@@ -80,7 +83,7 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
                         raise InvalidInput(what, hint="Choose a shorter one", code="not_expressible")
                     writer = writer or await _Block.of(answers, wholes, account, events)
                     postings[account, moved.asset].append(await writer.posting(moved))
-                    reached[account, moved.asset] += moved.change
+                    reached[account, moved.asset] = EXACT.add(reached[account, moved.asset], moved.change)
     if reached != closing:
         raise P2PLedgerError("the postings do not add up to the closing balances", hint="See 'p2pledger statement'")
     to, details = Recipient(subject, answers.names, answers.settings), defaultdict[bytes, list[_Content]](list)
@@ -123,11 +126,11 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
 
 def _quantity(asset: str, units: Decimal, to: Recipient) -> _Content:
     face = face_value_of(to.settings.face_values, asset_id(asset))
-    return {"FaceAmt": units * face} if face else {"Unit": units}
+    return {"FaceAmt": EXACT.multiply(units, face)} if face else {"Unit": units}
 
 
 def _terms(leg: LegLine) -> tuple[str, str, str, Decimal]:
-    return leg.giver.hex(), leg.taker.hex(), asset_text(leg.asset), Decimal(leg.amount).scaleb(-leg.decimals)
+    return leg.giver.hex(), leg.taker.hex(), asset_text(leg.asset), amount_of(leg.amount, leg.decimals)
 
 
 @dataclass(frozen=True, slots=True)
@@ -271,7 +274,7 @@ class _Block:
         sums = defaultdict[str, Decimal](Decimal)
         for each in money:
             if (each.change < 0) != (moved.change < 0):
-                sums[each.asset] += each.amount
+                sums[each.asset] = EXACT.add(sums[each.asset], each.amount)
         for asset, amount in sums.items():
             yield _amount(asset, amount, pays=moved.change > 0) if len(self.moves[key]) == len(money) + 1 else None
 
@@ -303,6 +306,7 @@ def _type_of(moved: Moved) -> str:
     return _TYPES.get(moved.business_cause, "")
 
 
+@exactly
 def _amount(money: str, amount: Decimal, *, pays: bool) -> _Content | None:
     """Return an amount, or None if the standard cannot express it, so that the rest of the statement is still sent."""
     if amount != round(amount, AMOUNT.decimals):

@@ -50,7 +50,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.cross_ledger import CrossTrade, LedgerLinkLine
 from p2pledger.primitives.responses.governance import ProposalLine
 from p2pledger.primitives.schema.fields import Account, TimeMs
-from p2pledger.primitives.text.amounts import parse_amount
+from p2pledger.primitives.text.amounts import number_text, parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.relay.descriptions import Description
 from p2pledger.services.relay.link_checks import LinkChecks, predates_restart
@@ -401,7 +401,7 @@ async def _ledger_ms(ledger: Ledger) -> int:
 
 
 def _units(amount: str | int | Decimal, asset: str, names: Names) -> int:
-    text = f"{amount:f}" if isinstance(amount, Decimal) else str(amount)
+    text = number_text(amount)
     return parse_amount(text, require_asset(names.decimals, asset_id(asset)), asset)
 
 

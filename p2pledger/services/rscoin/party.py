@@ -24,7 +24,7 @@ from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.responses.rscoin import RscoinScheme
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.primitives.text.amounts import amount_of
+from p2pledger.primitives.text.amounts import amount_of, number_text
 from p2pledger.services.rscoin.protocol import Period
 
 KEY_PREFIX: Final = "key:"
@@ -122,7 +122,7 @@ class Party:
         """Return the smallest units of a decimal amount."""
         if isinstance(amount, bool | float):
             raise InvalidInput("an amount must be a string, an int or a Decimal", code="bad_amount")
-        text = f"{amount:f}" if isinstance(amount, Decimal) else str(amount)
+        text = number_text(amount)
         return int(parse_scalar(fields.Amount("amount"), text, self.names, self.asset))
 
     def amount(self, units: int) -> Decimal:

@@ -20,6 +20,7 @@ import trio
 
 from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.storage.files import read_bounded
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.services.fix.acceptor import Credentials
@@ -303,7 +304,9 @@ class FixSteps:
 
     async def _replace(self) -> str:
         request = self._change()
-        await self._executed("G", request | {Tag.OrderQty: f"{2 * Decimal(str(request[Tag.OrderQty])):f}"}, "5")
+        await self._executed(
+            "G", request | {Tag.OrderQty: f"{EXACT.multiply(2, Decimal(str(request[Tag.OrderQty]))):f}"}, "5"
+        )
         return "its quantity is doubled"
 
     async def _cancel(self) -> str:

@@ -20,6 +20,7 @@ from enum import Enum
 from typing import Annotated, Any, Final, Protocol, TypeAlias, Union, get_args, get_origin, get_type_hints
 
 from p2pledger.primitives.frozen_records import cache_per_class
+from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import to_json_value
 
@@ -262,7 +263,7 @@ def _plain(hint: Any, name: str, scoped: bool) -> _Shape:
     if hint is int and scoped and not name.endswith("decimals") and name not in _COUNTS:
         return _Shape(
             {"type": "string", "pattern": _NUMBER},
-            lambda value, telling, decimals: f"{Decimal(value).scaleb(-decimals):f}",
+            lambda value, telling, decimals: f"{amount_of(value, decimals):f}",
         )
     if hint is Decimal:
         return _Shape({"type": "string", "pattern": _NUMBER}, lambda value, telling, decimals: f"{value:f}")

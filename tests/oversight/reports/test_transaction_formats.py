@@ -17,6 +17,8 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, is_valid_isin
 from tests.oversight.reports.conftest import BOND, LEI, SHARE, Market
 
+pytestmark = pytest.mark.usefixtures("no_decimal_context")
+
 PERSON = "DE19650302ANNA#MEIER"
 WRONG_LEIS = f"{LEI[:-1]}8|AAAAAAAAAAAAAAAAAA00|{LEI[:-1]}"
 CELLS = {

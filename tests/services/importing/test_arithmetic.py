@@ -4,6 +4,8 @@ import pytest
 
 from tests.services.importing.files import problems, read
 
+pytestmark = pytest.mark.usefixtures("no_decimal_context")
+
 HEAD, ROW = "Trade Date,Settle Date,Firm,Counterparty,ISIN,Ccy,Ref,B/S", "2026-12-28,2026-12-30,Ann,Bo,XS9900000019,CNY"
 PAID, BY_PRICE = {"charges": "paid"}, {"price_type": "unit"}
 

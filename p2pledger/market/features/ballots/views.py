@@ -37,11 +37,12 @@ from p2pledger.market.features.ballots.rows import (
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import cursor_of
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.ballots import BallotLine, Ballots, ChoiceLine, ClassLine, HoldersVote, Votes
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.amounts import amount_of, amount_text
 
 VOTES_PAGE: Final = 20
 """The number of holders' votes on one page. An election with the maximum of classes and candidates takes 24 kB."""
@@ -249,11 +250,12 @@ def _holder_task(read: Reading, row: VoteRow, lines: list[BallotLine]) -> TaskLi
     return TaskLine("cast_ballot", row.terms.id, first.holder, row.closes_ms, sentence)
 
 
+@exactly
 def vote_facts(line: HoldersVote) -> dict[str, str]:
     """Return the texts of a vote, and its counts summed over all classes."""
     counted = defaultdict[str, Decimal](Decimal)
     for each in line.classes:
         counts = [("eligible", each.eligible), ("present", each.present)]
         for name, amount in (*counts, *((one.choice, one.amount) for one in each.choices)):
-            counted[name] += Decimal(amount).scaleb(-each.decimals)
+            counted[name] += amount_of(amount, each.decimals)
     return {name: f"{amount:f}" for name, amount in counted.items()} | texts_of(line)

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from decimal import Decimal
+from fractions import Fraction
 from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
@@ -129,7 +129,11 @@ def _entries(watch: _Watch, found: BookDepth) -> _Entries:
     for kind, levels, total in (_BID, found.bids, ticker.bid_total), (_OFFER, found.asks, ticker.ask_total):
         if kind not in watch.types:
             continue
-        if not watch.depth and len(levels) >= MAX_LEVELS and sum(Decimal(x.quantity) for x in levels) != Decimal(total):
+        if (
+            not watch.depth
+            and len(levels) >= MAX_LEVELS
+            and sum(Fraction(x.quantity) for x in levels) != Fraction(total)
+        ):
             what = f"{found.line.symbol} has over {MAX_LEVELS} levels: ask for a {named(Tag.MarketDepth)}"
             raise Refusal(Cause.UNSUPPORTED, what, Tag.MarketDepth)
         for level in levels[: watch.levels]:

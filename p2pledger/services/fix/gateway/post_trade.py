@@ -16,13 +16,14 @@ from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.own_sides import fetch_side_status
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.decimals import exactly, make_context
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, fit_own_reference
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.responses.views import InstructionStatement
-from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.amounts import amount_of, amount_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.face_values import SET_FACE_VALUE_HINT
 from p2pledger.services.fix.gateway.config import SessionConfig
@@ -164,6 +165,7 @@ async def _notation(
     return notation._replace(is_face_amount=True, is_percent=True, face_value=face_value)
 
 
+@exactly
 def _is_far_below_book(message: Message, book: BookLine) -> bool:
     """Return whether a price, if it is for 100 units, is less than a fifth of the book's reference price."""
     reference = Decimal(book.reference_price or 0) * 100 / book.quoted_per
@@ -176,7 +178,8 @@ def _quantity(fields: Fields, tag: Tag, notation: TradeAmounts, decimals: int) -
         return units(fields, tag, decimals, Cause.QUANTITY)
     whole = notation._replace(quantity=fields.decimal(tag)).units()
     if (count := Fraction(whole) * 10**decimals).denominator != 1 or count > U64_MAX:
-        raise Refusal(Cause.QUANTITY, f"{named(tag)} makes {whole:.12g} units, which the security cannot have")
+        shown = make_context(12).plus(whole)
+        raise Refusal(Cause.QUANTITY, f"{named(tag)} makes {shown:g} units, which the security cannot have")
     return int(count)
 
 
@@ -216,7 +219,7 @@ def _cash(message: Message, quantity: Tag, price: Tag, notation: TradeAmounts, d
             return None
         if (Fraction(given.decimal(tag)) * 10**decimals).denominator != 1:
             raise Refusal(Cause.PRICE, f"{named(tag)} has more than {decimals} decimals")
-        return Amount(given.decimal(tag), rounding=Decimal(is_rounded).scaleb(-decimals))
+        return Amount(given.decimal(tag), rounding=amount_of(int(is_rounded), decimals))
 
     positive(message, price, Cause.PRICE)
     amounts = notation._replace(
