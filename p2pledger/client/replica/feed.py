@@ -66,6 +66,8 @@ class Page:
     writers: tuple[bytes, ...]
     is_last: bool
     height: int
+    end_position: int = 0
+    """The position of the last verified entry, which may be on a later page."""
 
 
 @dataclass(slots=True)
@@ -134,7 +136,8 @@ class Feed:
             record = self._backlog.read(int.from_bytes(self._backlog.read(4)))
             entries.append(self._cursor.decode_next(record, self._channel_row.opened_height))
             self._cursor = entries[-1][1]
-        return Page(entries, self._channel_row.writers, self._cursor.position == self._channel_row.count, self._height)
+        row = self._channel_row
+        return Page(entries, row.writers, self._cursor.position == row.count, self._height, row.count)
 
     async def read_unverified(self, limit: int) -> list[Entry]:
         """Return the newest entries that the client's node has kept. The running hash cannot vouch for them."""

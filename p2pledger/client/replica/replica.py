@@ -48,6 +48,7 @@ from p2pledger.client.replica.state import (
 )
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.conversions import convert_argument, convert_buffer, convert_integer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.market.channels import IDEMPOTENT_COMMAND_TAG, MAX_DATA_BYTES
 from p2pledger.primitives.reasons import Reason
@@ -109,6 +110,8 @@ class Settings:
     trusted_block: str = ""
 
     def __post_init__(self) -> None:
+        for name in ("start_from", "checkpoint_every", "save_every_s", "timeout_s", "version"):
+            object.__setattr__(self, name, convert_argument(getattr(self, name)))
         for name in ("owner", "channel", "by"):
             _require_type(name, getattr(self, name), str, "a name")
         _require_type("directory", self.directory, str | os.PathLike | None, "a path")
@@ -242,6 +245,7 @@ class Replica(Generic[MachineT]):
         refused entry does not use its key. ``pay`` settles together with the entry, or neither does. Raises Refused,
         or TimedOut if the entry may still be applied.
         """
+        data = convert_buffer(data)
         if type(data) is not bytes or len(data) > MAX_DATA_BYTES:
             raise InvalidInput(f"an entry must be a bytes object of at most {MAX_DATA_BYTES:,} bytes", code="bad_field")
         _require_type("once", once, str, "a string")
@@ -285,6 +289,7 @@ class Replica(Generic[MachineT]):
 
     async def wait_for(self, position: int, *, timeout_s: float = _TIMEOUT_S) -> MachineT:
         """Return the machine once it has reached a position, such as another replica's. Raises TimedOut."""
+        position = convert_integer(position)
         _require_type("position", position, int, "an integer")
         with self._enforce_timeout(timeout_s, f"position {position:,} was not reached"):
             await self._wait_until(lambda: self.position >= position)
@@ -338,6 +343,7 @@ class Replica(Generic[MachineT]):
 
     @contextmanager
     def _enforce_timeout(self, timeout_s: float, what: str, hint: str = "") -> Iterator[None]:
+        timeout_s = convert_integer(timeout_s)
         _require_type("timeout_s", timeout_s, int | float, "a number")
         if self._failure is None and anyio.lowlevel.current_token() != self._loop:
             remedy = "Use aio.replicate or sync.replicate, which serve any loop or thread"
@@ -402,7 +408,7 @@ class Replica(Generic[MachineT]):
             self._witnesses = {link.owner, *page.writers} if link.witnesses is None else link.witnesses
             for entry, cursor in page.entries:
                 try:
-                    result = self._state.advance(entry, cursor, self._witnesses)
+                    result = self._state.advance(entry, cursor, self._witnesses, page.end_position)
                 except Diverged as error:
                     if directory is not None:
                         directory.mark_diverged(self._state.version)

@@ -32,6 +32,10 @@ DIGEST_TAG: Final = b"\xf4"
 MAX_KEYS_PER_AUTHOR: Final = 10_000
 """The number of idempotency keys remembered per author, so that no author can evict another's."""
 _MAX_CHECKPOINTS: Final = 64
+_DIGESTED_BYTES_PER_ENTRY: Final = 256
+"""The bytes of state that a replay may digest for each entry."""
+_DIGEST_DELAY_ENTRIES: Final = 256
+"""An allowance for the entries between a checkpoint and the witnesses' digests of it."""
 _MAX_DISAGREEMENTS: Final = 256
 _UNVERSIONED_FORMAT: Final = 1
 _VERSIONED_FORMAT: Final = 2
@@ -111,6 +115,8 @@ class ReplicaState:
         """False after a fault or a divergence: such a state must never be saved."""
         self.checkpoints: deque[Checkpoint] = deque(maxlen=_MAX_CHECKPOINTS)
         self.disagreements: deque[Disagreement] = deque(maxlen=_MAX_DISAGREEMENTS)
+        self._next_replay_checkpoint = 0
+        """The position at which a replay has made up for the cost of the last checkpoint."""
         self._last_applied = 0
         """The position of the last entry that reached the machine."""
         self._results: dict[bytes, dict[bytes, Result]] = {}
@@ -128,18 +134,21 @@ class ReplicaState:
         }
         return sorted(author for author in differs if differs[author])
 
-    def advance(self, entry: Entry, cursor: Cursor, witnesses: Collection[bytes]) -> Result:
-        """Apply the next entry, unless it is a repeat or the replicas' own. Raises MachineFailed or Diverged."""
+    def advance(self, entry: Entry, cursor: Cursor, witnesses: Collection[bytes], end_position: int = 0) -> Result:
+        """Apply the next entry, unless it is a repeat or the replicas' own. Raises MachineFailed or Diverged.
+
+        ``end_position`` is the end of the backlog to which the entry belongs.
+        """
         self.is_consistent, self.cursor = False, cursor
         kind, result = entry.header[:1], self.result_of(entry.author, entry.header)
         if entry.transfers or (result is None and kind not in (BARRIER_TAG, DIGEST_TAG)):
-            result = self._apply(entry)
+            result = self._apply(entry, end_position)
         elif kind == DIGEST_TAG:
             self._compare_digest(entry, witnesses)
         self.is_consistent = True
         return result or Result(b"", b"")
 
-    def _apply(self, entry: Entry) -> Result:
+    def _apply(self, entry: Entry, end_position: int) -> Result:
         result = Result(fingerprint_of(entry.data, entry.transfers), self._call_machine("apply", entry))
         if entry.header[:1] == IDEMPOTENT_COMMAND_TAG:
             results = self._results.setdefault(entry.author, {})
@@ -148,12 +157,19 @@ class ReplicaState:
                 del results[next(iter(results))]
         # The ledger confirms positions. A count of commands could be false in a snapshot, and shift all checkpoints.
         before, self._last_applied = self._last_applied, entry.position
-        if before // self._checkpoint_every != entry.position // self._checkpoint_every:
-            state = self._replicated_state(with_values=not self.version)
-            # A migrated replica remembers the results of another version. The last one is always of this version.
-            digest = sha256(encode((state, result.value) if self.version else state)).digest()
-            self.checkpoints.append(Checkpoint(entry.position, digest, {}, self.version))
+        is_due = before // self._checkpoint_every != entry.position // self._checkpoint_every
+        # A digest covers the whole state, so taking each one would make the replay of a growing state quadratic.
+        is_recent = end_position - entry.position < 2 * self._checkpoint_every + _DIGEST_DELAY_ENTRIES
+        if is_due and (is_recent or entry.position >= self._next_replay_checkpoint):
+            self._take_checkpoint(entry.position, result)
         return result
+
+    def _take_checkpoint(self, position: int, result: Result) -> None:
+        state = self._replicated_state(with_values=not self.version)
+        # A migrated replica remembers the results of another version. The last one is always of this version.
+        encoded = encode((state, result.value) if self.version else state)
+        self.checkpoints.append(Checkpoint(position, sha256(encoded).digest(), {}, self.version))
+        self._next_replay_checkpoint = position + len(encoded) // _DIGESTED_BYTES_PER_ENTRY
 
     def _call_machine(self, name: str, *arguments: object) -> bytes:
         return self._call(name, getattr(self._machine, name), *arguments)

@@ -425,3 +425,16 @@ async def test_an_engine_without_certificates_is_refused():
             async with replicate(await cluster.ledger(), Journal(), owner="broker-1", channel="store"):
                 pass
     assert raised.value.code == "wrong_engine"
+
+
+async def test_a_new_replica_skips_costly_checkpoints_of_its_backlog(ledger, channel):
+    positions = []
+
+    class Large(Journal):
+        def snapshot(self):
+            positions.append(len(self.lines))
+            return bytes(200_000)
+
+    await ledger.each_of([("append_entry", {**channel, "by": "broker-1", "data": b"entry"})] * 600)
+    async with replicate(ledger, Large(), **channel, checkpoint_every=50):
+        assert positions == [50, *range(250, 601, 50)]

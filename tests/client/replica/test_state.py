@@ -10,10 +10,10 @@ from tests.client.replica.journal import Journal
 ALICE, BOB = b"a" * 32, b"b" * 32
 
 
-def advance(state, author, header, data=b""):
+def advance(state, author, header, data=b"", end_position=0):
     position = state.cursor.position + 1
     entry = Entry(position, author, data, (), 1, 0, bytes(32), header)
-    return state.advance(entry, Cursor(1, position, bytes(32), 1, position), {ALICE}).value
+    return state.advance(entry, Cursor(1, position, bytes(32), 1, position), {ALICE}, end_position).value
 
 
 def once(number):
@@ -59,3 +59,36 @@ def test_a_false_snapshot_cannot_move_the_checkpoints_out_of_comparison():
             advance(state, ALICE, b"")
     with pytest.raises(Diverged):
         advance(restored, ALICE, DIGEST_TAG, honest.checkpoints[-1].announcement)
+
+
+def test_a_replay_digests_a_linear_number_of_bytes():
+    class Metered(Journal):
+        digested_bytes = 0
+
+        def snapshot(self):
+            self.digested_bytes += len(snapshot := super().snapshot())
+            return snapshot
+
+    def replay(count):
+        state = ReplicaState(machine := Metered(), b"channel", 100)
+        for _ in range(count):
+            advance(state, ALICE, b"", bytes(100), end_position=count)
+        return machine.digested_bytes
+
+    assert replay(8_000) < 5 * replay(2_000)  # With every checkpoint it is 15 times as much.
+
+
+@pytest.mark.parametrize("first", [b"right", b"wrong"])
+def test_a_replay_compares_its_newest_checkpoints(first):
+    live, late = (ReplicaState(Journal(), b"channel", 100) for _ in range(2))
+    for state, data, end_position in ((live, b"right", 0), (late, first, 1_001)):
+        advance(state, ALICE, b"", data * 20_000, end_position)
+        for _ in range(999):
+            advance(state, ALICE, b"", b"", end_position)
+    assert [each.position for each in live.checkpoints] == list(range(100, 1_001, 100))
+    assert [each.position for each in late.checkpoints] == [100, 600, 700, 800, 900, 1_000]
+    if first == b"right":
+        assert late.checkpoints[-1] == live.checkpoints[-1]
+    else:
+        with pytest.raises(Diverged):
+            advance(late, ALICE, DIGEST_TAG, live.checkpoints[-1].announcement, 1_001)
