@@ -13,7 +13,7 @@ import pytest
 
 from tests.example_programs import EXAMPLES, REPOSITORY, assert_runs
 
-MAX_LINES = {"chat.py": 30, "validation_benchmark.py": 30, "key_value_store.py": 60}
+MAX_LINES = {"chat.py": 30, "validation_benchmark.py": 30, "key_value_store.py": 60, "latency_by_block_size.py": 20}
 each_example = pytest.mark.parametrize("example", EXAMPLES, ids=lambda path: path.name)
 
 

@@ -26,6 +26,7 @@ from scripts.generate.public_methods import PUBLIC_METHODS
 PUBLIC_MODULES: tuple[str, ...] = (
     "p2pledger.client.api.program_results",
     "p2pledger.gossip",
+    "p2pledger.lab.bench.sweep",
     "p2pledger.lab.bench.tune",
     "p2pledger.lab.load.workload",
     "p2pledger.oversight.data.follow",
@@ -125,6 +126,9 @@ $ p2pledger cluster down
 - `do` takes every operation of [Operations](operations.md) by its name and fields.
 - An amount is a string, an int or a Decimal in units of its asset, never a float. In `cap`, `tolerance`,
   `most_amount` and a link's `limit`, a plain integer counts smallest units and logs a warning: write `"5000.00"`.
+- Amounts are exact, whatever your `decimal` context is. Your own arithmetic on them follows that context.
+- Calls take any integer with `__index__`, such as NumPy's, and any flat buffer of bytes. The fields of low-level
+  records such as `Transfer` and `Parameters` need `int` and `bytes`.
 
 In a notebook write `ledger = sync.connect("p2pledger-cluster")`, or `cluster = sync.Cluster(seed=7).start()`. Responses
 display as tables. Both end with `close()`, or with the notebook.

@@ -1,0 +1,98 @@
+"""Sweeps from Python: their plans, their rows and their plot."""
+
+import runpy
+from xml.etree import ElementTree
+
+import pytest
+
+from p2pledger import InvalidInput, P2PLedgerError
+from p2pledger.lab.bench import sweep as module
+from p2pledger.lab.bench.sweep import plot_rows, sweep
+from tests.example_programs import REPOSITORY
+from tests.foreign_values import Int64
+
+SHORT = {"rate": 50, "seconds": 1, "warmup_s": 0}
+
+
+@pytest.fixture
+def plans(monkeypatch):
+    """The plans of the runs, each of which fails."""
+    started = []
+
+    def fail(kind, plan, progress):
+        started.append(plan)
+        raise P2PLedgerError("the disk is full")
+
+    monkeypatch.setattr(module, "fresh_run", fail)
+    return started
+
+
+def test_each_combination_has_a_row_even_if_its_run_fails(plans, caplog):
+    rows = sweep(block_bytes=map(Int64, [8_000, 16_000]), validators=range(1, 3), **SHORT)
+    grid = [(8_000, 1), (8_000, 2), (16_000, 1), (16_000, 2)]
+    assert [(row["block_bytes"], row["validators"]) for row in rows] == grid
+    assert [(plan["parameters"]["block_bytes"], plan["validators"]) for plan in plans] == grid
+    assert {plan["arrivals"] for plan in plans} == {"poisson:50"}
+    assert {(row["p50_ms"], row["correct"], row["faults"]) for row in rows} == {(None, False, "the disk is full")}
+    assert caplog.text.count("the disk is full") == 4
+
+
+@pytest.mark.parametrize(
+    ("given", "limits"),
+    [
+        ({"validators": 20}, (262_144, 65_536)),
+        ({"block_bytes": 400_000}, (100_000, 65_536)),
+        ({"block_bytes": 8_000}, (2_000, 1_840)),
+        ({"block_bytes": 8_000, "max_batch_bytes": 1_000}, (1_000, 840)),
+        ({"block_bytes": 8_000, "max_transaction_bytes": 4_000}, (4_160, 4_000)),
+    ],
+)
+def test_dependent_limits_follow_the_block_size(plans, given, limits):
+    [row] = sweep(**given, **SHORT)
+    for values in (row, plans[0]["parameters"]):
+        assert (values["max_batch_bytes"], values["max_transaction_bytes"]) == limits
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"block_byte": 8_000}, "block_bytes"),
+        ({"block_bytes": []}, "no values"),
+        ({"block_bytes": [8_000, 1e4]}, "must be an integer"),
+        ({"block_bytes": [8_000, 100]}, "block_bytes=100"),
+        ({"block_bytes": 8_000, "max_batch_bytes": 9_000}, "inconsistent"),
+        ({"validators": True}, "must be an integer"),
+        ({"rate": "50"}, "must be a number"),
+        ({"rate": float("nan")}, "nan"),
+        ({"arrivals": "fixed:5"}, "both"),
+        ({"runs": 0}, "positive"),
+    ],
+)
+def test_a_bad_setting_is_refused_before_any_run(plans, given, message):
+    with pytest.raises(InvalidInput, match=message):
+        sweep(**SHORT | given)
+    assert plans == []
+
+
+def test_a_plot_has_a_line_for_each_group_with_figures():
+    rows = [{"size": 1, "ms": 3, "engine": "<a>"}, {"size": 2, "ms": None, "engine": "b"}]
+    texts = list(ElementTree.fromstring(plot_rows(rows, "size", "ms", by="engine")).itertext())
+    assert "ms, engine <a>" in texts
+    assert "ms, engine b" not in texts
+    for arguments in ((rows, "size", "p50"), (rows, "engine", "ms"), (rows[1:], "size", "ms")):
+        with pytest.raises(InvalidInput):
+            plot_rows(*arguments)
+
+
+@pytest.mark.slow
+def test_the_example_shows_that_small_blocks_delay_trades(capsys):
+    rows = runpy.run_path(str(REPOSITORY / "examples/latency_by_block_size.py"))["rows"]
+    assert [row["correct"] for row in rows] == [True] * 3
+    assert rows[0]["p50_ms"] > rows[-1]["p50_ms"] > 0
+    assert {"block_bytes", "p50_ms", "p99_ms"} <= set(ElementTree.fromstring(capsys.readouterr().out).itertext())
+
+
+@pytest.mark.slow
+def test_a_percentile_among_timeouts_is_infinite():
+    [row] = sweep(validators=1, through="library", block_interval_ms=300, limit_s=0.1, runs=2, **SHORT)
+    assert (row["runs"], row["faults"], row["p99_ms"]) == (2, "", float("inf"))
