@@ -123,7 +123,7 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
     asset_flags = row.flags | presumed_flags(books) if movement.operation in PLAIN else row.flags
     guards = [
         guard
-        for guard in known
+        for guard in (known if asset_flags or account_flags else ())
         if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, place)
     ]
 

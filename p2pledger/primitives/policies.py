@@ -62,7 +62,7 @@ class Policy:
 
     def satisfied_by(self, signers: Iterable[bytes]) -> bool:
         present = set(signers)
-        return sum(weight for key, weight in self.keys if key in present) >= self.threshold
+        return sum([weight for key, weight in self.keys if key in present]) >= self.threshold
 
 
 SUSPENDED_POLICY: Final = Policy(1, ((b"\x02" + bytes(31), 1),))

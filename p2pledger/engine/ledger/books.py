@@ -288,8 +288,8 @@ class Books:
         page = self._state.scan(kind.table, prefix, after, _FIRST_PAGE_ROWS)
         if not page and not journal:
             return  # Most searches find nothing.
-        ahead = [key for key in journal if key.startswith(prefix) and (after is None or key > after)]
-        written = sorted(ahead, reverse=True)
+        written = [key for key in journal if key.startswith(prefix) and (after is None or key > after)]
+        written.sort(reverse=True)
         is_whole = len(page) < _FIRST_PAGE_ROWS
         for key, stored in page if is_whole else _iterate_pages(page, self._state, kind.table, prefix):
             while written and written[-1] <= key:

@@ -249,6 +249,7 @@ NO_CALENDAR: Final = CalendarRow(bytes(32), "", 0, NO_OFFSET, (), (), 0, _DAY_MI
 _calendar_of: Final = lru_cache(maxsize=64)(CalendarRow.decode)
 
 
+@lru_cache(maxsize=256)
 def calendar_key(name: str) -> bytes:
     """Return a calendar's key: its name, padded with zeros to 16 bytes."""
     return name.encode().ljust(16, b"\0")

@@ -117,7 +117,11 @@ def require_unexpelled(books: Books, accounts: Iterable[bytes]) -> None:
 
     A sub-account is refused with its ``wind_down_reason``, which names nobody.
     """
+    checked: set[bytes] = set()
     for account in accounts:
+        if account in checked:
+            continue
+        checked.add(account)
         if customer_of(books, account) and (reason := wind_down_reason(books, account)) is not None:
             raise Refused(reason)
         if is_expelled(books, account):

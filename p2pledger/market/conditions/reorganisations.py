@@ -353,7 +353,7 @@ def old_units_until_ms(books: Books, asset: bytes, time_ms: int) -> int:
 
     That is ``time_ms``, unless the register is closed: then it is the time of the closure.
     """
-    if not require_asset(books, asset).flags & AssetFlag.CLOSED:
+    if not require_asset(books, asset).flags & int(AssetFlag.CLOSED):
         return time_ms
     closure = books.row(Closure, Closure.key(asset))
     return time_ms if closure is None else closure.record_ms

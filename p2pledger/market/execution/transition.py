@@ -483,7 +483,8 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
     try:
         payer, by_draft = signed.transaction.fee_payer, clerk_account(books, signed)
         is_free = not (place.spec.parameters.least_fee or signed.transaction.once)
-        if _require_authority(books, payer, signed.signers, by_draft if is_free else ()) != payer:
+        has_payer_signed = _require_authority(books, payer, signed.signers, by_draft if is_free else ()) == payer
+        if not has_payer_signed:
             require_customer_business(books, place, payer, None, signed.transaction.operations)
     except Refused as refusal:
         return _refusal_at(WHOLE_TRANSACTION, refusal, place)
@@ -493,6 +494,8 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
         try:
             for account in RULES[type(operation)].must_sign(books, operation):
                 require_may_sign(books, account, operation, signed.transaction.operations)
+                if account == payer and has_payer_signed:
+                    continue
                 if _require_authority(books, account, signed.signers, by_draft) != account:
                     require_customer_business(books, place, account, operation, signed.transaction.operations)
             if type(operation) is ExecuteDraft:

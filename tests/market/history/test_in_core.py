@@ -78,7 +78,7 @@ def test_the_blocks_of_a_walk(compared, monkeypatch, seed):
     "name",
     [
         "plain", "order", "auction", "two-sided", "venue-gross", "cross-register", "omnibus-customers", "netted",
-        "fail", "entry-once", "entry-paid",
+        "fail", "entry-once", "entry-paid", "four-eyes",
     ],
 )  # fmt: skip
 def test_everyday_business_is_not_left_to_python(compared, business, monkeypatch, name):

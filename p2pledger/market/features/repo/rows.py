@@ -202,7 +202,10 @@ class RepoRow(PartRow):
     @property
     def collateral(self) -> dict[bytes, int]:
         """All of the repo's collateral by asset, ``asset`` first."""
-        return {self.asset: self.units} | {each.asset: each.units for each in self.outturns}
+        units = {self.asset: self.units}
+        for each in self.outturns:
+            units[each.asset] = each.units
+        return units
 
     def exchanging(self, asset: bytes, new: Mapping[bytes, int]) -> RepoRow:
         """Return the repo with other collateral in place of one asset."""

@@ -68,7 +68,6 @@ from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 
@@ -133,7 +132,6 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matchi
     """Return an instruction's terms in the form in which matching compares them."""
     legs = legs_by_firm(row, legs_of(books, identifier))
     by, counterparty = firms_of(row)
-    kinds = {asset: require_asset(books, asset).kind for asset in dict.fromkeys(leg.asset for leg in legs)}
     return matching.Statement.of(
         by=by,
         counterparty=counterparty,
@@ -142,7 +140,7 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matchi
         settle_day=row.settle_day,
         calendar=row.calendar,
         tolerance=row.tolerance,
-        legs=[(Leg(leg.giver, leg.taker, leg.asset, leg.amount), kinds[leg.asset]) for leg in legs],
+        legs=[(leg, require_asset(books, leg.asset).kind) for leg in legs],
     )
 
 
@@ -226,8 +224,8 @@ def require_able_to_trade(books: Books, place: BlockContext, identifier: bytes, 
 
     The checks of its counterpart cover only the accounts that the counterpart names.
     """
-    accounts = [row.by, *(account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker))]
-    require_unexpelled(books, dict.fromkeys(accounts))
+    accounts = [account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)]
+    require_unexpelled(books, [row.by, *accounts])
     if names_defaulter(books, place, identifier, row):
         raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
 

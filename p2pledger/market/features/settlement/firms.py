@@ -42,6 +42,8 @@ def with_firms(books: Books, identifier: bytes, row: InstructionRow) -> Instruct
         return replace(row, firms=b"")
     role_of = {ours: SENDER, theirs: COUNTERPARTY}
     accounts = [account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)]
+    if (row.by, row.counterparty) == (ours, theirs) and role_of.keys() >= {*accounts}:
+        return replace(row, firms=b"")  # The usual case: both firms trade in their main accounts.
     roles = bytes(role_of.get(holder_of(books, account), THIRD_PARTY) for account in accounts)
     named = {row.by, row.counterparty, *(account for account, role in zip(accounts, roles, strict=True) if role)}
     return replace(row, firms=b"" if named == {ours, theirs} else ours + theirs + roles)

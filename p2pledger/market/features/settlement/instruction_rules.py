@@ -363,6 +363,8 @@ def _holders_after_correction(
     """Return the accounts whose holds stay. The sender takes over those of its firm's accounts that drop out."""
     counterparty = operation.counterparty or old.counterparty
     held = {account for account, said in participants_of(books, operation.instruction) if said.held}
+    if not held:
+        return []
     holders = held & {old.by, counterparty}
     if place.has(Gate.FIRMS_MATCH):
         staying = {counterparty, *(leg.giver for leg in operation.legs)}

@@ -38,7 +38,7 @@ from p2pledger.market.features.settlement.matching import (
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
-from p2pledger.primitives.codec import U64_MAX, encode
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 
@@ -104,8 +104,7 @@ def _reference(statement: Statement) -> bytes:
 
 
 def _terms(statement: Statement) -> bytes:
-    values = tuple(getattr(statement, field.name) for field in MATCHING_FIELDS if field.kind == "mandatory")
-    return tagged_hash(MATCHING_TAG, encode(values))[:5]
+    return statement.terms_digest()[:5]
 
 
 def _cash(statement: Statement) -> int:

@@ -27,11 +27,13 @@ The core compares the same rows in the same way (``native/market/matching.c``): 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import lru_cache
 from operator import attrgetter
 from typing import ClassVar, Final, Self
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table, TableRow
+from p2pledger.market.features.settlement.rows import LegRow
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
@@ -113,7 +115,7 @@ class Statement(TableRow):
         settle_day: int,
         calendar: str,
         tolerance: int,
-        legs: Iterable[tuple[Leg, AssetKind]],
+        legs: Iterable[tuple[Leg | LegRow, AssetKind]],
     ) -> Self:
         """Build a statement from an instruction's terms, and its legs with the kinds of their assets."""
         rows = sorted([(kind, leg.giver, leg.taker, leg.asset, leg.amount) for leg, kind in legs])
@@ -139,6 +141,10 @@ class Statement(TableRow):
         """Return the digest of all mandatory fields. With ``reverse``, return the one that the counterpart has."""
         return _digest((*self._sides(reverse), *_mandatory_of(self)))
 
+    def terms_digest(self) -> bytes:
+        """Return the digest of the mandatory fields without the parties, which is the same for both sides."""
+        return _digest(_mandatory_of(self))
+
     def parties_digest(self, *, reverse: bool = False) -> bytes:
         """Return the digest of the two parties alone."""
         return _digest(self._sides(reverse))
@@ -163,6 +169,7 @@ class Statement(TableRow):
         return bool(mine == theirs)
 
 
+@lru_cache(maxsize=16)  # One operation asks for the same few digests several times.
 def _digest(values: tuple[object, ...]) -> bytes:
     return tagged_hash(MATCHING_TAG, encode(values))
 
