@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Sequence
+from struct import Struct
 from typing import Annotated, ClassVar, Final, NamedTuple
 
 from p2pledger.primitives.codec import Value, encode
@@ -15,6 +16,11 @@ from p2pledger.primitives.schema.properties import Command
 
 PREFIX_BYTES: Final = 8
 MAX_LIST_BYTES: Final = 1_024 * PREFIX_BYTES
+TERMS_BYTES: Final = 15
+LIST_RECORD: Final = Struct(f">B{TERMS_BYTES}s{PREFIX_BYTES}sQ")
+"""A trade in a list: its kind of record, the first bytes of its terms' digest and of its identifier, and its cash."""
+BOOKED, UNATTRIBUTED, MARKS = 1, 2, 3
+"""The kinds of record: the lister's booking, a trade from a file without a party, and marks that only imports read."""
 
 
 def booking_digest(*values: Value) -> bytes:

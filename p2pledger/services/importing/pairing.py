@@ -248,6 +248,7 @@ class Pairing:
     async def _load_bookings(self, firm: bytes, stated: _Stated, sender: Sender) -> None:
         for line in (await fetch_all_pages(partial(self._market.client.unpaired_bookings, firm))).statement.lines:
             stated.booked.add(line.deal)
+            self._lists.compared_bookings.add(line.id)
             if line.firm == firm:
                 stated.separate.add(line.deal)
             elif (row := self._row_of(firm, line)) and self._is_shared(row, sender):

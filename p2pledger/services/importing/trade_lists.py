@@ -6,6 +6,7 @@ trade key, of the trade with that reference, and of the trade alone.
 
 A list also has each trade's terms. An import reads the lists again after it has entered its own. So if two imports run
 at once, the one with the later list sees the other's trades before it sends its own, and refuses the equal rows.
+It also reads the bookings again, and so sees each draft that was posted before its list. The ledger refuses later ones.
 
 A list consists of records of 32 bytes:
 
@@ -18,7 +19,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
-from struct import Struct
 from typing import Final
 
 from p2pledger.client.api.client import RequestFailed
@@ -26,13 +26,17 @@ from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.market.bookings import (
+    BOOKED,
+    LIST_RECORD,
+    MARKS,
     MAX_LIST_BYTES,
     PREFIX_BYTES,
+    UNATTRIBUTED,
     DealTerms,
     ListBookedTrades,
     booking_digest,
 )
-from p2pledger.primitives.responses.bookings import BookedTradeList
+from p2pledger.primitives.responses.bookings import BookedTradeList, UnpairedBookingLine
 from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.equal_terms import UNREADABLE, ByTerms, refuse_repeat, terms_of, tolerance_of
 from p2pledger.services.importing.market import Market
@@ -40,9 +44,7 @@ from p2pledger.services.importing.sending import Job, Sender
 from p2pledger.services.importing.staging import Row, Staging, State
 from p2pledger.services.importing.unattributed import UnattributedRows
 
-_BOOKED, _UNATTRIBUTED, _MARKS = 1, 2, 3
-_DIGEST_BYTES: Final = 15
-_RECORD: Final = Struct(f">B{_DIGEST_BYTES}s{PREFIX_BYTES}sQ")
+_UNAVAILABLE: Final = (*UNREADABLE, "unknown_account")  # A dry run does not register its new parties.
 
 
 class TradeLists:
@@ -56,6 +58,10 @@ class TradeLists:
         self._theirs: defaultdict[bytes, dict[bytes, bytes]] = defaultdict(dict)
         self.listers: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """For each firm, the counterparties that have listed trades which it has not."""
+        self.compared_bookings: set[bytes] = set()
+        """The bookings that pairing has read."""
+        self._listed_firms: set[bytes] = set()
+        """The firms whose unpaired bookings may repeat a listed trade."""
 
     async def _fetch(self, firm: bytes, first_day: int, last_day: int) -> list[BookedTradeList]:
         """Return the lists that concern a firm, in the order in which they take precedence."""
@@ -65,9 +71,9 @@ class TradeLists:
     async def load(self, firm: bytes, first_day: int, last_day: int) -> None:
         theirs: dict[bytes, bytes] = {}
         for lister, record in _records(await self._fetch(firm, first_day, last_day)):
-            kind, _, prefix, _ = _RECORD.unpack(record)
-            prefixes = _split(record[PREFIX_BYTES:], PREFIX_BYTES) if kind == _MARKS else [prefix]
-            if kind == _UNATTRIBUTED:
+            kind, _, prefix, _ = LIST_RECORD.unpack(record)
+            prefixes = _split(record[PREFIX_BYTES:], PREFIX_BYTES) if kind == MARKS else [prefix]
+            if kind == UNATTRIBUTED:
                 self._unattributed[firm].add(prefix)
             elif lister == firm:
                 self._own[firm].update(prefixes)
@@ -127,10 +133,11 @@ class TradeLists:
                 key = market.signer(own), other
                 lists[key] += self._record(trade)
                 if trade.common_reference:
-                    lists[key] += bytes((_MARKS,)).ljust(PREFIX_BYTES, b"\0")
+                    lists[key] += bytes((MARKS,)).ljust(PREFIX_BYTES, b"\0")
                     lists[key] += self.key_mark(trade) + _mark(trade.id, trade.common_reference) + _mark(trade.id)
                 days[key].update((trade.trade_day, trade.settle_day))
                 rows[key] = row
+                self._listed_firms.update((firm,) if trade.own else (firm, other))
         jobs = [
             Job(rows[key], b"", (ListBookedTrades(*key, min(days[key]), max(days[key]), part),), key[:1])
             for key, prefixes in lists.items()
@@ -140,10 +147,11 @@ class TradeLists:
 
     def _record(self, trade: Trade) -> bytes:
         terms = terms_of(self._market, trade)
-        return _RECORD.pack(_BOOKED if trade.own else _UNATTRIBUTED, terms.digest, trade.id, terms.cash)
+        return LIST_RECORD.pack(BOOKED if trade.own else UNATTRIBUTED, terms.digest, trade.id, terms.cash)
 
     async def refuse_overtaken(self) -> None:
-        """Refuse each row whose terms another import has listed earlier, for a trade that it was not compared with."""
+        """Refuse each row whose terms were listed or drafted earlier, for a trade that it was not compared with."""
+        await self._refuse_drafted()
         days: defaultdict[bytes, set[int]] = defaultdict(set)
         for _, trade, firm in self._rows.new_rows():
             days[firm].add(trade.trade_day)
@@ -151,29 +159,53 @@ class TradeLists:
             try:
                 await self._refuse_overtaken(firm, await self._fetch(firm, min(days[firm]), max(days[firm])))
             except RequestFailed as error:
-                if error.code not in UNREADABLE:
+                if error.code not in _UNAVAILABLE:
                     raise
 
-    async def _refuse_overtaken(self, firm: bytes, lists: list[BookedTradeList]) -> None:
-        if not self._rows.has_blotter and all(by == firm and x[0] != _UNATTRIBUTED for by, x in _records(lists)):
+    async def _refuse_drafted(self) -> None:
+        market, bookings = self._market, ByTerms[UnpairedBookingLine]()
+        for firm in sorted(self._listed_firms):
+            try:
+                for line in (await fetch_all_pages(partial(market.client.unpaired_bookings, firm))).statement.lines:
+                    bookings.add(DealTerms(line.terms, line.cash), line)
+            except RequestFailed as error:
+                if error.code not in _UNAVAILABLE:
+                    raise
+        if not bookings.lists:
             return
+        in_files = self._prefixes_in_files()
+        for row, trade, firm in self._rows.new_rows():
+            lines = (x for x in bookings.equal_to(market, trade) if x.deal[:PREFIX_BYTES] not in in_files)
+            if trade.own:
+                is_drafted = any(x.firm != firm and x.id not in self.compared_bookings for x in lines)
+            else:
+                is_drafted = any(x.deal not in self._rows.compared for x in lines)
+            if is_drafted:
+                refuse_repeat(self._staging, row, trade, "these terms were drafted during this import. Import again")
+
+    def _prefixes_in_files(self) -> set[bytes]:
         rows = self._staging.rows("trades", State.NEW, State.PRESENT, State.ENTERED)
-        in_files = {Trade._make(row.data).both_sides().id[:PREFIX_BYTES] for row in rows}
+        return {Trade._make(row.data).both_sides().id[:PREFIX_BYTES] for row in rows}
+
+    async def _refuse_overtaken(self, firm: bytes, lists: list[BookedTradeList]) -> None:
+        if not self._rows.has_blotter and all(by == firm and x[0] != UNATTRIBUTED for by, x in _records(lists)):
+            return
+        in_files = self._prefixes_in_files()
         positions, others = dict[bytes, int](), ByTerms[tuple[int, bytes]]()
         for position, (lister, record) in enumerate(_records(lists)):
-            kind, digest, prefix, cash = _RECORD.unpack(record)
+            kind, digest, prefix, cash = LIST_RECORD.unpack(record)
             if prefix in in_files:
                 positions.setdefault(record, position)
-            elif kind != _MARKS:
+            elif kind != MARKS:
                 others.add(DealTerms(digest, cash), (position, prefix))
-                if (kind, lister) == (_BOOKED, firm):  # A firm's own bookings never stop it.
+                if (kind, lister) == (BOOKED, firm):  # A firm's own bookings never stop it.
                     self._compared[firm].add(prefix)
         compared_without_party = {each[:PREFIX_BYTES] for each in self._rows.compared}
         for row, trade, row_firm in self._rows.new_rows() if others.lists else ():
             if row_firm != firm:
                 continue
             record = self._record(trade)
-            _, digest, _, cash = _RECORD.unpack(record)
+            _, digest, _, cash = LIST_RECORD.unpack(record)
             compared = self._compared[firm] if trade.own else compared_without_party
             equal = others.within(DealTerms(digest, cash), tolerance_of(self._market, trade))
             for position, prefix in (each for listed in equal for each in listed):
@@ -195,7 +227,9 @@ class TradeLists:
 def _records(lists: list[BookedTradeList]) -> Iterator[tuple[bytes, bytes]]:
     """Yield the whole records of some lists, each with the firm that has listed it."""
     for line in lists:
-        yield from ((line.firm, each) for each in _split(line.prefixes, _RECORD.size) if len(each) == _RECORD.size)
+        yield from (
+            (line.firm, each) for each in _split(line.prefixes, LIST_RECORD.size) if len(each) == LIST_RECORD.size
+        )
 
 
 def _mark(*values: Value) -> bytes:

@@ -114,6 +114,8 @@ class Trades:
                 trade = self._with_owner(row, trade, own)
             else:
                 self.pairing.unattributed.add(row, trade)
+        elif all(map(self._market.keys_of, (trade.seller, trade.buyer))):  # A blotter may come with its parties.
+            self.pairing.unattributed.add(row, trade)
         self.positions.update(dict(trade.changes()))
         self._by_dates[trade.trade_day, trade.settle_day, trade.calendar] = trade
         if action or replaces or trade.doubt:

@@ -351,3 +351,65 @@ def test_a_row_with_both_keys_is_refused_beside_a_draft_of_version_7(tmp_path, p
         assert firms.sign_tasks(BUYER) == []
         assert len(load_with_both_keys(firms, BUYER, "B,7,70").check().paired) == 1
         assert firms.delivered() == 7
+
+
+@pytest.mark.parametrize("is_signed", [False, True])
+@pytest.mark.parametrize(("party", "drafter"), [(SELLER, BUYER), ("", BUYER), ("", SELLER)])
+def test_a_firm_drafts_a_trade_just_before_an_operator_lists_it(firms, monkeypatch, party, drafter, is_signed):
+    signer = SELLER if drafter == BUYER else BUYER
+
+    def draft():
+        firms.load(drafter, "B,7,70", own_side=False).check()
+        if is_signed:
+            firms.sign_tasks(signer)
+
+    async def overtake(self, sender):
+        monkeypatch.undo()
+        await trio.to_thread.run_sync(draft)
+        await self.list_trades(sender)
+
+    monkeypatch.setattr(Pairing, "list_trades", overtake)
+    report = load_with_both_keys(firms, party, "A,7,70")
+    if party:
+        load_with_both_keys(firms, party, "A,7,70").check()
+    assert (firms.sign_tasks(signer), firms.delivered()) == ([], 7)
+    assert_refused(report, "drafted during this import")
+
+
+@pytest.mark.parametrize("party", [SELLER, ""])
+def test_an_operator_imports_a_trade_just_before_a_firm_drafts_it(firms, monkeypatch, party):
+    async def overtake(self, sender):
+        monkeypatch.undo()
+        await trio.to_thread.run_sync(lambda: load_with_both_keys(firms, party, "A,7,70").check())
+        await self.enter(sender)
+
+    monkeypatch.setattr(Pairing, "enter", overtake)
+    report = firms.load(BUYER, "B,7,70", own_side=False)
+    assert (firms.sign_tasks(SELLER), firms.delivered()) == ([], 7)
+    assert (len(report.paired), len(report.problems)) == ((1, 0) if party else (0, 1))
+
+
+@pytest.mark.parametrize("second", ["", BUYER])
+def test_a_blotter_is_compared_although_the_import_lists_its_parties(firms, second):
+    (parties := firms.folder / "parties.csv").write_text(f"name,roles,country\n{SELLER},broker,CN\n{BUYER},broker,CN")
+    import_market_sync([parties, file_without_party(firms, "A,7,70")], firms.cluster.directory).check()
+    file = firms.file(second, "B,7,70") if second else file_without_party(firms, "B,7,70")
+    report = import_market_sync([parties, file], firms.cluster.directory)
+    assert firms.delivered() == 7
+    assert_refused(report, "these terms")
+
+
+def test_the_search_for_retired_trades_goes_on_after_the_days_before_a_firms_registration(tmp_path):
+    with started(tmp_path, index=True, overrides={"retention_days": 1, "duplicate_window_days": 30}) as cluster:
+        firms = Firms(cluster, tmp_path)
+        firms.delivered(4)
+        (parties := tmp_path / "parties.csv").write_text("name,roles,country\nLate,investor,CN")
+        import_market_sync(parties, cluster.directory).check()
+        terms = {"trade_day": str(TODAY), "settle_day": str(firms.due), "legs": f"{SELLER},Late,{BOND},7"}
+        with sync.connect(cluster.directory) as ledger:
+            sold = ledger.market.instruct(by=SELLER, counterparty="Late", own_reference="S", **terms).check().made
+            digest = ledger.client.instruction(bytes.fromhex(sold)).statement.digest
+            ledger.market.affirm(instruction=sold, account="Late", legs=digest).check()
+        for _ in range(3):
+            firms.delivered(3)
+        assert_refused(import_market_sync(firms.file("Late", "B,7,0"), cluster.directory), "a retired trade")

@@ -23,7 +23,10 @@ from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Affirm,
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.text.dates import DAY_MS
 
+KEPT_MS: Final = 45 * DAY_MS
+"""How long a booking outlasts its entry and its open trade. A trade can be entered up to 20 business days late."""
 _MAX_CALENDARS: Final = 64
 _SECOND_ROLES: Final = ("RPL", "PFL", "PF", "SEL")
 _OWN_TERMS: Final = ("contractRole", "contractID", "creatorID", "counterpartyID", "contractDealDate", "statusDate")

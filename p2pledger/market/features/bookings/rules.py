@@ -3,6 +3,8 @@
 A firm books a deal by posting its draft. Until the other firm pairs that booking with one of its own,
 it cannot book equal terms, unless it declares a separate deal. A firm's own bookings never stop it. So
 ``n`` equal deals that both firms book are entered ``n`` times, in whatever order their transactions arrive.
+
+An operator with both keys books a trade by listing it instead (``trade_lists.py``).
 """
 
 from __future__ import annotations
@@ -16,7 +18,8 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.bookings.deals import Deal, deals_in, first_legs
+from p2pledger.market.features.bookings.deals import KEPT_MS, Deal, deals_in, first_legs
+from p2pledger.market.features.bookings.trade_lists import listed_equals
 from p2pledger.market.features.drafts.rules import DraftObserver, DraftRow, DraftStatus
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.indexes import own_reference_subject, side_subjects
@@ -38,8 +41,6 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
-KEPT_MS: Final = 45 * DAY_MS
-"""How long a booking outlasts its entry and its open trade. A trade can be entered up to 20 business days late."""
 MAX_COMPARED: Final = 64
 """The limit on bookings of equal terms that are read and do not count, such as those of cancelled trades."""
 
@@ -96,8 +97,13 @@ def is_in_force(books: Books, row: UnpairedBooking) -> bool:
     trade = books.row(InstructionRow, row.deal)
     if trade is None:  # It is a repo or a contract, or has retired.
         return True
+    return _lacks_side(books, row.deal, trade, row.other)
+
+
+def _lacks_side(books: Books, identifier: bytes, trade: InstructionRow, firm: bytes) -> bool:
+    """Return whether a trade of both sides is live, and a firm has no side on it."""
     senders = (holder_of(books, require_instruction(books, side).by) for side in trade.followers)
-    return not trade.pair and is_live(books, row.deal, trade) and row.other not in senders
+    return not trade.pair and is_live(books, identifier, trade) and firm not in senders
 
 
 def _require_no_side(books: Books, deal: Deal, firm: bytes, other: bytes, *, is_separate: bool) -> None:
@@ -155,7 +161,7 @@ def _with_equal_cash(books: Books, deal: Deal, firm: bytes) -> Iterator[Unpaired
             yield row
 
 
-def _require_unbooked(books: Books, place: BlockContext, deal: Deal, other: bytes) -> None:
+def _require_unbooked(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> None:
     """Refuse a deal whose terms the other firm has booked."""
     latest_today = place.time_ms // DAY_MS + 1  # Somewhere it is tomorrow already.
     for count, row in enumerate(_with_equal_cash(books, deal, other)):
@@ -167,11 +173,17 @@ def _require_unbooked(books: Books, place: BlockContext, deal: Deal, other: byte
         if row.deal != deal.id and is_equal and is_in_force(books, row):  # One identifier enters only once.
             where = f"in draft {row.draft.hex()[:16]}" if row.draft else f"entered as {row.deal.hex()[:16]}"
             raise Refused(Reason.ALREADY_BOOKED, f"it is {where}")
+    for count, prefix in enumerate(listed_equals(books, place, deal, other)):
+        if count == MAX_COMPARED:
+            raise Refused(Reason.ALREADY_BOOKED, "there are too many bookings to compare")
+        entered = next(books.rows(InstructionRow, prefix), None)
+        if entered is None or _lacks_side(books, *entered, firm):  # It may be on its way, or have retired.
+            raise Refused(Reason.ALREADY_BOOKED, f"an import has listed it as {prefix.hex()}")
 
 
 def require_new(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> None:
     """Refuse a deal that ``firm`` could not post without declaring it separate. Nothing is written."""
-    _require_unbooked(books, place, deal, other)
+    _require_unbooked(books, place, deal, firm, other)
     _require_no_side(books, deal, firm, other, is_separate=False)
 
 
@@ -191,7 +203,7 @@ def _book(
 ) -> UnpairedBooking:
     """Check a new booking, and return its row for an entered deal, unwritten."""
     if not is_separate:
-        _require_unbooked(books, place, deal, other)
+        _require_unbooked(books, place, deal, firm, other)
     reference = deal.trade.reference if deal.trade else ""
     due_ms = place.time_ms + KEPT_MS
     return UnpairedBooking(

@@ -47,7 +47,9 @@ BOOKINGS_BY_FIRM: Final = Index(
     32,
     gate=_INDEX_GATE,
 )
-LISTS_BY_FIRM: Final = Index(144, TradeList, lambda books, key, row: (row.terms.by, row.terms.other), gate=_INDEX_GATE)
+LISTS_BY_FIRM: Final = Index(
+    144, TradeList, lambda books, key, row: (row.terms.by, row.terms.other), 32, gate=_INDEX_GATE
+)
 
 
 def unpaired_bookings(read: Reading, fields: Fields) -> UnpairedBookings:

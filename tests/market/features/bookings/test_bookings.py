@@ -9,7 +9,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.bookings.rules import UnpairedBooking
 from p2pledger.market.features.bookings.trade_lists import TradeList
 from p2pledger.primitives.chain.transactions import decode_operation
-from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
+from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking, trade_terms
 from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft, encode_operations
@@ -225,3 +225,44 @@ def test_only_a_deal_from_a_file_is_unattributed(world, deal):
     world.do(list(deal("alice")), "alice", "bob")
     assert is_unattributed(encode_operations(deal("alice")))
     assert not is_unattributed(book(world, deal, "alice", separate=True).operations)
+
+
+def list_trade(world, made, kind=1):
+    terms = trade_terms(made.trade_day, made.settle_day, made.legs, {CASH})
+    record = bytes((kind,)) + terms.digest[:15] + made.id[:8] + terms.cash.to_bytes(8)
+    world.do(ListBookedTrades(ALICE, BOB, made.trade_day, made.settle_day, record), "alice")
+
+
+@pytest.mark.parametrize("ending", ["cancelled", "linked"])
+def test_a_listed_trade_stops_the_other_firms_draft(world, ending):
+    made, affirmation = trade("alice")
+    list_trade(world, made)
+    assert_refused(world, trade, "bob")
+    world.do(DeclineDraft(book(world, trade, "alice").id, ALICE), "alice")
+    world.do([made, affirmation], "alice", "bob")
+    assert_refused(world, trade, "bob")
+    book(world, trade, "bob", size=11)
+    book(world, priced, "bob", made.legs[1].amount + 1)
+    book(world, trade, "bob", separate=True)
+    if ending == "cancelled":
+        world.do([Cancel(made.id, ALICE), Cancel(made.id, BOB)], "alice", "bob")
+    else:
+        world.do(replace(made, by=BOB, counterparty=ALICE, own_reference="B"), "bob")
+    book(world, trade, "bob")
+
+
+def test_a_listed_trade_without_a_party_stops_both_firms(world):
+    list_trade(world, trade("operator")[0], kind=2)
+    for by in ("alice", "bob"):
+        assert_refused(world, trade, by)
+
+
+def test_too_many_lists_refuse_a_draft_unless_they_end_before_it(world, monkeypatch):
+    monkeypatch.setattr("p2pledger.market.features.bookings.trade_lists.MAX_LISTS", 1)
+    list_trade(world, replace(trade("alice")[0], settle_day=TODAY))
+    list_trade(world, trade("alice", 11)[0])
+    for firm in (ALICE, BOB):  # A stranger's lists do not count.
+        world.do(ListBookedTrades(CAROL, firm, TODAY, TODAY + 1, bytes(32)), "carol")
+    book(world, trade, "bob")
+    list_trade(world, trade("alice", 12)[0])
+    assert_refused(world, trade, "bob")
