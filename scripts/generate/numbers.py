@@ -18,7 +18,7 @@ from p2pledger.market.conditions.corporate_actions import (
 from p2pledger.market.conditions.markets import MarketRow, Member
 from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
-from p2pledger.market.conditions.parties import SubAccount, SubAccountByCustomer
+from p2pledger.market.conditions.parties import KeyedAccount, Rekeying, SubAccount, SubAccountByCustomer
 from p2pledger.market.conditions.permissions import Flagging
 from p2pledger.market.conditions.reorganisations import Converting, Reorganised
 from p2pledger.market.conditions.retired import Horizon, RetiredIds
@@ -200,8 +200,10 @@ def header() -> str:
     effort = {
         "MAX_EFFORT_MATCHES": MAX_EFFORT // MATCH_WORK,
         "USUAL_SETTLED_LEGS": USUAL_SETTLED_LEGS,
+        "KEYED_ACCOUNT": KeyedAccount.kind,
         "KEYED_INSTRUCTION": KeyedInstruction.kind,
         "MATCHING_UPGRADE": MatchingUpgrade.kind,
+        "REKEYING": Rekeying.kind,
         "NEW_SIDE": NewSide.kind,
         "AFFIRMED_SIDES": AffirmedSides.kind,
         "MAX_AFFIRMED_LISTED": MAX_AFFIRMED_LISTED,

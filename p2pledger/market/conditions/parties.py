@@ -107,6 +107,32 @@ class SubAccountByOmnibus(PartRow):
     account: bytes
 
 
+@dataclass(frozen=True, slots=True)
+class KeyedAccount(PartRow):
+    """Marks an account of no party that stands for itself in a trade key. Its registration changes that key."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 174
+
+
+@dataclass(frozen=True, slots=True)
+class Rekeying(PartRow):
+    """The position of the pass that indexes a newly registered account's instructions (``settlement/rekeying.py``).
+
+    The key is the account's party and the account, or zeros for the pass over all instructions.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 175
+
+    after: bytes = b""
+    is_in_matching: bool = False
+
+
+def rekeying_key(books: Books, account: bytes) -> bytes:
+    return Rekeying.key(holder_of(books, account), account)
+
+
 def customer_of(books: Books, account: bytes) -> bytes | None:
     """Return the customer of a sub-account; None for any other account."""
     owner = books.row(Owner, account)

@@ -32,6 +32,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.conditions.corporate_actions import Entitled
+from p2pledger.market.conditions.parties import KeyedAccount
 from p2pledger.market.conditions.retired import RetiredIds
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, Trader
@@ -74,7 +75,8 @@ UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
 Each retirement rewrites a whole page of these rows, and the index's search keys already have the same information.
 """
 _BOOKKEEPING_KINDS: Final = frozenset(
-    {*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind, KeyedInstruction.kind, MatchingUpgrade.kind}
+    {*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind}
+    | {KeyedAccount.kind, KeyedInstruction.kind, MatchingUpgrade.kind}
 ).union(
     row.kind
     for feature in FEATURES

@@ -94,10 +94,47 @@ int p2l_trade_key_lists_side(struct p2l_trade_key *key, const struct p2l_state *
     return p2l_state_get(state, SHARED, complete_key(key, P2L_KEYED_SIDE, id), &row);
 }
 
+static int mark_if_unregistered(struct p2l_journal *journal, const uint8_t *firm)
+{
+    static const uint8_t EMPTY[2] = {0x91, 1};
+    uint8_t key[81] = {KEYED_ACCOUNT};
+    struct p2l_span row;
+    if (p2l_state_get(journal->state, PARTIES, firm, &row) || p2l_state_get(journal->state, OWNERS, firm, &row))
+        return 1;
+    memcpy(key + 1, firm, 32);
+    return p2l_state_get(journal->state, SHARED, key, &row) || p2l_journal_put(journal, SHARED, key, EMPTY, sizeof EMPTY);
+}
+
 int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, int unbooked, const uint8_t id[32])
 {
     static const uint8_t WITHOUT_LEGS[3] = {0x92, 1, 0x90};
+    if (!mark_if_unregistered(journal, key->subject) || !mark_if_unregistered(journal, key->subject + 32))
+        return 0;
     return p2l_journal_put(journal, SHARED, complete_key(key, unbooked, id), WITHOUT_LEGS, sizeof WITHOUT_LEGS);
+}
+
+static int has_shared_row(const struct p2l_state *state, const uint8_t *prefix, size_t size)
+{
+    struct p2l_cursor cursor;
+    struct p2l_span found, row;
+    p2l_cursor_open(&cursor, state, SHARED, prefix, size, NULL);
+    return p2l_cursor_next(&cursor, &found, &row);
+}
+
+static int has_former_keys(const struct p2l_trade_key *key, const struct p2l_state *state)
+{
+    uint8_t prefix[81] = {REKEYING};
+    if (!has_shared_row(state, prefix, 1))
+        return 0;
+    for (int i = 0; i < 2; i++) {
+        const uint8_t *firm;
+        if (!p2l_holder_of(state, key->subject + 32 * i, &firm))
+            return 1;
+        memcpy(prefix + 1, firm, 32);
+        if (has_shared_row(state, prefix, 1 + 32))
+            return 1;
+    }
+    return 0;
 }
 
 int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p2l_state *state)
@@ -105,6 +142,8 @@ int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p
     struct p2l_span row;
     struct p2l_reader reader;
     uint64_t day;
+    if (has_former_keys(key, state))
+        return 1;
     if (!p2l_state_get(state, SHARED, UPGRADE_KEY, &row))
         return 0;
     reader = p2l_reader_over(row);

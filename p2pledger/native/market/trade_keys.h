@@ -26,7 +26,7 @@ int p2l_trade_key_bit(const struct p2l_trade_key *key, const struct p2l_state *s
 int p2l_trade_key_lists_any(struct p2l_trade_key *key, const struct p2l_state *state, int unbooked, const uint8_t *besides);
 int p2l_trade_key_lists_side(struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t id[32]);
 int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, int unbooked, const uint8_t id[32]);
-/* Whether list_earlier_trades in earlier_trades.py has anything to read. */
+/* Whether list_earlier_trades or list_from_former_keys in earlier_trades.py has anything to read. */
 int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p2l_state *state);
 /* Writes an empty MatchingUpgrade, unless there is one. 0 for a side with a common reference that was due before it. */
 int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row);

@@ -22,11 +22,14 @@ from p2pledger.market.conditions.lookalikes import (
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import (
     MOST_ACCOUNTS,
+    KeyedAccount,
     Owner,
     PartyAccount,
+    Rekeying,
     has_role,
     holder_of,
     powers_need_votes,
+    rekeying_key,
 )
 from p2pledger.market.conditions.restrictions import require_free_to_register
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -194,6 +197,9 @@ class RegisterAccountRule:
             merge_holder(books, place, account)
             if place.has(Gate.FIRMS_MATCH) and not books.is_empty(Table.INSTRUCTIONS):
                 schedule(books, 0, DueKind.REKEY_INSTRUCTIONS, account)
+                if books.row(KeyedAccount, KeyedAccount.key(account)) is not None:
+                    books.put(KeyedAccount, KeyedAccount.key(account), None)
+                    books.put(Rekeying, rekeying_key(books, account), Rekeying())  # Sides read its former keys.
         orders.refresh_account(books, account)
 
 

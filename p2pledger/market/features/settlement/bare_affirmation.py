@@ -20,6 +20,7 @@ from p2pledger.market.features.settlement.agreement import (
     stop_waiting,
     terminate,
 )
+from p2pledger.market.features.settlement.earlier_trades import list_from_former_keys
 from p2pledger.market.features.settlement.fails.parts import PartialConsent, pass_consent
 from p2pledger.market.features.settlement.late_sides import require_present_units
 from p2pledger.market.features.settlement.linking import sides_with
@@ -89,11 +90,11 @@ def _require_affirmable(
     if row.conflict:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
     key = key_of(books, identifier, row) if row.is_side and not is_separate else None
-    if key and (
-        trade := booked_trade(
-            books, key, row.counterparty, sides_with(books, place, key, SIDE, ON_VENUE_TRADE, besides=identifier)
-        )
-    ):
+    if key is None:
+        return
+    list_from_former_keys(books, place, key)
+    sides = sides_with(books, place, key, SIDE, ON_VENUE_TRADE, besides=identifier)
+    if trade := booked_trade(books, key, row.counterparty, sides):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"its common reference names trade {trade.hex()[:16]}")
 
 

@@ -1,12 +1,17 @@
-"""Finds trades from before rules version 8 by their references, until ``rekeying.py`` has listed them all."""
+"""Finds the trades that ``rekeying.py`` has yet to list under their present keys.
+
+Trades from before rules version 8 are found by their references. Those of a newly registered account are found under
+their *former keys*, in which the account stands for itself.
+"""
 
 from __future__ import annotations
 
-from itertools import islice
+from itertools import count, islice, product
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.parties import Rekeying, holder_of
 from p2pledger.market.features.settlement.agreement import (
     is_live,
 )
@@ -22,6 +27,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.features.settlement.trade_keys import (
+    KeyedInstruction,
     MatchingUpgrade,
     TradeKey,
     charge,
@@ -31,12 +37,15 @@ from p2pledger.market.features.settlement.trade_keys import (
     list_trade,
 )
 from p2pledger.market.reading.indexes import key_parts
-from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import (
     Origin,
 )
+from p2pledger.primitives.reasons import Reason
 
 MAX_SEARCHED: Final = 256
+MAX_FORMER_STEPS: Final = MAX_EFFORT // SEARCH_STEP_WORK
+"""The limit on the former keys, and the rows under them, that an operation reads."""
 
 
 def list_earlier_trades(books: Books, place: BlockContext, key: TradeKey) -> None:
@@ -51,9 +60,42 @@ def list_earlier_trades(books: Books, place: BlockContext, key: TradeKey) -> Non
                 continue
             if not key.bit_of(books, row.by) and row.origin is not Origin.VENUE:
                 continue
-            principal, trade = principal_of(books, identifier)
-            if is_live(books, principal, trade) and _has_key(books, principal, trade, key):
-                list_existing_trade(books, key, principal, trade)
+            _list_trade_of(books, key, identifier)
+
+
+def list_from_former_keys(books: Books, place: BlockContext, key: TradeKey) -> None:
+    """List the trades that have got a trade key by a registration whose pass has not ended."""
+    firms = [holder_of(books, each) for each in key.firms]
+    registered = [_newly_registered(books, firm) for firm in firms]
+    if not any(registered):
+        return
+    place.effort.is_unusual = True
+    steps = count()
+
+    def take_step() -> None:
+        if next(steps) == MAX_FORMER_STEPS or not place.effort.has_room(SEARCH_STEP_WORK):
+            raise Refused(Reason.NOT_PERMITTED, "accounts are being registered; send it again")
+        place.effort.add(SEARCH_STEP_WORK)
+
+    for ends in product([firms[0], *registered[0]], [firms[1], *registered[1]]):
+        former = key._replace(firms=tuple(sorted(ends)))
+        if former == key:
+            continue
+        take_step()
+        for row_key, _ in books.rows(KeyedInstruction, KeyedInstruction.prefix(former.stem)):
+            take_step()
+            if books.row(InstructionRow, identifier := row_key[38:70]):
+                _list_trade_of(books, key, identifier)
+
+
+def _newly_registered(books: Books, firm: bytes) -> list[bytes]:
+    return [key[33:65] for key, _ in books.rows(Rekeying, Rekeying.prefix(firm))]
+
+
+def _list_trade_of(books: Books, key: TradeKey, instruction: bytes) -> None:
+    principal, trade = principal_of(books, instruction)
+    if is_live(books, principal, trade) and _has_key(books, principal, trade, key):
+        list_existing_trade(books, key, principal, trade)
 
 
 def list_existing_trade(books: Books, key: TradeKey, identifier: bytes, trade: InstructionRow) -> None:

@@ -26,6 +26,7 @@ from p2pledger.market.features.settlement.agreement import (
 )
 from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import use_commitments
+from p2pledger.market.features.settlement.earlier_trades import list_from_former_keys
 from p2pledger.market.features.settlement.late_sides import may_match_late, require_present_units
 from p2pledger.market.features.settlement.linking import is_on_party_trade, sides_with
 from p2pledger.market.features.settlement.placing import place_again, place_instruction
@@ -136,6 +137,8 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
 
 def _enter_for_venue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     key = key_of(books, identifier, row) if place.has(Gate.FIRMS_MATCH) else None
+    if key:
+        list_from_former_keys(books, place, key)
     sides = sides_with(books, place, key, SIDE) if key else []
     if any(is_on_party_trade(books, side) for side in sides):
         terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, REPEATS_TRADE)

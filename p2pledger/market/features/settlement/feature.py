@@ -6,6 +6,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
 from p2pledger.market.conditions.limits import LimitRow, LimitUsage
+from p2pledger.market.conditions.parties import KeyedAccount, Rekeying
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
@@ -47,7 +48,7 @@ from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.near_matches import AffirmedSides, forget_affirmed
 from p2pledger.market.features.settlement.own_references import own_sides
 from p2pledger.market.features.settlement.rejections import Rejection, expire_rejection
-from p2pledger.market.features.settlement.rekeying import Rekeying, rekey_instructions
+from p2pledger.market.features.settlement.rekeying import rekey_instructions
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
 from p2pledger.market.features.settlement.searches import reindex_unmatched
@@ -82,7 +83,7 @@ SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
-        *(AffirmedSides, KeyedInstruction, MatchingUpgrade, Rejection, Rekeying),
+        *(AffirmedSides, KeyedAccount, KeyedInstruction, MatchingUpgrade, Rejection, Rekeying),
         indexes.NewSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),

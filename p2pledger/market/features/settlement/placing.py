@@ -20,6 +20,7 @@ from p2pledger.market.features.settlement.agreement import (
     stop_waiting,
     wait_for_counterpart,
 )
+from p2pledger.market.features.settlement.earlier_trades import list_from_former_keys
 from p2pledger.market.features.settlement.firms import with_firms
 from p2pledger.market.features.settlement.linking import attach_to_trade, attach_without_refusal
 from p2pledger.market.features.settlement.matching import Statement
@@ -53,6 +54,8 @@ def place_instruction(
     """Link or match a complete bilateral instruction, or let it wait."""
     row = with_firms(books, identifier, _with_own_affirmations(books, identifier, row))
     key = key_of(books, identifier, row) if row.is_side else None
+    if key and not was_waiting:
+        list_from_former_keys(books, place, key)
     attach = attach_without_refusal if was_waiting else attach_to_trade
     if key and attach(books, place, identifier, row, key):
         return

@@ -1,24 +1,28 @@
 """Indexes existing instructions by their present firms: all when rules version 8 begins, and those of an account
 that is registered to a firm.
 
-A pass places the waiting instructions again, and gives the trades their keys.
+A pass places the waiting instructions again, and gives the trades their keys. The pass over all instructions reads
+MATCHING first, ahead of other tasks, and then a page of INSTRUCTIONS in each block. An account's pass reads its
+instructions twice: it lists all trades before it is in matching, and places a side.
 """
 
 from __future__ import annotations
 
-from itertools import islice
-from typing import ClassVar, Final
+from heapq import merge
+from itertools import groupby, islice
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, WorkMeter
-from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.parties import Rekeying, rekeying_key
 from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.agreement import (
     is_live,
     stop_waiting,
 )
 from p2pledger.market.features.settlement.earlier_trades import list_existing_trade
-from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
+from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
 from p2pledger.market.features.settlement.linking import sides_with
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.placing import place_again, place_instruction
@@ -36,27 +40,11 @@ from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SCHEDULED_TASK_WORK
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE_ROWS: Final = 128
 _ALL: Final = bytes(32)
-
-
-@dataclass(frozen=True, slots=True)
-class Rekeying(PartRow):
-    """The position of a pass, keyed by its account, or by zeros for all instructions.
-
-    That pass reads MATCHING first, ahead of other tasks, and then a page of INSTRUCTIONS in each block.
-    An account's pass reads its instructions twice: it lists all trades before it is in matching, and places a side.
-    """
-
-    table: ClassVar[Table] = Table.SHARED
-    kind: ClassVar[int] = 175
-
-    after: bytes = b""
-    is_in_matching: bool = False
 
 
 def begin_matching_upgrade(books: Books, place: BlockContext) -> bool:
@@ -73,7 +61,7 @@ def begin_matching_upgrade(books: Books, place: BlockContext) -> bool:
 
 
 def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) -> None:
-    books.put(Rekeying, Rekeying.key(reference), position)
+    books.put(Rekeying, rekeying_key(books, reference), position)
     schedule(books, time_ms, DueKind.REKEY_INSTRUCTIONS, reference)
 
 
@@ -89,7 +77,7 @@ def rekey_instructions(books: Books, place: BlockContext, reference: bytes) -> i
 
 
 def _take_step(books: Books, place: BlockContext, reference: bytes) -> int:
-    position = books.row(Rekeying, Rekeying.key(reference)) or Rekeying()
+    position = books.row(Rekeying, rekeying_key(books, reference)) or Rekeying()
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
     before_height = upgrade.height if reference == _ALL else place.height
     if reference == _ALL and position.is_in_matching:
@@ -106,7 +94,7 @@ def _take_step(books: Books, place: BlockContext, reference: bytes) -> int:
     if only_lists:
         _continue(books, reference, Rekeying(is_in_matching=True), 0)
         return cost
-    books.put(Rekeying, Rekeying.key(reference), None)
+    books.put(Rekeying, rekeying_key(books, reference), None)
     if reference == _ALL:
         books.put(MatchingUpgrade, MatchingUpgrade.key(), replace(upgrade, day=0))
     return cost
@@ -116,8 +104,9 @@ def _next_page(books: Books, account: bytes, after: bytes) -> list[bytes]:
     if account == _ALL:
         keys = (key for key, _ in books.rows(InstructionRow, after=after or None))
     else:
-        parts = key_parts(books.state, PARTICIPATIONS, account, after[: PARTICIPATIONS.width])
-        keys = (key for part in parts for key, _ in books.rows(InstructionRow, part) if key > after)
+        indexes = PARTICIPATIONS, OPEN_INSTRUCTIONS  # An account that only receives is no participant.
+        parts = merge(*(key_parts(books.state, index, account, after[: index.width]) for index in indexes))
+        keys = (key for part, _ in groupby(parts) for key, _ in books.rows(InstructionRow, part) if key > after)
     return list(islice(keys, PAGE_ROWS))
 
 

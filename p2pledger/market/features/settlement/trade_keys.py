@@ -22,7 +22,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import KeyedAccount, holder_of, party_of
 from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.rows import (
@@ -87,8 +87,13 @@ class TradeKey(NamedTuple):
         digest = tagged_hash(MATCHING_TAG, b"".join(self.firms) + self.security)
         return min(self.trade_day, LAST_DAY).to_bytes(4) + digest[:16]
 
+    @property
+    def stem(self) -> bytes:
+        """The key prefix without ``unbooked``."""
+        return self.group + tagged_hash(MATCHING_TAG, self.reference.encode())[:16]
+
     def prefix(self, unbooked: int) -> bytes:
-        return self.group + tagged_hash(MATCHING_TAG, self.reference.encode())[:16] + bytes((unbooked,))
+        return self.stem + bytes((unbooked,))
 
     def row_key(self, unbooked: int, identifier: bytes) -> bytes:
         return KeyedInstruction.key(self.prefix(unbooked), identifier)
@@ -144,11 +149,14 @@ def unbooked_firms(books: Books, key: TradeKey, trade: InstructionRow) -> int:
 def list_side(books: Books, key: TradeKey, identifier: bytes, origin: Origin = Origin.PARTY) -> None:
     """List a side. ``origin`` is that of its trade."""
     books.put(KeyedInstruction, key.row_key(SIDE, identifier), None)
-    books.put(
-        KeyedInstruction,
-        key.row_key(ON_VENUE_TRADE if origin is Origin.VENUE else SIDE, identifier),
-        KeyedInstruction(),
-    )
+    _put_listing(books, key, ON_VENUE_TRADE if origin is Origin.VENUE else SIDE, identifier, KeyedInstruction())
+
+
+def _put_listing(books: Books, key: TradeKey, unbooked: int, identifier: bytes, row: KeyedInstruction) -> None:
+    books.put(KeyedInstruction, key.row_key(unbooked, identifier), row)
+    for firm in key.firms:
+        if party_of(books, firm) is None and books.row(KeyedAccount, KeyedAccount.key(firm)) is None:
+            books.put(KeyedAccount, KeyedAccount.key(firm), KeyedAccount())
 
 
 def charge(place: BlockContext, work: int) -> None:
@@ -174,7 +182,7 @@ def list_trade(
     """List a trade for the firms that have no booking on it. ``legs`` are those of its former listing."""
     if unbooked := unbooked_firms(books, key, trade):
         legs = tuple(legs or agreed_legs(books, identifier, trade))
-        books.put(KeyedInstruction, key.row_key(unbooked, identifier), KeyedInstruction(legs))
+        _put_listing(books, key, unbooked, identifier, KeyedInstruction(legs))
 
 
 def keep_agreed_legs(books: Books, identifier: bytes, trade: InstructionRow) -> None:

@@ -19,7 +19,7 @@ STANDING = {
     "restrictions": "RestrictionRow RestrictedShare",
     "calendars": "CalendarRow FormerCalendar",
     "settlement": "LimitRow CommitmentRow Position FailRulesRow CategoryRow Mandate Outages UnmatchedReview"
-    " MatchingUpgrade",
+    " MatchingUpgrade KeyedAccount",
     "payments": "Money Attestation",
     "exchange": "BookRow Ticker Trader BookOfSecurity BookOfSymbol BookOfVenue",
     "links": "Link Flow RetiredCrossings",

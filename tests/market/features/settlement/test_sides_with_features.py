@@ -9,7 +9,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.rule import WorkMeter
 from p2pledger.market.catalogue import check_invariants
-from p2pledger.market.features.settlement import rekeying
+from p2pledger.market.features.settlement import earlier_trades, rekeying
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.match_index import keys_of
 from p2pledger.market.features.settlement.matching import Statement
@@ -598,6 +598,72 @@ def test_waiting_sides_find_the_trade_of_an_account_that_is_registered(monkeypat
     register(world, "desk", desk)
     assert (bought(world), {state_of(world, made) for made in sides}) == (7, {"linked"})
     audit(world)
+
+
+def registration(identifier, owner=ALICE):
+    return RegisterAccount(identifier, owner, CSDC, Tier.INVESTOR, AccountKind.OWN)
+
+
+def in_one_block(world, *operations):
+    """Send each operation in a transaction of its own, and return the titles of the results."""
+    names = {ALICE: "alice", BOB: "bob", SSE: "sse"}
+    signers = [["alice", "desk", "csdc"] if isinstance(x, RegisterAccount) else [names[x.by]] for x in operations]
+    signed = [world.signed(each, *by) for each, by in zip(operations, signers, strict=True)]
+    return [receipt.reason.title for receipt in world.block(*signed)]
+
+
+@pytest.mark.parametrize("names_account", [False, True])
+def test_sides_find_their_trade_in_the_block_that_registers_its_account(names_account):
+    world, desk = with_unregistered_account()
+    trade = by_venue(sale(seller=desk, reference="T"))
+    sides = both_sides(seller=desk if names_account else ALICE)
+    assert in_one_block(world, trade, registration(desk), *sides) == ["ok"] * 4
+    assert (bought(world), {state_of(world, made) for made in sides}) == (7, {"linked"})
+    audit(world)
+
+
+def test_sides_find_their_trade_before_the_pass_reaches_it(monkeypatch):
+    monkeypatch.setattr(rekeying, "PAGE_ROWS", 1)
+    world, desk = with_unregistered_account()
+    trades = [by_venue(sale(seller=desk, reference=name)) for name in "TUV"]
+    world.do(trades, "sse")
+    register(world, "desk", desk)
+    last = max(trades, key=lambda made: made.id).reference
+    world.do([sale(reference=last), purchase(reference=last)], "alice", "bob")
+    assert bought(world) == 21
+
+
+def test_a_venue_does_not_repeat_a_pair_in_the_block_that_registers_its_account():
+    world, desk = with_unregistered_account()
+    sides = [side(desk, BOB, "S", desk, reference="T"), side(BOB, desk, "P", desk, reference="T")]
+    world.do(sides, "bob", "desk")
+    assert in_one_block(world, registration(desk), by_venue(sides[0])) == ["ok"] * 2
+    assert bought(world) == 7
+
+
+def test_a_side_with_too_many_former_keys_is_refused_until_the_pass_ends(monkeypatch):
+    monkeypatch.setattr(earlier_trades, "MAX_FORMER_STEPS", 1)
+    world, desk = with_unregistered_account()
+    world.do(by_venue(sale(seller=desk, reference="T")), "sse")
+    assert in_one_block(world, registration(desk), sale(reference="T")) == ["ok", "not_permitted"]
+    world.do(both_sides(), "alice", "bob")
+    assert bought(world) == 7
+
+
+def test_the_registration_of_an_unused_account_causes_no_search(monkeypatch):
+    monkeypatch.setattr(earlier_trades, "MAX_FORMER_STEPS", 0)
+    world, desk = with_unregistered_account()
+    assert in_one_block(world, sale(reference="T"), registration(desk), purchase(reference="T")) == ["ok"] * 3
+    assert bought(world) == 7
+
+
+def test_the_pass_lists_an_open_trade_in_which_the_account_only_receives():
+    world, desk = with_unregistered_account()
+    sides = [replace(made, legs=(Leg(BOB, desk, BOND, 7),), leg_count=1) for made in both_sides()]
+    world.do(by_venue(sides[0]), "sse")
+    register(world, "desk", desk)
+    world.do(sides, "alice", "bob")
+    assert bought(world) == -7
 
 
 def test_the_hold_of_an_account_with_other_keys_stops_its_firms_venue_trade():
