@@ -27,14 +27,14 @@ _NOBODY = bytes(32)
 
 
 def check_trades(
-    tables: Tables, time_ms: int, venue: bytes, accounts: bytes, assets: bytes, amounts: bytes
+    tables: Tables, time_ms: int, venue: bytes, accounts: bytes, assets: bytes, amounts: bytes, by_firm: bool
 ) -> tuple[bytes, bytes]:
     """Implement `Version.check_trades` for columns of matching lengths."""
     verdicts, available = bytearray(), bytearray()
     for i in range(len(accounts) // 32):
         try:
             asked = tables, time_ms, venue, accounts[32 * i : 32 * i + 32], assets[16 * i : 16 * i + 16]
-            bound, most = _bound(*asked)
+            bound, most = _bound(*asked, by_firm)
             if most and (permitted := _permitted(*asked)) < most:
                 bound, most = _RESTRICTED, permitted
         except (MalformedBytes, ValueError):
@@ -152,7 +152,7 @@ def _maximum(tables: Tables, time_ms: int, asset: bytes, operation: int, actor: 
     return most if is_customer else min(most, max(allowed, default=most))
 
 
-def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: bytes) -> tuple[int, int]:
+def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: bytes, by_firm: bool) -> tuple[int, int]:
     """Return the verdict for an amount that is too large, and the available amount."""
     account_row, asset_row = _row(tables, TABLE_ACCOUNTS, account, 3), _row(tables, TABLE_ASSETS, asset, 8)
     if account_row is None or asset_row is None:
@@ -181,7 +181,11 @@ def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: by
         bound, more = _CREDIT_LINE, credit
     else:
         bound, more = _HOLDING, own
+    firm = _holder(tables, account) if by_firm else account
+    if (credit := _under_limit(tables, _CREDIT_ROW + firm + asset + _NOBODY)) is not None and credit < more:
+        bound, more = _CREDIT_LINE, credit
     most = min(most + more, UINT64_MAX)
-    if (at_venue := _under_limit(tables, _VENUE_ROW + account + asset + venue)) is not None and at_venue < most:
-        bound, most = _VENUE_LIMIT, at_venue
+    for limited in account, firm:
+        if (at_venue := _under_limit(tables, _VENUE_ROW + limited + asset + venue)) is not None and at_venue < most:
+            bound, most = _VENUE_LIMIT, at_venue
     return (bound, most) if most <= unfrozen else (_RESTRICTED, unfrozen)

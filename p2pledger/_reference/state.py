@@ -129,16 +129,17 @@ class Version:
         return tables.prove(*tables.check_key(table, key))
 
     def check_trades(
-        self, time_ms: int, venue: bytes, accounts: bytes, assets: bytes, amounts: bytes
+        self, time_ms: int, venue: bytes, accounts: bytes, assets: bytes, amounts: bytes, by_firm: bool = False
     ) -> tuple[bytes, bytes]:
         """Run n pre-trade checks, on n x 32 bytes of accounts, n x 16 of assets and n x 8 of big-endian amounts.
 
         Return n one-byte verdicts, and n x 8 bytes of available amounts. Raises ValueError if the state has no market.
+        With ``by_firm``, the limits of an account's firm apply too.
         """
         now_ms, asker = as_uint64(time_ms, "time_ms"), as_width(venue, 32, "venue")
         count = len(as_bytes(accounts, "accounts")) // 32
         who, what = as_width(accounts, 32 * count, "accounts"), as_width(assets, 16 * count, "assets")
-        return check_trades(self._tables(), now_ms, asker, who, what, as_width(amounts, 8 * count, "amounts"))
+        return check_trades(self._tables(), now_ms, asker, who, what, as_width(amounts, 8 * count, "amounts"), by_firm)
 
     def changes(
         self, since: "Version", table: int, after: bytes | None = None, limit: int = 1000

@@ -337,7 +337,7 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
 
 /* Answers `count` pre-trade checks (pretrade.c): accounts of 32 bytes, assets of 16, amounts of 8, big-endian; for each a
  * verdict of 1 byte and what is available, of 8. Returns 0 if the rows of the market cannot be read, else 1. */
-int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
+int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, int by_firm, const uint8_t *venue, size_t count,
                      const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
                      uint8_t *available);
 

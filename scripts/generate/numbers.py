@@ -11,6 +11,7 @@ from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
     ClaimDays,
+    ClosedActions,
     Entitled,
     MarketClaim,
     OpenAction,
@@ -67,7 +68,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK, MAX_EFFORT
 from p2pledger.primitives.market import channels, trading
-from p2pledger.primitives.market.actions import Rounding
+from p2pledger.primitives.market.actions import ActionKind, Rounding
 from p2pledger.primitives.market.approvals import MAX_STEPS
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
@@ -101,6 +102,9 @@ def header() -> str:
         "CLAIM_DAYS": ClaimDays.kind,
         "ACTIONS_ACTION": ActionRow.kind,
         "ACTIONS_OPEN": OpenAction.kind,
+        "ACTIONS_CLOSED": ClosedActions.kind,
+        "ACTION_DIVIDEND": int(ActionKind.DIVIDEND),
+        "ACTION_RIGHTS": int(ActionKind.RIGHTS),
         "ACTION_ANNOUNCED": int(ActionStatus.ANNOUNCED),
         "ACTIONS_CONVERTING": Converting.kind,
         "ACTIONS_REORGANISED": Reorganised.kind,

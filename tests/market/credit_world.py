@@ -71,7 +71,7 @@ def figures(world: World, kind: str) -> tuple[int, int, int, int]:
 
 def checked(world: World, holder: bytes, asset: bytes, amount: int, venue: bytes = SSE) -> tuple[str, int]:
     """(verdict, available) of one pre-trade check, on which both cores agree."""
-    asked = world.now_ms + 1, venue, holder, asset, struct.pack(">Q", amount)
+    asked = world.now_ms + 1, venue, holder, asset, struct.pack(">Q", amount), world.rules_version >= 8
     columns = world.version.check_trades(*asked)
     assert columns == copy_into(_reference, world.version).check_trades(*asked)
     answer = ChecksAnswer(world.height, *columns)

@@ -243,6 +243,8 @@ class ClosedActions(PartRow):
     due_before: int = 0
     made_before: int = 0
     redemption: bytes = b""
+    ex_ms: Annotated[int, since(8)] = 0
+    """The start of their latest ex-date."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -439,7 +441,7 @@ def set_claim_days(books: Books, asset: bytes) -> None:
     set_asset_flag(books, asset, AssetFlag.CLAIMS, has_claims)
 
 
-def note_closed(books: Books, terms: AnnounceAction) -> None:
+def note_closed(books: Books, terms: AnnounceAction, ex_ms: int = 0) -> None:
     """Add a paid action to its asset's ``ClosedActions``.
 
     This keeps the action's dates, or the identifier of a redemption, for trades that settle later and for unpaid debts.
@@ -449,7 +451,7 @@ def note_closed(books: Books, terms: AnnounceAction) -> None:
     if terms.kind is ActionKind.REDEMPTION:
         row = replace(row, redemption=terms.id)
     elif terms.kind.has_ex_date:
-        row = replace(row, made_before=max(row.made_before, terms.first_ex_day))
+        row = replace(row, made_before=max(row.made_before, terms.first_ex_day), ex_ms=max(row.ex_ms, ex_ms))
     else:
         row = replace(row, due_before=max(row.due_before, terms.record_day + 1))
     books.put(ClosedActions, key, row)

@@ -4,6 +4,9 @@ A limit moves no units. It is a counter with a ceiling: an agreed trade raises i
 (``settlement/credit/usage.py`` for instructions, ``count_usage`` for other business). The row outlives the limit,
 because open trades still release their usage.
 
+From rules version 8 on, a party's own account stands for its firm: a limit that it has or grants also covers the firm's
+other accounts and sub-accounts. Only a trust limit stays with one holding.
+
 The first byte of a CREDIT key is the row kind: 0 to 3 are limits, 4 and 5 belong to ``credit/commitments.py``, 6 to
 ``credit/usage.py``. The core reads the same rows (``native/market/credit.c``).
 """
@@ -14,11 +17,13 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from fractions import Fraction
+from itertools import product
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, PartRow, Table, TableRow
+from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
@@ -33,6 +38,8 @@ from p2pledger.primitives.reasons import Reason
 
 __all__ = ["LimitRow", "TrustGuard", "available_under", "limit_key", "limit_prefix", "require_within"]
 
+KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, LimitKind.TRUST)
+"""The kinds of limit, in the order in which a leg stores their usage."""
 _ONE_PER_HOLDING: Final = (LimitKind.CREDIT, LimitKind.TRUST)
 _VOLUNTARY: Final = tuple(
     kind.code for kind in (Transfer, TakeOffer, EnterTradingOrder, DeployProgram, CallProgram, WakeProgram)
@@ -87,14 +94,30 @@ def leg_limit_key(kind: LimitKind, deliverer: bytes, receiver: bytes, asset: byt
     return limit_key(kind, account, asset, venue if kind is LimitKind.VENUE else receiver)
 
 
+def limits_over(
+    books: Books, deliverer: bytes, receiver: bytes, asset: bytes, venue: bytes = NOBODY, *, by_firm: bool
+) -> list[bytes]:
+    """Return the keys of the limits that would cover a delivery: its accounts' in order of kind, then their firms'."""
+    deliverers, receivers = [deliverer], [receiver]
+    if by_firm:
+        deliverers.append(holder_of(books, deliverer))
+        receivers.append(holder_of(books, receiver))
+    keys = (
+        leg_limit_key(kind, source, receiver if kind is LimitKind.TRUST else target, asset, venue)
+        for source, target in dict.fromkeys(product(deliverers, receivers))
+        for kind in KINDS
+    )
+    return list(dict.fromkeys(keys))
+
+
 def active_limits(
-    books: Books, legs: Iterable[tuple[bytes, bytes, bytes, int]]
+    books: Books, place: BlockContext, legs: Iterable[tuple[bytes, bytes, bytes, int]]
 ) -> Iterator[tuple[bytes, LimitRow, int]]:
     """Yield (key, row, amount) for each active limit against which the legs of a trade without a venue count."""
     amounts = Counter[bytes]()
     for deliverer, receiver, asset, amount in () if books.is_empty(Table.CREDIT) else legs:
-        for kind in LimitKind.CREDIT, LimitKind.COUNTERPARTY, LimitKind.TRUST:
-            amounts[leg_limit_key(kind, deliverer, receiver, asset)] += amount
+        for key in limits_over(books, deliverer, receiver, asset, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE)):
+            amounts[key] += amount
     for key, amount in amounts.items():
         if amount and (row := books.row(LimitRow, key)) is not None and row.is_active:
             yield key, row, amount
@@ -108,7 +131,7 @@ def count_usage(
         return
     for key, usage in list(books.rows(LimitUsage, LimitUsage.prefix(record))):
         _set_usage(books, key, usage, 0, freed=usage.amount)
-    for number, (limit, _, amount) in enumerate(active_limits(books, legs)):
+    for number, (limit, _, amount) in enumerate(active_limits(books, place, legs)):
         _set_usage(books, LimitUsage.key(record, bytes((number,))), LimitUsage(limit, 0), amount)
 
 

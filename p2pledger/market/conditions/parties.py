@@ -188,6 +188,11 @@ def holder_of(books: Books, account: bytes) -> bytes:
     return account if owner is None else owner.owner
 
 
+def side_of(books: Books, account: bytes) -> bytes:
+    """Return the party whose business an account's is. A sub-account stands for its customer, who stays unnamed."""
+    return account if customer_of(books, account) else holder_of(books, account)
+
+
 def same_party(books: Books, one: bytes, two: bytes) -> bool:
     """Return whether two accounts are the same account, or belong to the same party.
 

@@ -8,6 +8,10 @@ and passes it to ``check_trade``. An exchange of free units that no rule describ
     permissions    each side that agreed, in every asset it moves   check_trade
     limits         trades that settle later (``Funding``)           check_trade, ``limits.count_usage``
     the ex-date    each buyer that agreed                           note_ex_claims
+    an old price   a buyer that bound itself before an ex-date      require_current_price
+
+Each account in a trade has a responsible firm and a beneficial owner (``Principals``). The firm's limits count the
+trade. The owner's bars apply, and the owner buys or sells the dividend.
 
 A receiver that has not agreed is no side. Anybody can deliver to any account, so such a delivery needs no permission of
 the receiver and puts no debt on it. Rules about *holding* an asset are guards, which ``move`` asks.
@@ -24,7 +28,7 @@ from itertools import count
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.concerns import account_flags, asset_flags
@@ -32,18 +36,22 @@ from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
     ClaimDays,
+    ClosedActions,
     MarketClaim,
     open_actions_of,
     require_action,
 )
 from p2pledger.market.conditions.limits import active_limits, require_within
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
+from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.market.credit import LimitKind
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 UNKNOWN_COUNTERPARTY: Final = b"\xff" * 32
@@ -58,6 +66,17 @@ class TradeLeg(NamedTuple):
     receiver: bytes
     asset: bytes
     amount: int
+
+
+class Principals(NamedTuple):
+    """The firm that is responsible for an account's trades, and the beneficial owner of its units."""
+
+    firm: bytes
+    owner: bytes
+
+    @classmethod
+    def of(cls, books: Books, account: bytes) -> Principals:
+        return cls(holder_of(books, account), beneficial_owner_of(books, account))
 
 
 class Funding(Enum):
@@ -76,13 +95,15 @@ class Trade:
     """A trade, whatever its route.
 
     ``consents`` maps each account that authorises it to the code of the operation by which it does. A consent covers
-    all accounts of that party. ``trade_day`` is 0 for a trade that is made now.
+    all accounts of that party. The price dates from an instruction's ``trade_day``, or from ``priced_ms`` if the
+    ledger saw both sides agree. Both are 0 for a trade that is made now.
     """
 
     legs: Sequence[TradeLeg]
     consents: Mapping[bytes, int]
     funding: Funding = Funding.IMMEDIATE
     trade_day: int = 0
+    priced_ms: int = 0
 
     def sides(self, books: Books) -> dict[bytes, int]:
         """Return the accounts in the legs whose parties have agreed, each with the operation by which it has."""
@@ -90,6 +111,16 @@ class Trade:
         accounts = dict.fromkeys(account for leg in self.legs for account in (leg.deliverer, leg.receiver))
         codes = ((each, self.consents.get(each) or by_party.get(holder_of(books, each))) for each in accounts)
         return {account: code for account, code in codes if code}
+
+    def parties(self, books: Books) -> set[bytes]:
+        """Return the parties that have agreed."""
+        return {holder_of(books, account) for account in self.consents}
+
+
+def is_bound(books: Books, place: BlockContext, receiver: bytes, agreed: set[bytes]) -> bool:
+    """Return whether a receiver's firm or beneficial owner has agreed. Only then can it owe a market claim."""
+    firm, owner = Principals.of(books, receiver)
+    return firm in agreed or (owner in agreed and place.has(Gate.CLAIMS_FOLLOW_OWNERS))
 
 
 def sale_legs(seller: bytes, buyer: bytes, asset: bytes, units: int, money: bytes, price: int) -> tuple[TradeLeg, ...]:
@@ -104,7 +135,7 @@ def check_trade(books: Books, place: BlockContext, trade: Trade) -> None:
     if not books.is_empty(Table.PERMISSIONS):
         _require_permitted(books, place, trade)
     if trade.funding is not Funding.IMMEDIATE:
-        for key, row, amount in active_limits(books, trade.legs):
+        for key, row, amount in active_limits(books, place, trade.legs):
             if trade.funding is Funding.ON_CREDIT or key[0] == LimitKind.TRUST:
                 require_within(books, key, row, amount)
 
@@ -133,16 +164,62 @@ def ex_actions(books: Books, place: BlockContext, asset: bytes) -> Iterator[tupl
             yield identifier, row
 
 
+def _gone_ex(books: Books, place: BlockContext, asset: bytes, priced_ms: int) -> Iterator[tuple[bytes, ActionRow]]:
+    """Yield (identifier, row) for each open dividend of an asset whose ex-date has begun since a price was set."""
+    for identifier in open_actions_of(books, asset):
+        row = require_action(books, identifier)
+        if row.terms.kind.has_ex_date and priced_ms < row.ex_ms <= place.time_ms:
+            yield identifier, row
+
+
+def _includes_closed_dividend(books: Books, asset: bytes, priced_ms: int) -> bool:
+    closed = books.row(ClosedActions, ClosedActions.key(asset))
+    return closed is not None and priced_ms < closed.ex_ms
+
+
+def _old_price(asset: bytes) -> Refused:
+    return Refused(Reason.LATE, f"priced before the ex-date of {asset_text(asset)}")
+
+
+def require_current_price(books: Books, place: BlockContext, asset: bytes, priced_ms: int) -> None:
+    """Refuse with ``late`` if the asset has gone ex since its buyer set the price. ``priced_ms`` is 0 if unknown.
+
+    That price includes the dividend, which a seller who agrees only now expects to keep.
+    """
+    is_earlier = place.has(Gate.PRICES_KEEP_THEIR_DATE) and 0 < priced_ms < place.time_ms
+    if is_earlier and asset_flags(books, asset) & AssetFlag.CLAIMS.value:
+        if _includes_closed_dividend(books, asset, priced_ms) or any(_gone_ex(books, place, asset, priced_ms)):
+            raise _old_price(asset)
+
+
 def note_ex_claims(books: Books, place: BlockContext, trade: Trade) -> None:
-    """Make each buyer of a trade that is made and settled now owe its seller the dividends that have gone ex."""
+    """Make each buyer of a trade that settles now owe its seller the dividends that were ex when they agreed."""
     actions = {asset: [*ex_actions(books, place, asset)] for asset in {leg.asset for leg in trade.legs}}
-    sides = trade.sides(books) if any(actions.values()) else {}
+    if not any(actions.values()):
+        return
+    agreed = trade.parties(books)
     for seller, buyer, asset, units in trade.legs:
         # Programs and pools hold units for others, and have no debts.
-        if buyer in sides and not account_flags(books, seller, buyer) & _SEGREGATED:
+        if is_bound(books, place, buyer, agreed) and not account_flags(books, seller, buyer) & _SEGREGATED:
             for identifier, action in actions[asset]:
-                place.effort.is_unusual = True
-                _add_claim(books, place, identifier, action, MarketClaim(buyer, seller, units))
+                if action.ex_ms <= (trade.priced_ms or place.time_ms):
+                    place.effort.is_unusual = True
+                    _add_claim(books, place, identifier, action, MarketClaim(buyer, seller, units))
+
+
+def note_cum_claims(books: Books, place: BlockContext, trade: Trade) -> None:
+    """Make each seller of a trade that settles now pass on the recorded dividends that its price includes.
+
+    Refuse with ``late`` if such a dividend has closed, or was for units that have since been reorganised.
+    """
+    for seller, buyer, asset, units in trade.legs if trade.priced_ms else ():
+        if _includes_closed_dividend(books, asset, trade.priced_ms):
+            raise _old_price(asset)
+        for identifier, action in _gone_ex(books, place, asset, trade.priced_ms):
+            if action.is_recorded_by(place.time_ms):
+                if changes_since(books, asset, action.record_ms - 1):
+                    raise _old_price(asset)
+                _add_claim(books, place, identifier, action, MarketClaim(seller, buyer, units))
 
 
 def _add_claim(books: Books, place: BlockContext, identifier: bytes, action: ActionRow, claim: MarketClaim) -> None:

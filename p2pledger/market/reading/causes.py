@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, RowT
 from p2pledger.market.conditions.corporate_actions import ActionRow
-from p2pledger.market.conditions.parties import customer_of, holder_of
+from p2pledger.market.conditions.parties import side_of
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.business_causes import BusinessCause
@@ -77,11 +77,6 @@ LegCauses = tuple[BusinessCause, BusinessCause]
 """The cause of a leg for its deliverer, and for its receiver."""
 
 
-def _side_of(books: Books, account: bytes) -> bytes:
-    """Return the party whose business a movement is. A sub-account's is not its broker's."""
-    return account if customer_of(books, account) else holder_of(books, account)
-
-
 class ExecutedBlock:
     """The states before and after a block, while its movements are explained in order.
 
@@ -108,7 +103,7 @@ class ExecutedBlock:
         self.memo: dict[Any, Any] = {}
         self.own_reference = partial(own_reference, self)
         self.original = partial(original, self)
-        self.party = cache(partial(_side_of, self.after))
+        self.party = cache(partial(side_of, self.after))
         self.is_money = cache(partial(is_money, self.after))
         self.causes_of = cache(self._causes_of)
 

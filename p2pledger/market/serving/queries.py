@@ -129,7 +129,9 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
     height, version = state.final_height, state.final_version
     if query.kind == CHECK_QUERY:
         fields = Fields(query.arguments, what="query check", count=4)
-        return partial(check_trades, version, height, state.final_block.header.time_ms + 1, fields, reader), 1
+        time_ms = state.final_block.header.time_ms + 1
+        by_firm = Gate.FIRMS_ARE_RESPONSIBLE.applies(state.next_rules_version)
+        return partial(check_trades, version, height, time_ms, fields, reader, by_firm=by_firm), 1
     if query.kind == "simulate":
         return _simulation(state, Fields(query.arguments, what="query simulate", count=1), reader), _PROGRAM_US
     if query.kind == "view":

@@ -227,7 +227,7 @@ cdef extern from "p2l.h" nogil:
     int p2l_execute(p2l_state *state, const p2l_columns *columns, size_t start, const p2l_place *place, uint8_t *codes,
                     uint64_t *collected, p2l_written *written, p2l_moved *moved, p2l_trading *trading,
                     p2l_calls *calls, size_t *next)
-    int p2l_check_trades(const p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
+    int p2l_check_trades(const p2l_state *state, uint64_t time_ms, int by_firm, const uint8_t *venue, size_t count,
                          const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
                          uint8_t *available)
     int p2l_settle_due(p2l_state *state, uint64_t height, uint64_t time_ms, uint64_t rules_version, uint64_t budget,

@@ -341,7 +341,7 @@ cdef class Version(_State):
         self.leave()
         return copied(self.root_hash, 32)
 
-    def check_trades(self, time_ms, venue, accounts, assets, amounts):
+    def check_trades(self, time_ms, venue, accounts, assets, amounts, bint by_firm=False):
         """Pre-trade checks in columns: (verdicts, what is available)."""
         cdef uint64_t now_ms = as_uint64(time_ms, "time_ms")
         cdef bytes asker = as_width(venue, 32, "venue")
@@ -354,7 +354,7 @@ cdef class Version(_State):
         cdef p2l_state *state = self.enter()
         try:
             # The GIL is kept: getting it back from a busy worker takes longer than a whole call.
-            if not p2l_check_trades(state, now_ms, pointer(asker), count, pointer(who), pointer(what),
+            if not p2l_check_trades(state, now_ms, by_firm, pointer(asker), count, pointer(who), pointer(what),
                                     pointer(how_much), verdicts, verdicts + count):
                 raise ValueError("the rows of the market cannot be read")
         finally:

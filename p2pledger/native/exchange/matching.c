@@ -277,12 +277,14 @@ static int is_unbarred(const struct p2l_book *book, const struct p2l_order *orde
            p2l_may_trade(book->dealings, ENTER_TRADING_ORDER, order->account, book->terms->money, value != 0 ? value : UINT64_MAX);
 }
 
-/* The checks of require_may_fill that do not depend on the fill: price limits, membership and permissions. */
+/* The checks of require_may_fill that do not depend on the fill: price limits, the price's date, membership and permissions. */
 static int may_trade(const struct p2l_book *book, const struct p2l_order *order, struct p2l_rule *rule)
 {
     const struct p2l_book_terms *terms = book->terms;
     const struct p2l_state *state = book->dealings->journal.state;
     if (order->side == SIDE_BUY ? order->price > terms->highest : order->price < terms->lowest)
+        return 0;
+    if (p2l_is_old_price(book->dealings, p2l_reserved_asset(terms, !order->side), order->entered_ms))
         return 0;
     if (terms->members_only) {
         uint8_t key[P2L_BOOK_KEY];

@@ -18,6 +18,7 @@ struct p2l_asset {
     struct p2l_span row;
     int rules_read; /* 1; -1 if they cannot be */
     int is_ex_dividend, is_partly_recorded; /* 1, or -1 for no; 0 before trade_checks.c has asked */
+    uint64_t last_ex_ms;                    /* the start of its latest ex-date, at least 1; 0 likewise */
     struct p2l_holder_rules rules;
 };
 

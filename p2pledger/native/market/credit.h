@@ -21,6 +21,9 @@ struct p2l_credit {
 /* `kind` is LIMIT_ something or COMMITMENT. 1; 0 if there is none, and all figures are zero; -1 if it cannot be read. */
 int p2l_credit_read(const struct p2l_state *state, unsigned kind, const uint8_t *account, const uint8_t *asset,
                     const uint8_t *grantor, struct p2l_credit *row);
+int p2l_credit_read_key(const struct p2l_state *state, const uint8_t key[P2L_CREDIT_KEY], struct p2l_credit *row);
+void p2l_credit_key(uint8_t key[P2L_CREDIT_KEY], unsigned kind, const uint8_t *account, const uint8_t *asset,
+                    const uint8_t *grantor);
 int p2l_credit_write(struct p2l_journal *journal, const struct p2l_credit *row);
 /* Writes the `units` of a position into ENCUMBRANCES. */
 int p2l_credit_write_units(struct p2l_journal *journal, const struct p2l_credit *row);
@@ -45,6 +48,9 @@ void p2l_limit_add_name(struct p2l_rule *rule, const struct p2l_credit *limit);
  * books may move. */
 int p2l_trust_check(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t amount,
                     struct p2l_rule *rule);
+
+/* Whether a counterparty limit of its accounts or their firms covers a leg: 1, 0, or -1 if that cannot be read. */
+int p2l_has_counterparty_limit(const struct p2l_state *state, const struct p2l_leg *leg);
 
 /* A venue's trade was entered. Givers whose legs are all covered count as affirmed; the row is not written. */
 int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_leg *legs,

@@ -22,19 +22,34 @@ static int read_units(const struct p2l_state *state, struct p2l_credit *row)
     return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &bucket) && p2l_read_uint(&reader, &row->units);
 }
 
+void p2l_credit_key(uint8_t key[P2L_CREDIT_KEY], unsigned kind, const uint8_t *account, const uint8_t *asset,
+                    const uint8_t *grantor)
+{
+    memset(key, 0, P2L_CREDIT_KEY);
+    key[0] = (uint8_t)kind;
+    memcpy(key + 1, account, 32);
+    memcpy(key + 33, asset, 16);
+    if (kind != LIMIT_CREDIT && kind != LIMIT_TRUST)
+        memcpy(key + 49, grantor, 32);
+}
+
 int p2l_credit_read(const struct p2l_state *state, unsigned kind, const uint8_t *account, const uint8_t *asset,
                     const uint8_t *grantor, struct p2l_credit *row)
 {
+    uint8_t key[P2L_CREDIT_KEY];
+    p2l_credit_key(key, kind, account, asset, grantor);
+    return p2l_credit_read_key(state, key, row);
+}
+
+int p2l_credit_read_key(const struct p2l_state *state, const uint8_t key[P2L_CREDIT_KEY], struct p2l_credit *row)
+{
+    const unsigned kind = key[0];
     struct p2l_span value;
     struct p2l_reader reader;
     const uint8_t *name;
     uint8_t head;
     memset(row, 0, sizeof *row);
-    row->key[0] = (uint8_t)kind;
-    memcpy(row->key + 1, account, 32);
-    memcpy(row->key + 33, asset, 16);
-    if (kind != LIMIT_CREDIT && kind != LIMIT_TRUST)
-        memcpy(row->key + 49, grantor, 32);
+    memcpy(row->key, key, P2L_CREDIT_KEY);
     if (!p2l_state_get(state, CREDIT, row->key, &value))
         return 0;
     reader = p2l_reader_over(value);

@@ -631,8 +631,11 @@ static int apply(struct execution *execution, const struct operation *operation)
 
     if (is_concerned && operation->number > RELEASE) /* transfers, locks and releases may be refused */
         return UNDECIDED;
-    if (operation->number == ALLOCATE)
+    if (operation->number == ALLOCATE) {
+        asset = p2l_asset_find(&execution->assets, execution->state, terms->allocation.asset);
+        execution->has_ruled_asset |= (asset->flags & ASSET_CLAIMS) != 0;
         return p2l_allocation_apply(dealings, &terms->allocation);
+    }
     if (operation->number == APPEND_ENTRY)
         return p2l_channel_append(dealings, execution->columns, &terms->entry, &execution->paid_key);
     if (operation->number == EXECUTE_APPROVED)
@@ -696,23 +699,33 @@ static int apply(struct execution *execution, const struct operation *operation)
     return P2L_REASON_OK;
 }
 
-static int changes_owner(const struct p2l_state *state, const struct operation *transfer)
+/* Describes a transfer or an allocation. Returns 0 for other operations. */
+static int as_delivery(const struct execution *execution, const struct operation *operation, struct p2l_delivery *delivery)
 {
-    return p2l_same_party(state, transfer->account, transfer->other) != 1;
+    const struct p2l_allocation *allocation = &execution->window.terms[operation - execution->window.operations].allocation;
+    if (operation->number == TRANSFER)
+        *delivery = (struct p2l_delivery){operation->asset, {operation->account, operation->other}, {NULL, NULL}};
+    else if (operation->number == ALLOCATE && execution->dealings.rules_version >= GATE_CLAIMS_FOLLOW_OWNERS)
+        *delivery = (struct p2l_delivery){allocation->asset, {allocation->account, allocation->account},
+                                          {allocation->source, allocation->target}};
+    else
+        return 0;
+    return 1;
 }
 
-/* Whether transfers make a plain trade that is barred or brings a market claim, as in execution/plain_trades.py. */
+/* Whether the operations make a plain trade that is barred or brings a market claim, as in execution/plain_trades.py. */
 static int is_unusual_trade(const struct execution *execution, const struct operation *operations, uint32_t count)
 {
     const struct p2l_dealings *dealings = &execution->dealings;
-    for (const struct operation *leg = operations; leg < operations + count && count > 1; leg++) {
-        if (leg->number != TRANSFER ||
-            (!p2l_is_ex_dividend(dealings, leg->asset) && p2l_may_trade(dealings, TRANSFER, leg->other, leg->asset, leg->amount)) ||
-            !changes_owner(execution->state, leg))
+    for (const struct operation *each = operations; each < operations + count && count > 1; each++) {
+        struct p2l_delivery leg, price;
+        unsigned payment = 0;
+        if (!as_delivery(execution, each, &leg) ||
+            (!p2l_is_ex_dividend(dealings, leg.asset) &&
+             (each->number == ALLOCATE || p2l_may_trade(dealings, TRANSFER, each->other, each->asset, each->amount))))
             continue;
-        for (const struct operation *price = operations; price < operations + count; price++)
-            if (price->number == TRANSFER && memcmp(price->asset, leg->asset, 16) != 0 &&
-                p2l_same_holder(execution->state, price->account, leg->other) && changes_owner(execution->state, price))
+        for (const struct operation *other = operations; other < operations + count; other++)
+            if (as_delivery(execution, other, &price) && (payment |= p2l_payment_for(dealings, &leg, &price)) == P2L_PAID)
                 return 1;
     }
     return 0;

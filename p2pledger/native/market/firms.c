@@ -190,13 +190,12 @@ static int is_member(const struct p2l_state *state, struct p2l_span calendar, co
 static int has_same_protection(const struct p2l_state *state, struct p2l_span calendar, const uint8_t *named,
                                const struct p2l_leg *leg)
 {
-    struct p2l_credit of_named, of_chosen;
+    struct p2l_leg as_named = *leg;
+    as_named.giver = named;
     if (is_member(state, calendar, named) && !is_member(state, calendar, leg->giver))
         return 0;
-    return !p2l_has_credit(state) ||
-           (p2l_credit_read(state, LIMIT_COUNTERPARTY, named, leg->asset, leg->taker, &of_named) >= 0 &&
-            p2l_credit_read(state, LIMIT_COUNTERPARTY, leg->giver, leg->asset, leg->taker, &of_chosen) >= 0 &&
-            (of_chosen.binds || !of_named.binds));
+    return !p2l_has_credit(state) || p2l_has_counterparty_limit(state, &as_named) == 0 ||
+           p2l_has_counterparty_limit(state, leg) == 1;
 }
 
 int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruction *row, struct p2l_instruction *other)

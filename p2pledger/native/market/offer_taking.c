@@ -10,7 +10,7 @@ enum { OFFER_MAX = 2 + 34 + 18 + 9 + 18 + 9 + 9 + 9 + 34 + 9 + 9 };
 struct standing {
     struct p2l_span row, head, tail; /* before and behind the number of lots, as they are written */
     const uint8_t *by, *gives, *takes, *taker; /* taker: NULL for whoever comes first */
-    uint64_t gives_amount, takes_amount, lots, expires_ms;
+    uint64_t gives_amount, takes_amount, lots, expires_ms, placed_ms;
 };
 
 static int read_standing(const struct p2l_state *state, const uint8_t *id, struct standing *offer)
@@ -36,7 +36,7 @@ static int read_standing(const struct p2l_state *state, const uint8_t *id, struc
         return 0;
     if (reader.position == at + 2)
         offer->taker = NULL;
-    return p2l_read_uint(&reader, &number) && p2l_read_uint(&reader, &number) && reader.position == reader.end;
+    return p2l_read_uint(&reader, &number) && p2l_read_uint(&reader, &offer->placed_ms) && reader.position == reader.end;
 }
 
 /* Binds the identifier of an ending offer to the terms of one lot, which follow the maker in its row. */
@@ -138,7 +138,7 @@ int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation)
     uint8_t key[80];
     if (!read_standing(state, operation->offer, &offer) || operation->lots > offer.lots ||
         dealings->time_ms > offer.expires_ms || (offer.taker != NULL && memcmp(offer.taker, operation->by, 32) != 0) ||
-        p2l_same_party(state, operation->by, offer.by) != 0 ||
+        p2l_same_party(state, operation->by, offer.by) != 0 || p2l_is_old_price(dealings, offer.takes, offer.placed_ms) ||
         !read_set_aside(state, operation->offer, &offer, key, &set_aside))
         return 0;
     price = p2l_multiply_add(offer.takes_amount, operation->lots, 0, &price_over);

@@ -72,13 +72,27 @@ static uint64_t sum_frozen(const struct p2l_state *state, const uint8_t *account
     return sum;
 }
 
+/* Lowers an amount to the rest of a credit line or venue limit. Returns that limit's verdict if it did, and else `bound`. */
+static int apply_limit(const struct p2l_state *state, unsigned kind, const uint8_t *account, const uint8_t *asset,
+                       const uint8_t *venue, int bound, uint64_t *amount)
+{
+    struct p2l_credit limit;
+    if (bound == UNREADABLE || p2l_credit_read(state, kind, account, asset, venue, &limit) < 0)
+        return UNREADABLE;
+    if (!limit.binds || p2l_credit_available(&limit) >= *amount)
+        return bound;
+    *amount = p2l_credit_available(&limit);
+    return kind == LIMIT_CREDIT ? VERDICT_CREDIT_LINE : VERDICT_VENUE_LIMIT;
+}
+
 /* What is available, and the verdict on an amount above it. Under a freeze, `unfrozen` is set to a further bound. */
-static int find_bound(const struct p2l_state *state, const struct p2l_conditions *conditions, uint64_t time_ms,
+static int find_bound(const struct p2l_state *state, const struct p2l_conditions *conditions, uint64_t time_ms, int by_firm,
                       const uint8_t *venue, const uint8_t *account, const uint8_t *asset, uint64_t *available,
                       uint64_t *unfrozen)
 {
     struct p2l_credit position, limit;
     struct p2l_affirmation said;
+    const uint8_t *firm = account;
     uint64_t account_flags, flags_and_kind[2], more = 0, frozen;
     const int has_account = read_numbers(state, ACCOUNTS, account, 3, &account_flags, 1);
     const int has_asset = read_numbers(state, ASSETS, asset, 8, flags_and_kind, 2);
@@ -86,7 +100,7 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
     int is_open, is_on, bound = VERDICT_COMMITMENT;
 
     *available = 0;
-    if (has_account < 0 || has_asset < 0 || is_authorised < 0 ||
+    if (has_account < 0 || has_asset < 0 || is_authorised < 0 || (by_firm && !p2l_holder_of(state, account, &firm)) ||
         p2l_credit_read(state, COMMITMENT, account, asset, venue, &position) < 0)
         return UNREADABLE;
     is_open = time_ms < position.ends_ms;
@@ -116,15 +130,13 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
             more = p2l_credit_available(&limit);
         else if (!read_own(state, account, asset, &more))
             return UNREADABLE;
+        if (firm != account)
+            bound = apply_limit(state, LIMIT_CREDIT, firm, asset, venue, bound, &more);
     }
     *available = is_open ? p2l_credit_available(&position) : 0;
     *available = *available > UINT64_MAX - more ? UINT64_MAX : *available + more;
-    if (p2l_credit_read(state, LIMIT_VENUE, account, asset, venue, &limit) < 0)
-        return UNREADABLE;
-    if (!limit.binds || p2l_credit_available(&limit) >= *available)
-        return bound;
-    *available = p2l_credit_available(&limit);
-    return VERDICT_VENUE_LIMIT;
+    bound = apply_limit(state, LIMIT_VENUE, account, asset, venue, bound, available);
+    return firm == account ? bound : apply_limit(state, LIMIT_VENUE, firm, asset, venue, bound, available);
 }
 
 /* The greatest amount up to `most` that the permissions let a venue's instruction take from an account. */
@@ -145,7 +157,7 @@ static uint64_t find_permitted(const struct p2l_state *state, struct p2l_conditi
     return most;
 }
 
-int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
+int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, int by_firm, const uint8_t *venue, size_t count,
                      const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
                      uint8_t *available)
 {
@@ -157,7 +169,7 @@ int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint
         return 0;
     for (i = 0; i < count; i++) {
         uint64_t most, permitted, unfrozen = UINT64_MAX;
-        int bound = find_bound(state, conditions, time_ms, venue, accounts + 32 * i, assets + 16 * i, &most, &unfrozen);
+        int bound = find_bound(state, conditions, time_ms, by_firm, venue, accounts + 32 * i, assets + 16 * i, &most, &unfrozen);
         if (bound == UNREADABLE)
             break;
         permitted = find_permitted(state, conditions, venue, accounts + 32 * i, assets + 16 * i, most < unfrozen ? most : unfrozen);

@@ -91,6 +91,81 @@ int p2l_is_ex_dividend(const struct p2l_dealings *dealings, const uint8_t *name)
     return asset->is_ex_dividend > 0;
 }
 
+static uint64_t find_last_ex_ms(const struct p2l_state *state, const uint8_t *asset, uint64_t time_ms)
+{
+    enum { AT_EX_MS = 4 };
+    uint8_t key[ACTION_KEY] = {ACTIONS_CLOSED};
+    struct action actions[ACTIONS_MAX];
+    struct p2l_span row;
+    uint64_t fields, last_ms = 1;
+    int count;
+    memcpy(key + 1, asset, 16);
+    if (p2l_state_width(state, CORPORATE_ACTIONS) != sizeof key || (count = read_open_actions(state, asset, 16, actions)) < 0)
+        return UINT64_MAX;
+    if (p2l_state_get(state, CORPORATE_ACTIONS, key, &row)) {
+        struct p2l_reader reader = p2l_reader_over(row);
+        if (!p2l_read_array(&reader, &fields) ||
+            (fields > AT_EX_MS && !(skip(&reader, AT_EX_MS) && p2l_read_uint(&reader, &last_ms))))
+            return UINT64_MAX;
+    }
+    for (const struct action *each = actions; each < actions + count; each++)
+        if ((each->kind == ACTION_DIVIDEND || each->kind == ACTION_RIGHTS) && last_ms < each->ex_ms && each->ex_ms <= time_ms)
+            last_ms = each->ex_ms;
+    return last_ms;
+}
+
+int p2l_is_old_price(const struct p2l_dealings *dealings, const uint8_t *name, uint64_t priced_ms)
+{
+    struct p2l_asset *asset;
+    if (dealings->rules_version < GATE_PRICES_KEEP_THEIR_DATE || priced_ms == 0 || priced_ms >= dealings->time_ms)
+        return 0;
+    asset = p2l_asset_find(dealings->assets, dealings->journal.state, name);
+    if ((asset->flags & ASSET_CLAIMS) && asset->last_ex_ms == 0)
+        asset->last_ex_ms = find_last_ex_ms(dealings->journal.state, name, dealings->time_ms);
+    return priced_ms < asset->last_ex_ms;
+}
+
+enum { DELIVERER, RECEIVER };
+struct principals {
+    const uint8_t *firms[2], *owners[2];
+};
+
+static int read_principals(const struct p2l_state *state, const struct p2l_delivery *delivery, struct principals *out)
+{
+    for (int end = DELIVERER; end <= RECEIVER; end++) {
+        out->owners[end] = delivery->customers[end];
+        if (!p2l_holder_of(state, delivery->accounts[end], &out->firms[end]) ||
+            (out->owners[end] == NULL && !p2l_beneficial_owner_of(state, delivery->accounts[end], &out->owners[end])))
+            return 0;
+    }
+    return 1;
+}
+
+/* Whether both deliveries change hands, and the party at one end of the leg is at the other end of the price. */
+static int is_returned(const uint8_t *const leg[2], const uint8_t *const price[2], int end)
+{
+    return memcmp(leg[0], leg[1], 32) != 0 && memcmp(price[0], price[1], 32) != 0 && memcmp(leg[end], price[!end], 32) == 0;
+}
+
+unsigned p2l_payment_for(const struct p2l_dealings *dealings, const struct p2l_delivery *leg, const struct p2l_delivery *price)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    struct principals of_leg, of_price;
+    if (memcmp(leg->asset, price->asset, 16) == 0)
+        return 0;
+    if (dealings->rules_version < GATE_CLAIMS_FOLLOW_OWNERS) {
+        const int is_paid = p2l_same_holder(state, price->accounts[DELIVERER], leg->accounts[RECEIVER]) &&
+                            p2l_same_party(state, leg->accounts[DELIVERER], leg->accounts[RECEIVER]) != 1 &&
+                            p2l_same_party(state, price->accounts[DELIVERER], price->accounts[RECEIVER]) != 1;
+        return is_paid ? P2L_PAID : 0;
+    }
+    if (!read_principals(state, leg, &of_leg) || !read_principals(state, price, &of_price) ||
+        is_returned(of_leg.firms, of_price.firms, RECEIVER))
+        return P2L_PAID;
+    return (is_returned(of_leg.owners, of_price.owners, RECEIVER) ? P2L_BUYER_PAYS : 0u) |
+           (is_returned(of_leg.owners, of_price.owners, DELIVERER) ? P2L_SELLER_IS_PAID : 0u);
+}
+
 static int find_partly_recorded(const struct p2l_state *state, const uint8_t *asset)
 {
     struct action actions[ACTIONS_MAX];

@@ -25,6 +25,17 @@ int p2l_may_trade(const struct p2l_dealings *dealings, uint64_t operation, const
 /* Whether an asset trades without a dividend whose record date has not ended, or its actions cannot be read. */
 int p2l_is_ex_dividend(const struct p2l_dealings *dealings, const uint8_t *asset);
 
+/* Whether an asset has gone ex since its buyer set the price, or its actions cannot be read. */
+int p2l_is_old_price(const struct p2l_dealings *dealings, const uint8_t *asset, uint64_t priced_ms);
+
+/* Free units that pass from the first account to the second. Only an allocation has customers. */
+struct p2l_delivery {
+    const uint8_t *asset, *accounts[2], *customers[2];
+};
+enum { P2L_BUYER_PAYS = 1, P2L_SELLER_IS_PAID = 2, P2L_PAID = P2L_BUYER_PAYS | P2L_SELLER_IS_PAID };
+/* How far one delivery pays for another (execution/plain_trades.py). P2L_PAID if their owners cannot be read. */
+unsigned p2l_payment_for(const struct p2l_dealings *dealings, const struct p2l_delivery *leg, const struct p2l_delivery *price);
+
 /* Whether a payment on an asset's instrument may be recorded in some registers only (conditions/shared_payments.py). */
 int p2l_is_partly_recorded(const struct p2l_dealings *dealings, const uint8_t *asset);
 

@@ -47,6 +47,8 @@ RISKS: Final = {
     Gate.TRADES_SETTLE_ONCE: "A trade settles twice if both sides instruct it and affirm each other.",
     Gate.UNMATCHED_WAIT_IS_LIMITED: "Unmatched instructions with distant dates stay in the state for years.",
     Gate.FIRMS_MATCH: "A trade can settle twice if a side names another account, or repeats a venue's trade.",
+    Gate.FIRMS_ARE_RESPONSIBLE: "A broker's trades in sub-accounts escape its limits and its mandate for penalties.",
+    Gate.PRICES_KEEP_THEIR_DATE: "A bid from before an ex-date can pay the full price and lose the dividend.",
 }
 """For each version gate, the risk to a network whose rules version lacks it: by version, the gravest first."""
 

@@ -167,6 +167,10 @@ class Gate(Enum):
         "Instructions match by firm, and a common reference names one trade. A rejected side can be resent.",
     )
     APPROVED_STEPS_IN_BULK = 8, "The compiled core executes approved instructions, affirmations and transfers."
+    FIRMS_ARE_RESPONSIBLE = 8, "A firm's limits and mandate cover all its accounts, and allocations meet limits."
+    CLAIMS_FOLLOW_OWNERS = 8, "The ex-date applies between beneficial owners, also in allocations and buy-backs."
+    PRICES_KEEP_THEIR_DATE = 8, "A price from before an ex-date buys the dividend too, or buys nothing."
+    PORTING_ENDS_OFFERS = 8, "A customer that leaves an expelled broker also gets its units in offers and orders."
     DEALS_BOOKED_ONCE = 8, "The draft of a trade, repo or contract that the other firm has booked is refused."
     LATE_SIDES = 8, "An unmatched instruction can still match after a reorganisation, or after the duplicate window."
 

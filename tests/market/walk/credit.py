@@ -66,6 +66,7 @@ def recount_credit(books: Books) -> None:
         sides = ((giver, b""), (giver, venue), (giver, taker), (taker, b""))
         for kind, (holder, grantor) in zip(LimitKind, sides, strict=True):
             used[limit_key(kind, holder, leg.asset, grantor)] += use.limits[kind]
+        used.update(dict(zip(use.further, use.limits[len(LimitKind) :], strict=True)))
     for key, usage in books.rows(LimitUsage):
         repo, forward = (books.row(kind, kind.key(key[1:33])) for kind in (RepoRow, ContractRow))
         assert repo.status is RepoStatus.PENDING if repo else not forward.ended_ms, "it has ended, and uses credit"

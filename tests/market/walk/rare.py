@@ -313,6 +313,13 @@ _DRAWS: dict[str, Draw] = {
             account("issuer"), room.salt(), _REDEMPTION, BOND, 1, CASH, 1, room.today, room.today + 1
         ),
     ],
+    "scheduled task cancel_old_bids": lambda room: [
+        _BOOK,
+        trading.EnterTradingOrder(ALICE, room.salt(), _BOOK.id, Side.BUY, 1, _BOOK.tick, trading.TimeInForce.GTC),
+        actions.AnnounceAction(
+            account("issuer"), room.salt(), actions.ActionKind.DIVIDEND, BOND, 1, CASH, 1, room.today, room.today + 1
+        ),
+    ],
     "scheduled task reorganise": _kinds(reorganisations.AnnounceReorganisation),
     "reason register_closed": _closed_register,
     "scheduled task offering": _kinds(offerings.OpenOffering),

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from p2pledger.market.conditions.parties import sub_account_of
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Leg, Origin, SetHold
 from p2pledger.primitives.market.parties import OpenSubAccount
 from p2pledger.primitives.schema.forms import Operation
@@ -80,4 +81,6 @@ def draw_steps(room: Room, asset: bytes, seller: bytes, buyer: bytes, market: st
             [first, rejection, Cancel(first.id, first.by), correction],
         )
     )
+    if seller != firm and room.one_in(2):
+        steps.insert(0, SetLimit(buyer, firm, LimitKind.COUNTERPARTY, asset, room.pick((20, 10**9, 10**9))))
     return [each for each in steps if each.min_rules_version() <= room.stage.rules_version]

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
@@ -27,7 +27,12 @@ from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.reading.asset_indexes import ANY_ASSET
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
-from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer, decode_stored_operation
+from p2pledger.primitives.chain.transactions import (
+    SignedTransaction,
+    Transfer,
+    decode_stored_operation,
+)
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -49,7 +54,7 @@ from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Operation, since
 
 MAX_QUEUE_BYTES: Final = MOST_OPEN * MAX_DRAFT_BYTES
 """The limit on a party's open requests: as much state as its open drafts may take."""
@@ -78,6 +83,7 @@ class ApprovalRow(PartRow):
     ending: str = ""
     rejected_by: bytes = b""
     reason: str = ""
+    posted_ms: Annotated[int, since(8)] = 0
 
     @property
     def is_complete(self) -> bool:
@@ -175,6 +181,8 @@ class RequestApprovalRule(_SignedByOneKey):
         require_deadline(operation.expires_ms, place)
         keys = _signing_keys(books, by)
         row = ApprovalRow(operation, holder_of(books, by), keys[0], keys, operation.digest)
+        if place.has(Gate.PRICES_KEEP_THEIR_DATE):
+            row = replace(row, posted_ms=place.time_ms)
         _charge(books, row.party, row.size_bytes)
         books.put(ApprovalRow, ApprovalRow.key(identifier), row)
         books.put(AccountApproval, index, AccountApproval(identifier))

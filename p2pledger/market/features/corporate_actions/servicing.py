@@ -86,6 +86,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rules import (
     signers_of,
     withdraw_reorganisation,
 )
+from p2pledger.market.features.exchange.old_bids import watch_ex_dates
 from p2pledger.market.features.settlement.market_claims import claims_end_ms
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
@@ -266,6 +267,7 @@ class AnnounceActionRule:
                 require_no_pool_income(books, "rights on money")  # They would go to its keeper.
             involve(books, operation.money, identifier, row.pay_ms)
         announce(books, row)
+        watch_ex_dates(books, place, asset)
 
 
 def _require_payable(books: Books, terms: AnnounceAction) -> None:
@@ -545,7 +547,7 @@ def _forget_holders(books: Books, place: BlockContext, identifier: bytes, row: A
         schedule(books, place.time_ms, DueKind.PAY_HOLDERS, identifier)
     else:
         if place.has(Gate.CLAIMS_NEVER_LAPSE):
-            note_closed(books, row.terms)
+            note_closed(books, row.terms, row.ex_ms if place.has(Gate.PRICES_KEEP_THEIR_DATE) else 0)
         _close(books, identifier, row.terms.asset)
     return cost_of(place, count, READING_COST)
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
-from typing import Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
@@ -23,6 +23,7 @@ from p2pledger.market.conditions.parties import holder_of, require_party
 from p2pledger.market.conditions.reorganisations import converting_assets, register_closed
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -39,7 +40,7 @@ from p2pledger.primitives.market.drafts import (
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.forms import Operation, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = [
@@ -97,6 +98,8 @@ class DraftRow(PartRow):
     ended_height: int = 0
     ended_by: bytes = b""
     reason: str = ""
+    posted_ms: Annotated[int, since(8)] = 0
+    """The time of its prices: when it was posted, or prepared for approval."""
 
     @property
     def concerned(self) -> tuple[bytes, ...]:
@@ -192,6 +195,8 @@ class PostDraftRule:
             raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
         party, codes = holder_of(books, by), tuple([each.code for each in operations])
         row = DraftRow(by, party, operation.salt, operation.operations, codes, expires_ms, asked, (0,) * len(asked))
+        if place.has(Gate.PRICES_KEEP_THEIR_DATE):
+            row = replace(row, posted_ms=place.time_ms)
         for converting in converting_assets(books):
             if names_asset(row, converting):
                 raise register_closed(books, place, converting)

@@ -9,7 +9,13 @@ from p2pledger.market.conditions import instruments, permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.money import require_usable
 from p2pledger.market.conditions.parties import has_role, holder_of
-from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Trade, check_trade, sale_legs
+from p2pledger.market.conditions.trades import (
+    UNKNOWN_COUNTERPARTY,
+    Trade,
+    check_trade,
+    require_current_price,
+    sale_legs,
+)
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.exchange.rows import BookRow, Trader, TradingOrder
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
@@ -83,5 +89,6 @@ def require_may_fill(
     check_trade(books, place, describe_fill(book, *sides, order.quantity, order.price))
     units, money = (book.security, quantity + bought_before), (book.money, book.value_of(quantity, price))
     (given, given_amount), (taken, taken_amount) = (money, units) if is_bid else (units, money)
+    require_current_price(books, place, taken, order.entered_ms)
     ask_guards(books, place, delivery(identifier, given, account, counterparty, given_amount), account)
     ask_guards(books, place, delivery(identifier, taken, counterparty, account, taken_amount), account)

@@ -11,6 +11,7 @@ from p2pledger.market.features.exchange.causes import CAUSES
 from p2pledger.market.features.exchange.indexes import BOOKS_BY_ASSET
 from p2pledger.market.features.exchange.invariants import check_books, check_orders
 from p2pledger.market.features.exchange.matching import expire_order, withdraw_for_order
+from p2pledger.market.features.exchange.old_bids import BidSweep, cancel_old_bids
 from p2pledger.market.features.exchange.order_rules import CancelTradingOrderRule, EnterTradingOrderRule
 from p2pledger.market.features.exchange.phases import continue_work, delist_books, follow_timetable
 from p2pledger.market.features.exchange.reorganisation import FOLLOWERS
@@ -48,6 +49,7 @@ EXCHANGE: Final = Feature(
     rows=(
         *(rows.FinishedOrder, rows.OpenOrder, rows.Queued, rows.Level, rows.BookRow, rows.Ticker, rows.Uncrossing),
         *(rows.Interest, rows.Immediate, rows.Trader, rows.BookOfSecurity, rows.BookOfSymbol, rows.BookOfVenue),
+        BidSweep,
     ),
     rules={
         SetBook: SetBookRule(),
@@ -62,6 +64,7 @@ EXCHANGE: Final = Feature(
         DueKind.UNCROSS_BOOK: continue_work,
         DueKind.BOOK_TIMETABLE: follow_timetable,
         DueKind.DELIST_BOOKS: delist_books,
+        DueKind.CANCEL_OLD_BIDS: cancel_old_bids,
     },
     views=(
         View("books", views.book_list, (*_FILTERS, CURSOR), Tells.PUBLIC),

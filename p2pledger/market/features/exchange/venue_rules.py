@@ -13,6 +13,7 @@ from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.features.exchange.checks import require_tradable
 from p2pledger.market.features.exchange.matching import OrderBook
+from p2pledger.market.features.exchange.old_bids import watch_ex_dates
 from p2pledger.market.features.exchange.phases import change_phase, start_timetable
 from p2pledger.market.features.exchange.rows import (
     BookOfSecurity,
@@ -89,6 +90,7 @@ class SetBookRule:
             books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, identifier), BookOfSecurity())
             books.put(BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), identifier), BookOfSymbol())
             books.put(BookOfVenue, BookOfVenue.key(row.venue, identifier), BookOfVenue())
+            watch_ex_dates(books, place, row.security)
             book.store(replace(row, phase=BookPhase.CLOSED, is_halted=False, halt_reason=""))
             change_phase(book, BookPhase.CLOSED if row.timetable else BookPhase.CONTINUOUS)
         if is_new or present is None or (present.calendar, present.timetable) != (row.calendar, row.timetable):

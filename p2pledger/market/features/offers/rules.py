@@ -35,6 +35,7 @@ from p2pledger.market.conditions.trades import (
     TradeLeg,
     check_trade,
     note_ex_claims,
+    require_current_price,
     sale_legs,
 )
 from p2pledger.market.features.offers.ended import EndedOffer, remember_terms, require_same_terms
@@ -182,7 +183,8 @@ class TakeOfferRule:
     who may     any account owner, or only the counterparty that the offer names
     signed by   by
     needs       another party's unexpired offer with enough lots left; exactly the stated terms, if any are stated;
-                enough free units to pay the price
+                enough free units to pay the price; from rules version 8 on, no ex-date of the asset that the maker
+                buys since the offer was placed
     changes     the maker receives the price, and the taker the offered units; the offer shrinks or ends
     refuses     unknown_offer, not_permitted, late, not_a_participant, self_trade, expelled, insufficient_encumbered,
                 terms_differ, insufficient_free, the guards
@@ -206,6 +208,7 @@ class TakeOfferRule:
         if operation.lots > row.lots:
             raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"{row.lots} lots are left")
         _require_expected(operation, row)
+        require_current_price(books, place, row.takes, row.placed_ms)
         consents = {operation.by: operation.code, row.by: PlaceOffer.code}
         trade = Trade(_legs_of(row, operation.by, operation.lots), consents)
         check_trade(books, place, trade)

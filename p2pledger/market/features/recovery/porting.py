@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -17,18 +18,28 @@ from p2pledger.market.conditions.order_effects import is_omnibus_frozen
 from p2pledger.market.conditions.parties import Owner, beneficial_owner_of, holder_of, sub_account_of
 from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.conditions.sub_accounts import require_no_sub_account
+from p2pledger.market.features.exchange.matching import OrderBook, Resting
+from p2pledger.market.features.exchange.rows import open_order
+from p2pledger.market.features.offers.rules import OfferRow, end_offer
 from p2pledger.market.features.parties.registration import require_fitting
 from p2pledger.market.features.recovery.rules import hand_over
-from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, encumbrances_of
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import MATCH_WORK, SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.governance import PortAccount, PortHolding
+from p2pledger.primitives.market.offers import WithdrawOffer
 from p2pledger.primitives.market.parties import Allocate, RegisterAccount
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["RULES"]
+
+MAX_WITHDRAWN: Final = 32
+"""The most offers and trading orders that one porting ends. A customer with more ports again."""
+_MAX_READ: Final = 1_024
 
 
 class PortAccountRule:
@@ -65,7 +76,8 @@ class PortHoldingRule:
     signed by   customer, then the owner of the target
     needs       an omnibus account of such a member or share; as the target, an account of the customer or an omnibus
                 account whose owner may allocate; no regulatory order over the share
-    changes     the units move; in an omnibus account they become the customer's share again
+    changes     the units move; in an omnibus account they become the customer's share again; from rules version 8 on,
+                up to 32 offers and trading orders that hold the sub-account's units end first
     refuses     bad_custody, insufficient_allocation, not_permitted, order_stops, the guards except that of holders
     """
 
@@ -82,6 +94,8 @@ class PortHoldingRule:
         sub_account = sub_account_of(books, account, customer)
         if target in (account, sub_account) or not (is_own or is_omnibus(books, target)):
             raise Refused(Reason.BAD_CUSTODY, "the target is not the customer's, nor an omnibus account")
+        if sub_account and is_expelled(books, account) and place.has(Gate.PORTING_ENDS_OFFERS):
+            _withdraw_from_sale(books, place, sub_account, asset)
         pooled = allocated(books, account, asset, customer)
         share = pooled + (books.holding(asset, sub_account).free if sub_account else 0)
         if not share:
@@ -102,6 +116,18 @@ class PortHoldingRule:
             if books.holding(asset, target).free < before + share:
                 raise Refused(Reason.ORDER_STOPS, "an order would take them from the new custodian")
             credit_customer(books, target, asset, customer, share, place)
+
+
+def _withdraw_from_sale(books: Books, place: BlockContext, sub_account: bytes, asset: bytes) -> None:
+    """End the offers and trading orders that hold a sub-account's units. Nobody can trade with them any more."""
+    spots = [spot for spot, _ in islice(encumbrances_of(books, asset, sub_account), _MAX_READ)]
+    references = [spot.reference for spot in spots if spot.bucket is Bucket.ESCROWED][:MAX_WITHDRAWN]
+    place.effort.add(len(spots) * SEARCH_STEP_WORK + len(references) * MATCH_WORK)
+    for reference in references:
+        if (offer := books.row(OfferRow, reference)) is not None:
+            end_offer(books, place, reference, offer, WithdrawOffer.code)
+        elif (order := open_order(books, reference)) is not None:
+            OrderBook(books, place, order.book).cancel(Resting(reference, order), Refused(Reason.EXPELLED, "ported"))
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

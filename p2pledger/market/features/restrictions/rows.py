@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
@@ -30,6 +30,7 @@ from p2pledger.primitives.market.restrictions import AcceptSale
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 
 _RANK_BYTES: Final = 15
@@ -105,6 +106,8 @@ class SaleRow(PartRow):
     cursor: bytes = b""
     pool: int = 0
     served_weight: int = 0
+    priced_ms: Annotated[int, since(8)] = 0
+    """When the buyer accepted."""
 
     @property
     def is_drag(self) -> bool:

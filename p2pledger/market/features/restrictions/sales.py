@@ -47,6 +47,7 @@ from p2pledger.market.features.restrictions.rows import (
     sale_of,
     value_of,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.restrictions import (
     MAX_FOUNDERS,
@@ -188,6 +189,7 @@ class AcceptSaleRule(SignedBy):
             investor_refusal=terms.investor_refusal,
             tag_along=terms.tag_along and is_founder,
             investor_days=terms.investor_days,
+            priced_ms=place.time_ms if place.has(Gate.PRICES_KEEP_THEIR_DATE) else 0,
             seller_shares=own_shares(books, row.asset, row.seller),
         )
         buyer = Participant(operation.sale, row.buyer, Side.BUY, LAST, row.quantity)

@@ -146,7 +146,7 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matchi
 
 def match_instruction(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Mark an instruction as matched, and schedule its settlement from its settlement date on."""
-    use_limits(books, identifier, row)
+    use_limits(books, identifier, row, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
     calendar = require_calendar(books, row.calendar)
     place.effort.is_unusual |= calendar.closed_day(row.effective_day) is not None
     row = moved_on(books, row)

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
-from p2pledger.market.conditions.limits import LimitRow, leg_limit_key
+from p2pledger.market.conditions.limits import LimitRow, limits_over
 from p2pledger.market.conditions.markets import market_of, member_of
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.fails.parts import write_legs
@@ -90,14 +90,18 @@ def exchange_accounts(
 
 
 def _require_same_protection(books: Books, calendar: str, named: bytes, leg: LegRow) -> None:
-    """Refuse a deliverer that lacks the clearing membership or the limit of the account that the other firm named."""
+    """Refuse a deliverer that lacks a protection which is tied to the one account that the other firm named.
+
+    A limit on the firm covers whichever account it chooses.
+    """
     market = market_of(books, calendar)
     if market and member_of(books, market, named) and not member_of(books, market, leg.giver):
         raise Refused(Reason.BAD_NETTING, "one side names a member, and the other a non-member account")
 
     def is_limited(deliverer: bytes) -> bool:
-        limit = books.row(LimitRow, leg_limit_key(LimitKind.COUNTERPARTY, deliverer, leg.taker, leg.asset))
-        return limit is not None and limit.is_active
+        keys = limits_over(books, deliverer, leg.taker, leg.asset, by_firm=True)
+        limits = (books.row(LimitRow, key) for key in keys if key[0] == LimitKind.COUNTERPARTY)
+        return any(limit is not None and limit.is_active for limit in limits)
 
     if is_limited(named) and not is_limited(leg.giver):
         raise Refused(Reason.OVER_LIMIT, "the counterparty limit does not cover the chosen account")

@@ -260,7 +260,7 @@ class AffirmRule:
         books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(said, affirmed=True))
         row = replace(row, affirmed=row.affirmed + 1)
         if row.matched is Matched.MATCHED:
-            use_limits(books, identifier, row)
+            use_limits(books, identifier, row, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
             put_instruction(books, identifier, with_earlier_attempt(books, place, identifier, row))
         elif not row.counterparty:
             match_if_all_agree(books, place, identifier, row)

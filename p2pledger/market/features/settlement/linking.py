@@ -50,6 +50,7 @@ from p2pledger.market.features.settlement.trade_keys import (
     listed,
     unbooked_firms,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
@@ -231,7 +232,7 @@ def _with_affirmation(
     require_able_to_trade(books, place, identifier, trade)
     books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=True))
     trade = replace(trade, affirmed=trade.affirmed + 1)
-    use_limits(books, identifier, trade)
+    use_limits(books, identifier, trade, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
     return with_earlier_attempt(books, place, identifier, trade)
 
 

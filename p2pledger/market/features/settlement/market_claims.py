@@ -37,9 +37,10 @@ from p2pledger.market.conditions.corporate_actions import (
     payment_for,
     require_action,
 )
-from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import changes_since
+from p2pledger.market.conditions.trades import is_bound
 from p2pledger.market.conditions.valuation import owed_since
+from p2pledger.market.features.corporate_actions.own_units import is_own_account
 from p2pledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
 from p2pledger.market.features.obligations.rows import DebtCause, obligation, owe
 from p2pledger.market.features.settlement.description import describe_instruction
@@ -96,7 +97,7 @@ def note_claims(
 ) -> None:
     """Record the market claims that arise between the sides of a trade that settles now."""
     trade = describe_instruction(row, legs)
-    agreed = cache(partial(agreed_parties, books, row, legs))
+    agreed = cache(partial(trade.parties, books))
     former = former_legs(books, instruction, row)
     forget_former_legs(books, instruction, row)
     for index, each in enumerate([*(FormerLeg(leg, row.transformed_ms, U64_MAX) for leg in legs), *former]):
@@ -118,7 +119,11 @@ def note_claims(
             if not _is_in(action, *period) or not brings_claim(action, trade.trade_day, row.settle_day, place.time_ms):
                 continue
             is_bought_without = not action.is_recorded_by(place.time_ms)
-            if is_bought_without and place.has(Gate.CLAIMS_NEVER_LAPSE) and holder_of(books, leg.taker) not in agreed():
+            if (
+                is_bought_without
+                and place.has(Gate.CLAIMS_NEVER_LAPSE)
+                and not is_bound(books, place, leg.taker, agreed())
+            ):
                 continue  # Anybody can deliver to any account, and must not put a debt on it that way.
             debtor, creditor = (leg.taker, leg.giver) if is_bought_without else (leg.giver, leg.taker)
             key = MarketClaim.key(instruction, index.to_bytes(4, "big"), identifier)
@@ -166,7 +171,7 @@ def _pass_on_unpaid(books: Books, place: BlockContext, leg: LegRow, redemption: 
 
 def agreed_parties(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
     """Return the parties of the accounts that have agreed to a fully affirmed instruction."""
-    return {holder_of(books, each) for each in describe_instruction(row, legs).consents}
+    return describe_instruction(row, legs).parties(books)
 
 
 def claims_end_ms(books: Books, row: ActionRow) -> int:
@@ -227,9 +232,12 @@ def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow,
         return
     if not changes_since(books, action.terms.money, action.record_ms):  # Rights may have been split or have lapsed.
         income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
+    debtor = claim.debtor
+    if place.has(Gate.CLAIMS_FOLLOW_OWNERS) and is_own_account(books, place, action.terms, debtor):
+        debtor = action.terms.by  # Treasury shares earned nothing, and their funding has returned to this account.
     for asset, amount in owed_since(books, place, action.terms.money, income, action.record_ms, claim.creditor).items():
         terms, is_rights = (DebtCause.MARKET_CLAIM, key[37:69]), action.terms.kind is ActionKind.RIGHTS
-        owe(books, place, claim.debtor, claim.creditor, asset, amount, *terms, is_outturn=is_rights)
+        owe(books, place, debtor, claim.creditor, asset, amount, *terms, is_outturn=is_rights)
     books.put(MarketClaim, key, None)
 
 

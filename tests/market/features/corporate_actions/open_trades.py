@@ -302,7 +302,9 @@ def resting(world, action):
         assert {each is not None for each in found} == {stays}
         statuses = {books.row(DraftRow, DraftRow.key(each.id)).status for each in drafts}
         assert statuses == {DraftStatus.OPEN if stays else DraftStatus.EXPIRED}
-        assert {open_order(books, each.id) is not None for each in orders} == {stays and action != "redemption"}
+        ask_stays = stays and action != "redemption"
+        bid_stays = ask_stays and action not in ("dividend", "rights")
+        assert [open_order(books, each.id) is not None for each in orders] == [ask_stays, bid_stays]
         if not stays:
             assert {finished_order(books, world.now_ms, each.id).reason for each in orders} == {Reason.REGISTER_CLOSED}
         elif action != "redemption":

@@ -95,5 +95,5 @@ def test_an_open_sale_follows_or_is_cancelled_unless_the_restrictions_refuse_the
     else:
         # The price of the old units that have become whole new ones. The seller has the money for the fraction.
         paid = {"reverse_split": 43 * 700, "stock_dividend": 338 * 90}.get(action, COST)
-        assert (status, buyer) == ("completed", units(outturn[SHARE], cash=COST - paid))
-        assert seller == income + units(cash=MONEY + paid + outturn[CASH])
+        assert (status, buyer) == ("completed", income + units(outturn[SHARE], cash=COST - paid))
+        assert seller == units(cash=MONEY + paid + outturn[CASH])

@@ -52,7 +52,7 @@ DELETED_WHEN_FINISHED = {
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
     " Blocked Review NewSide Rejection Rekeying KeyedInstruction",
     "offers": "OfferRow EndedOffer",
-    "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate",
+    "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate BidSweep",
     "board": "PostingRow Listed PostingOf Negotiation",
     "restrictions": "Participant Queued OpenSale SaleBy SaleTo",
     "ballots": "VoteRecord Proxy VotesFor PendingVote",

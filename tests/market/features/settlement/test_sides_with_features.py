@@ -9,6 +9,8 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.rule import WorkMeter
 from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.limits import LimitRow
+from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement import earlier_trades, rekeying
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.match_index import keys_of
@@ -37,6 +39,7 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket, NettingMode
+from p2pledger.primitives.market.obligations import PayObligation
 from p2pledger.primitives.market.orders import Power, StopMarket
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.responses.fails import Penalties
@@ -79,6 +82,7 @@ from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founde
 from tests.market.reading.queries import seen
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, calendar, leg, lock, salt, state
+from tests.market.walk.credit import recount_credit
 
 CSDC = account("csdc")
 SHARES = {"asset": SHARE, "quantity": 100, "price": 10_000}
@@ -128,6 +132,7 @@ def audit(world):
     """Check that exactly the waiting instructions are indexed, and that the views answer."""
     books, rows = world.books, dict(world.books.rows(InstructionRow))
     assert check_invariants(world.version) == []
+    recount_credit(books)
     waiting = {each: row for each, row in rows.items() if row.is_unmatched and row.counterparty and not row.conflict}
     expected = {index for each, row in waiting.items() for index in keys_of(each, statement_of(books, each, row))}
     assert {index for index, _ in books.rows(Statement)} == expected
@@ -192,7 +197,8 @@ def test_a_penalty_is_charged_whichever_account_a_firm_chose(uses_sub_account):
     terms = {**SHARES, "calendar": "TARGET", "settle_day": TODAY}
     world.do([side(BOB, BROKER, "P", BROKER, **terms), side(BROKER, BOB, "S", seller, **terms)], "bob", "broker")
     world.pass_days(1)
-    assert [line.amount for line in seen(world, Penalties, "penalties", BOB, b"").lines] == [50]
+    assert [(line.amount, line.paid) for line in seen(world, Penalties, "penalties", BOB, b"").lines] == [(50, 50)]
+    assert world.free("broker", CASH) == 9_950
 
 
 def test_a_counterpart_over_its_limit_does_not_hide_an_equal_one():
@@ -831,7 +837,27 @@ def test_an_affirmation_of_a_conflicting_side_runs_in_python_only_with_a_surchar
 # All together
 
 
+def draw_limit(rng, sellers):
+    kind, seller = rng.choice(list(LimitKind)), rng.choice((BROKER, BROKER, *sellers))
+    limited, other, asset = rng.choice(((seller, BOB, BOND), (seller, BOB, SHARE), (BOB, seller, CASH)))
+    grantor = (account("icbc"), SSE, other, limited)[kind]
+    return SetLimit(grantor, limited, kind, asset, rng.choice((20, 300, 10**6, 10**6)))
+
+
+def incur_debt(world, debtor):
+    """The account buys Bob's bonds ex-dividend and gives them back, so it owes a dividend that it does not get."""
+    limits = [SetLimit(x, x, LimitKind.TRUST, asset, 10**6) for x in (BOB, debtor) for asset in (BOND, CASH)]
+    bought_ex = Issue(CASH, debtor, 1), Transfer(BOB, debtor, BOND, 900), Transfer(debtor, BOB, CASH, 1)
+    world.do([*limits, *bought_ex], "bob", "broker", "icbc")
+    world.do(Transfer(debtor, BOB, BOND, 900), "broker")
+
+
 def draw_operation(rng, world, sellers, entered):
+    if rng.random() < 0.08:
+        return draw_limit(rng, sellers)
+    if rng.random() < 0.05 and (debts := list(world.books.rows(Obligation))):
+        debt_key, debt = rng.choice(debts)
+        return [Issue(debt.asset, debt.debtor, 1), PayObligation(debt.debtor, debt_key[1:33], debt.asset, 1)]
     if not entered or rng.random() < 0.6:
         seller, own = rng.choice(sellers), f"R{len(entered)}"
         terms = {
@@ -870,19 +896,25 @@ def test_random_sides_keep_both_cores_the_index_and_the_views_in_order(seed):
     rng, entered, states = random.Random(seed), [], set()
     world = with_customer(with_share_venue("bob", "broker", rules_version=8 - seed % 2))
     world.set_parameters(retention_days=1, duplicate_window_days=3)
-    desk, signers = world.open("broker", "desk"), ("broker", "bob", "sse", "desk")
+    desk, signers = world.open("broker", "desk"), ("broker", "bob", "sse", "desk", "icbc")
     sellers = [BROKER, open_sub(world), open_sub(world, DAVE), desk]
     world.do([Issue(asset, each, 200) for asset in (BOND, SHARE) for each in sellers], "issuer")
     world.do([AllowPartial(each, True) for each in (BOB, *sellers)], *signers)
     announce(world, rng.choice(list(MANDATORY.values())), 1)
+    world.do(Issue(CASH, account("issuer"), 10**6), "icbc")
+    days = {"ex_day": TODAY + 1, "record_day": TODAY + 1, "payment_day": TODAY + 2}
+    fund(world, announced(world, kind=ActionKind.DIVIDEND, **days), 10**5)
     for number in range(16):
         world.block(*(world.signed(draw_operation(rng, world, sellers, entered), *signers) for _ in range(20)))
         world.pass_days(0.3)
         if number == 2:
             world.rules_version = 8
         elif number == 4:
+            incur_debt(world, sellers[2])
             world.do(RegisterAccount(desk, BROKER, CSDC, Tier.BROKER, AccountKind.OWN), "broker", "desk", "csdc")
         elif number % 4 == 3:
             audit(world)
             states |= {state_of(world, made) for made in entered if world.row(InstructionRow, made.id)}
     assert states >= {"waiting", "matched", "linked", "conflicting", "rejected"}
+    assert any(row.debtor == sellers[2] for _, row in world.books.rows(Obligation))
+    assert any(row.peak for kind in LimitKind for _, row in world.books.rows(LimitRow, bytes((kind,)) + BROKER))

@@ -52,6 +52,7 @@ from tests.market.walk.books.exchange import Exchange
 from tests.market.walk.books.hash_locks import HashLocks
 from tests.market.walk.books.income import Distribution, Income
 from tests.market.walk.books.instructions import Instructions
+from tests.market.walk.books.limits import Limits
 from tests.market.walk.books.offerings import Offerings
 from tests.market.walk.books.outturns import is_mandatory
 from tests.market.walk.books.penalties import Penalties
@@ -111,6 +112,7 @@ class Auditor:
         self._sides = Sides(self.counts)
         self._real_time = RealTime(self.counts)
         self._stops = Stops(self.counts)
+        self._limits = Limits(self.counts)
         self._frozen_stakes = FrozenStakes(self.counts)
         self._stake_amounts = StakeAmounts(self.counts)
         self._hash_locks = HashLocks(self.counts)
@@ -281,6 +283,7 @@ class Auditor:
         self._findings += self._sides.block(block)
         self._findings += self._real_time.block(block)
         self._findings += self._stops.block(block)
+        self._findings += self._limits.block(block)
         self._findings += self._channels.block(block, place.height, sent, outcome)
         self._findings += undescribed_issues(block, self.counts)
         if place.spec.engine in ("pos", "dpos"):

@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.exchange import rows
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
@@ -379,10 +380,23 @@ class _Replay:
         certain, possible = obstacles.of_order(self.block, book.terms, order, receipt)
         lowest, highest = book.limits()
         own = {Reason.OFF_LIMITS} if (order.price > highest if order.is_bid else order.price < lowest) else set()
+        is_old = [self._is_priced_cum(books, book, order) for books in (self.block.before, self.block.after)]
+        if any(is_old):
+            (own if all(is_old) else possible).add(Reason.LATE)
         admitted = [(book.terms.venue, party) in self.exchange.members for party in self._parties(order)]
         if book.terms.members_only and not all(admitted):
             (possible if any(admitted) else own).add(Reason.NOT_PERMITTED)
         return certain | own, possible | own
+
+    def _is_priced_cum(self, books: Books, book: OrderBook, order: Order) -> bool:
+        """Return whether the order's price includes a dividend that a trade would no longer bring."""
+        bought = book.terms.security if order.is_bid else book.terms.money
+        return self.block.rules_version >= 8 and any(
+            order.entered_ms < row.ex_ms <= self.now_ms
+            for _, row in books.rows(ActionRow)
+            if row.terms.asset == bought and row.terms.kind.has_ex_date
+            if row.status is not ActionStatus.WITHDRAWN and not row.is_for_vote
+        )
 
     def _require_free_to_fill(self, book: OrderBook, order: Order, quantity: int, price: int) -> None:
         certain = self._obstacles(book, order, quantity, price)[0] | obstacles.of_book(self.block, book.terms)[0]

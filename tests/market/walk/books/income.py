@@ -29,11 +29,12 @@ from p2pledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.holdings.movement import Cause
+from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer
+from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
@@ -142,6 +143,7 @@ class Income:
                 self._credit(row.reference, row.debtor, row.creditor, change, task.time_ms)
         if task.kind is DueKind.PAY_CLAIMS:
             self._direct_payments(task)
+            self._treasury_claims(task)
         elif (action := self.actions.get(task.reference)) is not None:
             terms = action.row.terms
             for each in task.movements:
@@ -204,6 +206,14 @@ class Income:
         action.received[payee] += amount
         action.unsettled_ms = action.unsettled_ms or time_ms
 
+    def _treasury_claims(self, task: Task) -> None:
+        """The paying account answers for the claims on treasury shares."""
+        for key, claim, now in task.changed(MarketClaim) if task.rules_version >= 8 else ():
+            if now is None and claim and (action := self.actions.get(key[37:69])):
+                terms = action.row.terms
+                if terms.kind.has_ex_date and _is_treasury(task.before, terms.by, claim.debtor):
+                    action.claims.append((terms.by, claim.debtor, claim.units))
+
     def _direct_payments(self, task: Task) -> None:
         """Rules version 4 pays a claim without an obligation, and the movement does not name the action."""
         payments = Counter((each.source, each.target, each.asset, each.amount) for each in task.movements)
@@ -250,12 +260,18 @@ class Income:
                         continue
                     for leg in next(x for ms, x in former if action.row.record_ms <= ms) if is_former else legs:
                         is_bound = block.rules_version < 5 or holder_of(block.after, leg.taker) in agreed
+                        is_bound |= block.rules_version >= 8 and beneficial_owner_of(block.after, leg.taker) in agreed
                         _trade(action, row, leg, block.time_ms, is_bound)
         for action in self.actions.values() if block.rules_version >= 7 else ():
             if action.holders is None and action.row.ex_ms <= block.time_ms < action.row.record_ms:
-                claims = list(_spot_purchases(block, action.row.terms.asset))
+                claims = list(_spot_purchases(block, action.row.terms.asset, action.row.ex_ms))
                 self.counts["spot trades without the dividend"] += len(claims)
                 action.claims += claims
+            elif action.holders is not None and action.row.terms.kind.has_ex_date:
+                for each in filter(_is_sale, block.movements):
+                    if each.asset == action.row.terms.asset and 0 < each.purpose.record.priced_ms < action.row.ex_ms:
+                        action.claims.append((each.source, each.target, each.amount))
+                        action.unsettled_ms = action.unsettled_ms or block.time_ms
         for _, _, row in block.changed(CrossTradeRow):
             for action in self.actions.values() if row and row.status is TradeStatus.SETTLED else ():
                 if claims := action.earmarked.pop(row.id, None):
@@ -282,18 +298,38 @@ def _legs_of_late_match(books: Books, trade: bytes) -> list[tuple[int, list[LegR
     return [*periods.items(), (0, present)]
 
 
-def _spot_purchases(block: Block, asset: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+def _spot_purchases(block: Block, asset: bytes, ex_ms: int) -> Iterator[tuple[bytes, bytes, int]]:
     """Yield (buyer, seller, units) for fills, taken offers, restricted sales and transfers against another asset."""
     books, moved = block.after, list(zip(block.transactions, block.movements, strict=True))
     passed = [(at, x) for at, x in moved if x.cause is Cause.OWNER and not same_party(books, x.source, x.target)]
     prices = [(at, x) for at, x in passed if x.operation == Transfer.code]
     prices += [(at, x) for at, x in moved if x.operation == PayAcross.code and x.cause is Cause.DESTRUCTION]
+    allocated = [(at, x) for at, x in passed if x.operation == Allocate.code]
     payers = {(at, holder_of(books, x.source)) for at, x in prices if x.asset != asset}
     for at, each in passed:
         is_paid = each.operation == Transfer.code and (at, holder_of(books, each.target)) in payers
-        is_paid |= each.purpose is not None and isinstance(each.purpose.record, SaleRow)
+        if block.rules_version >= 8:
+            others = [x for number, x in prices + allocated if number == at and x.asset != asset]
+            is_paid = each.operation in (Transfer.code, Allocate.code) and _is_paid(books, each, others)
+        is_paid |= _is_sale(each) and not 0 < each.purpose.record.priced_ms < ex_ms
         if each.asset == asset and (is_paid or each.operation in (TakeOffer.code, EnterTradingOrder.code)):
             yield each.target, each.source, each.amount
+
+
+def _is_sale(movement: Movement) -> bool:
+    is_delivery = movement.cause is Cause.OWNER and movement.source != movement.target
+    return is_delivery and movement.purpose is not None and isinstance(movement.purpose.record, SaleRow)
+
+
+def _is_paid(books: Books, delivery: Movement, payments: list[Movement]) -> bool:
+    """Return whether the buyer's firm pays another, or the buyer pays and the seller is paid."""
+    for party_of in holder_of, beneficial_owner_of:
+        ends = [(party_of(books, x.source), x.target and party_of(books, x.target)) for x in (delivery, *payments)]
+        (seller, buyer), paid = ends[0], [(payer, payee) for payer, payee in ends[1:] if payer != payee]
+        if seller != buyer and any(payer == buyer for payer, _ in paid):
+            if party_of is holder_of or any(payee in (seller, None) for _, payee in paid):
+                return True
+    return False
 
 
 def _trade(action: Distribution, trade: InstructionRow, leg: LegRow, time_ms: int, is_receiver_bound: bool) -> None:

@@ -4,6 +4,7 @@
     a venue's trade is entered           its legs use the deliverers' positions at that venue  use_commitments
     it is matched and all have affirmed  its legs use limits                                   use_limits
     it is split or replaced              the new instructions inherit its usage                pass_credit
+    a piece is allocated to an account   it also uses that account's limits                    use_allocated
     its legs are transformed             each outturn takes over its share of the usage        transform_usage
     just before its units are taken      its committed units become free units                 draw_commitments
     it enters a netting cycle            the same, and the amounts are recorded                draw_for_cycle
@@ -25,7 +26,7 @@ from typing import Annotated, ClassVar, Final, TypeVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.conditions.limits import LimitRow, leg_limit_key, require_within
+from p2pledger.market.conditions.limits import KINDS, LimitRow, leg_limit_key, limits_over, require_within
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position, new_position
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -41,19 +42,19 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
 
 __all__ = ["UseRow", "committed_to", "draw_commitments", "free_credit", "pass_credit", "use_commitments", "use_limits"]
 
 _Counted = TypeVar("_Counted", LimitRow, CommitmentRow)
-_KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, LimitKind.TRUST)
-"""The kinds of limit whose usage ``UseRow.limits`` stores. A new kind needs its own field, or stored rows would
-change.
-"""
+_MAX_FURTHER: Final = 32
+"""The most further limits of one leg. Only allocations of allocations come near it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,7 @@ class UseRow(PartRow):
     kind: ClassVar[int] = 6
 
     committed: int = 0
-    limits: tuple[int, ...] = (0,) * len(_KINDS)
+    limits: tuple[int, ...] = (0,) * len(KINDS)
     counted_for: Annotated[tuple[bytes, ...], since(4)] = ()
     """The deliverer, receiver and venue of the original leg, if this leg has inherited its usage.
 
@@ -75,10 +76,17 @@ class UseRow(PartRow):
     """
     drawn: Annotated[int, since(5)] = 0
     """Committed units that a closing cycle has taken. If it removes the trade, they are committed again."""
+    further: Annotated[tuple[bytes, ...], since(8)] = ()
+    """The keys of the limits of firms and allocated accounts. Their amounts follow the first four in ``limits``."""
 
     def sides(self, row: InstructionRow, leg: LegRow) -> tuple[bytes, ...]:
         """Return the deliverer, the receiver and the venue whose counters the leg uses."""
         return self.counted_for or (leg.giver, leg.taker, row.by)
+
+    def limit_keys(self, row: InstructionRow, leg: LegRow) -> list[bytes]:
+        """Return the key for each amount in ``limits``."""
+        deliverer, receiver, venue = self.sides(row, leg)
+        return [*(leg_limit_key(kind, deliverer, receiver, leg.asset, venue) for kind in KINDS), *self.further]
 
 
 _NO_USE: Final = UseRow()
@@ -99,11 +107,6 @@ def _uses(books: Books, identifier: bytes) -> list[tuple[int, LegRow, UseRow]]:
         for index, leg in enumerate(legs_of(books, identifier))
         if (use := books.row(UseRow, UseRow.key(leg_key(identifier, index)))) is not None
     ]
-
-
-def _key_for(kind: LimitKind, row: InstructionRow, leg: LegRow, use: UseRow = _NO_USE) -> bytes:
-    giver, taker, venue = use.sides(row, leg)
-    return leg_limit_key(kind, giver, taker, leg.asset, venue)
 
 
 def _position_for(books: Books, row: InstructionRow, leg: LegRow, use: UseRow) -> tuple[Position, CommitmentRow]:
@@ -150,18 +153,45 @@ def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: I
     return row
 
 
-def use_limits(books: Books, identifier: bytes, row: InstructionRow) -> None:
+def use_limits(books: Books, identifier: bytes, row: InstructionRow, *, by_firm: bool = False) -> None:
     """Count a matched trade against all limits once its last affirmation has come, or refuse with ``over_limit``."""
     if row.affirmed != row.participants or books.is_empty(Table.CREDIT):
         return
     for index, leg in enumerate(legs_of(books, identifier)):
         use = books.row(UseRow, UseRow.key(leg_key(identifier, index))) or _NO_USE
+        keys = limits_over(books, leg.giver, leg.taker, leg.asset, row.by, by_firm=by_firm)
         try:
-            amounts = tuple([_use_limit(books, identifier, row, leg, kind, use.committed) for kind in _KINDS])
+            amounts = [_use_limit(books, identifier, row, leg, key, use.committed) for key in keys]
         except Refused as refusal:
             raise Refused(refusal.reason, leg_rule(index, refusal)) from None
         if any(amounts):
-            _put_use(books, identifier, index, UseRow(use.committed, amounts))
+            _put_use(books, identifier, index, _with_amounts(UseRow(use.committed), keys, amounts))
+
+
+def use_allocated(books: Books, piece: bytes, row: InstructionRow, block_legs: Sequence[LegRow]) -> None:
+    """Count an allocation against the limits that did not cover its block, or refuse with ``over_limit``.
+
+    ``block_legs`` are its legs with the block's accounts. The inherited usage stays, so no allocation escapes a limit.
+    """
+    if books.is_empty(Table.CREDIT):
+        return
+    for index, (before, leg) in enumerate(zip(block_legs, legs_of(books, piece), strict=True)):
+        use = books.row(UseRow, UseRow.key(leg_key(piece, index))) or UseRow(counted_for=_NO_USE.sides(row, before))
+        keys = use.limit_keys(row, leg)
+        met, covering = (limits_over(books, x.giver, x.taker, x.asset, row.by, by_firm=True) for x in (before, leg))
+        added = [key for key in covering if key not in met and key not in keys]
+        amounts = [_use_limit(books, piece, row, leg, key, use.committed) for key in added]
+        use = _with_amounts(use, keys + added, [*use.limits, *amounts])
+        if len(use.further) > _MAX_FURTHER:
+            raise Refused(Reason.BAD_PART, "the trade was allocated too often")
+        _put_use(books, piece, index, use)
+
+
+def _with_amounts(use: UseRow, keys: Sequence[bytes], amounts: Sequence[int]) -> UseRow:
+    """Return a usage of these limits, of which the first four are those of its own accounts."""
+    own = len(KINDS)
+    further = {key: amount for key, amount in zip(keys[own:], amounts[own:], strict=True) if amount}
+    return replace(use, limits=(*amounts[:own], *further.values()), further=tuple(further))
 
 
 def _use_limit(
@@ -169,20 +199,21 @@ def _use_limit(
     identifier: bytes,
     row: InstructionRow,
     leg: LegRow,
-    kind: LimitKind,
+    key: bytes,
     committed: int,
-    outturn: UseRow | None = None,
+    *,
+    is_owed: bool = False,
 ) -> int:
     """Count a leg against one limit, and return the amount counted.
 
-    A leg that a reorganisation has created (``outturn``) is already owed, so it may exceed the limit.
+    A leg that a reorganisation has created ``is_owed`` already, so it may exceed the limit.
     """
-    key = _key_for(kind, row, leg, outturn or _NO_USE)
+    kind = KINDS[key[0]]
     limit = books.row(LimitRow, key)
     if limit is None or not limit.is_active or (kind is LimitKind.VENUE and row.origin is not Origin.VENUE):
         return 0
     amount = leg.amount - committed if kind is LimitKind.CREDIT else leg.amount
-    if outturn is None:
+    if not is_owed:
         require_within(books, key, limit, amount)
     amount = min(amount, U64_MAX - limit.used)
     if kind is LimitKind.TRUST and books.row(AffirmationRow, affirmation_key(identifier, leg.taker)) is None:
@@ -213,10 +244,12 @@ def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: byt
         share = books.row(LegRow, leg_key(piece, taken[index]))
         assert share is not None, "a piece is written before it takes over credit"
         committed = min(use.committed, share.amount) if share.giver == leg.giver else 0
-        passed = [min(amount, share.amount) for amount in use.limits]
-        passed[LimitKind.CREDIT] = min(passed[LimitKind.CREDIT], share.amount - committed)
+        passed = [
+            min(amount, share.amount - committed if key[0] == LimitKind.CREDIT else share.amount)
+            for key, amount in zip(use.limit_keys(row, leg), use.limits, strict=True)
+        ]
         kept = tuple([amount - part for amount, part in zip(use.limits, passed, strict=True)])
-        _put_use(books, piece, taken[index], UseRow(committed, tuple(passed), use.sides(row, leg)))
+        _put_use(books, piece, taken[index], UseRow(committed, tuple(passed), use.sides(row, leg), further=use.further))
         _put_use(books, identifier, index, replace(use, committed=use.committed - committed, limits=kept))
 
 
@@ -242,12 +275,23 @@ def transform_usage(
             committed = committed and _commit_outturn(
                 books, place, *_position_for(books, row, old, use), leg, committed
             )
-            is_agreed = row.affirmed == row.participants
-            limits = [
-                _use_limit(books, identifier, row, leg, kind, committed, use) if is_agreed else 0 for kind in _KINDS
-            ]
-            use = replace(use, committed=committed, limits=tuple(limits))
+            use = _use_outturn(books, place, identifier, row, leg, replace(use, committed=committed))
         _put_use(books, identifier, number, use)
+
+
+def _use_outturn(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, leg: LegRow, use: UseRow
+) -> UseRow:
+    """Count a leg in a new asset for the accounts of the old leg's usage, and return its own usage."""
+    deliverer, receiver, venue = use.sides(row, leg)
+    by_firm = place.has(Gate.FIRMS_ARE_RESPONSIBLE)
+    keys = limits_over(books, deliverer, receiver, leg.asset, venue, by_firm=by_firm)
+    if by_firm:  # An allocation has other accounts than its block.
+        keys += [x for x in limits_over(books, leg.giver, leg.taker, leg.asset, venue, by_firm=True) if x not in keys]
+    if row.affirmed != row.participants:
+        return _with_amounts(use, keys, [0] * len(keys))
+    amounts = [_use_limit(books, identifier, row, leg, key, use.committed, is_owed=True) for key in keys]
+    return _with_amounts(use, keys, amounts)
 
 
 def _add_usage(books: Books, row: InstructionRow, leg: LegRow, use: UseRow, sign: int) -> UseRow:
@@ -257,8 +301,8 @@ def _add_usage(books: Books, row: InstructionRow, leg: LegRow, use: UseRow, sign
         position, commitment = _position_for(books, row, leg, use)
         committed = committed if sign < 0 else min(committed, U64_MAX - commitment.used)
         position.write(books, replace(commitment, used=commitment.used + sign * committed))
-    for at, kind in enumerate(_KINDS):
-        if limits[at] and (limit := books.row(LimitRow, key := _key_for(kind, row, leg, use))) is not None:
+    for at, key in enumerate(use.limit_keys(row, leg)):
+        if limits[at] and (limit := books.row(LimitRow, key)) is not None:
             limits[at] = limits[at] if sign < 0 else min(limits[at], U64_MAX - limit.used)
             books.put(LimitRow, key, replace(limit, used=limit.used + sign * limits[at]))
     return replace(use, committed=committed, limits=tuple(limits))
@@ -350,9 +394,8 @@ def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:
             position.write(books, _freed(commitment, use.committed))
             if not commitment.is_capped:  # The time of entry has passed, so the next scheduled task returns the units.
                 schedule(books, row.entry.time_ms, DueKind.RETURN_COMMITTED, commitment.reference)
-        for kind, amount in zip(_KINDS, use.limits, strict=True):
+        for key, amount in zip(use.limit_keys(row, leg), use.limits, strict=True):
             if amount:
-                key = _key_for(kind, row, leg, use)
                 limit = books.row(LimitRow, key)
                 assert limit is not None, "the state is broken: a trade uses a limit that is not there"
                 books.put(LimitRow, key, _freed(limit, amount))

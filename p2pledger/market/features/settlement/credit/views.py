@@ -94,7 +94,9 @@ def limit_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
                     yield TaskLine("wait", asset, account, 0, f"{what}; new ones are refused until they settle")
 
 
-def check_trades(version: core.Version, height: int, time_ms: int, fields: Fields, reader: Reader) -> ChecksAnswer:
+def check_trades(
+    version: core.Version, height: int, time_ms: int, fields: Fields, reader: Reader, *, by_firm: bool = False
+) -> ChecksAnswer:
     """Answer a batch of pre-trade checks, for the venue or a reader who may read all of its accounts.
 
     The core reveals nothing about an account that has neither authorised the venue nor committed units to it.
@@ -109,7 +111,7 @@ def check_trades(version: core.Version, height: int, time_ms: int, fields: Field
     if not reader.may_read(venue):
         for at in range(0, len(accounts), 32):
             reader.require("the limits of", [accounts[at : at + 32]])
-    verdicts, available = version.check_trades(time_ms, venue, accounts, assets, amounts)
+    verdicts, available = version.check_trades(time_ms, venue, accounts, assets, amounts, by_firm)
     if is_stopped(version):  # The later verdicts stay, since they say that the venue may know nothing of the account.
         verdicts, available = bytes([max(each, CheckVerdict.RESTRICTED) for each in verdicts]), bytes(8 * count)
     return ChecksAnswer(height, verdicts, available)

@@ -3,11 +3,14 @@
 A market's owner sets the rates and names the price publishers, so it could make a penalty arbitrarily large. This gives
 it no power over anyone's money: the ledger debits an account only under that account's own mandate, up to its daily
 limit. The uncollected amount stays owed, and is retried after every cut-off.
+
+From rules version 8 on, a broker's mandate pays what that of its sub-account does not, since the broker bound the
+trade. An account with keys of its own could draw on it in collusion with the creditor, so it has only its own.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final
 
@@ -15,11 +18,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.parties import customer_of, holder_of, same_party
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty, mandate_id
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -44,8 +49,13 @@ def note_debt(books: Books, place: BlockContext, calendar: str, instruction: byt
     mandate = books.row(Mandate, Mandate.key(identifier))
     if mandate is None:
         books.put(Mandate, Mandate.key(identifier), Mandate(penalty.debtor, calendar, penalty.money))
-    elif mandate.daily_limit:
+    if (mandate and mandate.daily_limit) or responsible_broker(books, place, penalty.debtor):
         schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, identifier)
+
+
+def responsible_broker(books: Books, place: BlockContext, account: bytes) -> bytes | None:
+    """Return the broker whose mandate also pays an account's penalties."""
+    return holder_of(books, account) if place.has(Gate.FIRMS_ARE_RESPONSIBLE) and customer_of(books, account) else None
 
 
 def debts_of(books: Books, mandate: bytes, after: bytes = b"") -> Iterator[tuple[bytes, Debt, Penalty]]:
@@ -59,18 +69,45 @@ def debts_of(books: Books, mandate: bytes, after: bytes = b"") -> Iterator[tuple
 def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: collects a mandate's next debts, the last in part if necessary. The cost is their number."""
     mandate = books.row(Mandate, Mandate.key(reference))
-    if mandate is None or not mandate.daily_limit:
+    broker = responsible_broker(books, place, mandate.account) if mandate else None
+    if mandate is None or not (mandate.daily_limit or broker):
         return 1
+    debts = list(islice(debts_of(books, reference, mandate.after), _DEBTS_AT_ONCE))
+    mandate, has_more = _debit(books, place, mandate, debts)
+    if broker:
+        has_more |= _debit_broker(books, place, broker, reference, mandate)
+    after = debts[-1][0] if has_more and len(debts) == _DEBTS_AT_ONCE else b""
+    books.put(Mandate, Mandate.key(reference), replace(mandate, after=after))
+    if any(debts_of(books, reference)):
+        calendar = require_calendar(books, mandate.calendar)
+        again_ms = place.time_ms if after else after_cut_off_ms(calendar, place.time_ms)
+        schedule(books, again_ms, DueKind.COLLECT_PENALTIES, reference)
+    return len(debts)
+
+
+def _debit_broker(books: Books, place: BlockContext, broker: bytes, reference: bytes, own: Mandate) -> bool:
+    """Pay a sub-account's next debts to others under its broker's mandate. Return whether it reached the last."""
+    key = Mandate.key(mandate_id(broker, own.calendar, own.money))
+    if (mandate := books.row(Mandate, key)) is None:
+        return False
+    unpaid = islice(debts_of(books, reference, own.after), _DEBTS_AT_ONCE)
+    debts = [(at, debt, penalty) for at, debt, penalty in unpaid if not same_party(books, broker, penalty.creditor)]
+    mandate, has_more = _debit(books, place, mandate, debts)
+    books.put(Mandate, key, mandate)
+    return has_more
+
+
+def _debit(
+    books: Books, place: BlockContext, mandate: Mandate, debts: Sequence[tuple[bytes, Debt, Penalty]]
+) -> tuple[Mandate, bool]:
+    """Pay debts under a mandate. Return it, for the caller to store, and whether it reached the last debt."""
     account, money, today = mandate.account, mandate.money, place.time_ms // DAY_MS
     debited = mandate.debited if mandate.day == today else 0
-    debts = list(islice(debts_of(books, reference, mandate.after), _DEBTS_AT_ONCE))
-    after = debts[-1][0] if len(debts) == _DEBTS_AT_ONCE else b""
     for key, debt, penalty in debts:
         free = books.holding(money, account).free - allocated(books, account, money)
         amount = min(penalty.amount - penalty.paid, mandate.daily_limit - debited, free)
         if amount <= 0:
-            after = b""
-            break
+            return replace(mandate, day=today, debited=debited), False
         mark, purpose = books.savepoint(), Purpose(penalty, debt.penalty[1:33])
         try:
             move(
@@ -85,9 +122,4 @@ def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> in
         books.put(Penalty, debt.penalty, replace(penalty, paid=penalty.paid + amount))
         if penalty.paid + amount == penalty.amount:
             books.put(Debt, key, None)
-    books.put(Mandate, Mandate.key(reference), replace(mandate, day=today, debited=debited, after=after))
-    if any(debts_of(books, reference)):
-        calendar = require_calendar(books, mandate.calendar)
-        again_ms = place.time_ms if after else after_cut_off_ms(calendar, place.time_ms)
-        schedule(books, again_ms, DueKind.COLLECT_PENALTIES, reference)
-    return len(debts)
+    return replace(mandate, day=today, debited=debited), True

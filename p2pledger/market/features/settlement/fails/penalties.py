@@ -26,11 +26,11 @@ from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
-from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.market.features.settlement.description import opposing_parties
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
 from p2pledger.market.features.settlement.fails.outages import (
     is_lost,
@@ -86,7 +86,7 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         at_fault = [account for account, said in participants_of(books, identifier) if said.held]
     else:
         at_fault = [legs[short_leg].giver]
-    for index, debtor, creditor, is_for_cash in _late_legs(books, legs, at_fault):
+    for index, debtor, creditor, is_for_cash in _late_legs(books, place, legs, at_fault):
         leg = legs[index]
         rate = max(NO_RATE, rules.cash_rate) if is_for_cash else daily_rate(books, rules, leg.asset)
         rate_days = _YEAR_DAYS if is_for_cash else 1
@@ -119,18 +119,19 @@ def _is_frozen(books: Books, place: BlockContext, asset: bytes, account: bytes) 
 
 
 def _late_legs(
-    books: Books, legs: Sequence[LegRow], at_fault: Sequence[bytes]
+    books: Books, place: BlockContext, legs: Sequence[LegRow], at_fault: Sequence[bytes]
 ) -> Iterator[tuple[int, bytes, bytes, bool]]:
     """Yield (leg number, debtor, creditor, whether the cash rate applies) for each leg that bears a penalty.
 
     A party at fault is penalised on the legs in which it delivers securities. If it delivers none, it is penalised on
     the securities that it receives. If it receives none either, it is penalised on its payments.
     """
+    party_of = opposing_parties(books, place, legs)
     delivers: dict[bytes, list[int]] = {}
     receives: dict[bytes, list[int]] = {}
     pays: dict[bytes, list[int]] = {}
     for index, leg in enumerate(legs):
-        giver, taker = holder_of(books, leg.giver), holder_of(books, leg.taker)
+        giver, taker = party_of(leg.giver), party_of(leg.taker)
         if giver == taker:
             continue
         if require_asset(books, leg.asset).kind is AssetKind.MONEY:
@@ -138,7 +139,7 @@ def _late_legs(
         else:
             delivers.setdefault(giver, []).append(index)
             receives.setdefault(taker, []).append(index)
-    for party, debtor in {holder_of(books, account): account for account in at_fault}.items():
+    for party, debtor in {party_of(account): account for account in at_fault}.items():
         if party in delivers:
             yield from ((index, debtor, legs[index].taker, False) for index in delivers[party])
         elif party in receives:
@@ -187,11 +188,12 @@ def _is_held_up(
         return False
     if row.is_locked:
         return True
-    party, needed = holder_of(books, penalty.debtor), Counter[tuple[bytes, bytes]]()
-    if any(said.held and holder_of(books, account) == party for account, said in participants_of(books, identifier)):
+    party_of = opposing_parties(books, place, legs_of(books, identifier))
+    party, needed = party_of(penalty.debtor), Counter[tuple[bytes, bytes]]()
+    if any(said.held and party_of(account) == party for account, said in participants_of(books, identifier)):
         return False
     for leg in legs_of(books, identifier):
-        if holder_of(books, leg.giver) == party:
+        if party_of(leg.giver) == party:
             needed[leg.giver, leg.asset] += leg.amount
     committed = committed_to(books, identifier, row)
     return all(

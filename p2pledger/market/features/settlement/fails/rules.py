@@ -13,9 +13,9 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.market.conditions.markets import has_defaulted, market_of, member_of
 from p2pledger.market.conditions.membership import acting_for
-from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.conditions.parties import holder_of, same_party, side_of
 from p2pledger.market.features.settlement.agreement import terminate, with_participant
-from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit
+from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit, use_allocated
 from p2pledger.market.features.settlement.fails.parts import (
     PartialConsent,
     Pieces,
@@ -202,7 +202,7 @@ class AllocateBlockRule:
                 sub-accounts belong to the block account's party and that account is not a member of the market
     changes     the block is cancelled; each allocation is matched, affirmed, and due when the block was
     refuses     not_permitted, unknown_instruction, retired, instruction_closed, irrevocable, not_matched, bad_part,
-                not_a_participant, zero_amount, self_trade
+                not_a_participant, zero_amount, self_trade, over_limit
     """
 
     def must_sign(self, books: Books, operation: AllocateBlock) -> Iterator[bytes]:
@@ -219,7 +219,7 @@ class AllocateBlockRule:
         if row.settlement is Settlement.FAILING or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
             raise Refused(Reason.BAD_PART, "a block is allocated before the ledger tries to settle it")
         rest = trade_of(books, identifier, row, operation.asset)
-        self._judge(books, operation, identifier, row, rest)
+        self._judge(books, place, operation, identifier, row, rest)
         if (market := market_of(books, row.calendar)) is not None:
             accounts = [*rest.sides, *[each.account for each in operation.allocations]]
             if place.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, x) for x in accounts):
@@ -230,13 +230,15 @@ class AllocateBlockRule:
         reason = waiting_reason(require_calendar(books, row.calendar), row, place.time_ms)
         for number, allocation in enumerate(operation.allocations, pieces.parts + 1):
             numbers, whole = rest.numbers_in_piece(allocation.quantity), rest.delivery.amount
-            legs, rest = rest.cut(allocation.quantity)
+            cut, rest = rest.cut(allocation.quantity)
             swap = {operation.account: allocation.account}
-            legs = [LegRow(swap.get(x.giver, x.giver), swap.get(x.taker, x.taker), x.asset, x.amount) for x in legs]
+            legs = [LegRow(swap.get(x.giver, x.giver), swap.get(x.taker, x.taker), x.asset, x.amount) for x in cut]
             piece = add_piece(books, identifier, row, number, legs)
             pass_credit(books, identifier, row, piece, numbers)
             cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
             made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
+            if place.has(Gate.FIRMS_ARE_RESPONSIBLE):
+                use_allocated(books, piece, made, cut)
             made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
             put_instruction(books, piece, replace(made, reason=reason))
             for side in rest.sides:
@@ -244,7 +246,15 @@ class AllocateBlockRule:
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
         terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
 
-    def _judge(self, books: Books, operation: AllocateBlock, block: bytes, row: InstructionRow, trade: Trade) -> None:
+    def _judge(
+        self,
+        books: Books,
+        place: BlockContext,
+        operation: AllocateBlock,
+        block: bytes,
+        row: InstructionRow,
+        trade: Trade,
+    ) -> None:
         account, delivery = operation.account, trade.delivery
         if account not in (delivery.giver, delivery.taker):
             raise Refused(Reason.NOT_A_PARTICIPANT, "the buyer or the seller allocates a block")
@@ -260,7 +270,8 @@ class AllocateBlockRule:
         if row.by not in operation.agreed_by and any(giver == account for giver, _ in committed_to(books, block, row)):
             raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
         silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]
-        if silent and not all(same_party(books, account, each.account) for each in operation.allocations):
+        party_of = holder_of if place.has(Gate.FIRMS_ARE_RESPONSIBLE) else side_of
+        if silent and any(party_of(books, each.account) != party_of(books, account) for each in operation.allocations):
             raise Refused(Reason.BAD_PART, "the other side signs an allocation to another party")
         market = market_of(books, row.calendar)
         members = {side: member_of(books, market, side) for side in trade.sides} if market else {}

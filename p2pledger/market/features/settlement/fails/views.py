@@ -8,7 +8,7 @@ from operator import attrgetter
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.market.conditions.quotes import currency_of, price_name
-from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, debts_of
+from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, debts_of, responsible_broker
 from p2pledger.market.features.settlement.fails.outages import running_days_after
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
@@ -53,6 +53,7 @@ def penalties(read: Reading, fields: Fields) -> Penalties:
     """A page of the penalties that a party pays or gets, and of those on the trades that it instructed."""
     party, after = fields.binary("party", 32), optional(fields, "after", PART_KEY_WIDTH)
     listed = tuple(read.accounts_for("the penalties of", party))
+    listed += tuple([each for each in read.managed(listed) if any(read.indexed(PENALTIES, {each}))])
     accounts, lines = set(listed), list[PenaltyLine]()
     pager = Pager(read, 3)
     rows = (
@@ -142,7 +143,9 @@ def debt_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         owed = sum(penalty.amount - penalty.paid for _, _, penalty in debts_of(read.books, key[1:33]))
         if not owed:
             continue
-        if not mandate.daily_limit:
+        if not mandate.daily_limit and responsible_broker(read.books, read.place, mandate.account):
+            task, why = "authorise_penalties", "the sub-account has no mandate, and none of its broker has paid them"
+        elif not mandate.daily_limit:
             task, why = "authorise_penalties", "there is no mandate to debit them"
         elif mandate.debited >= mandate.daily_limit:
             task, why = "authorise_penalties", "the daily limit of the mandate is used up"
