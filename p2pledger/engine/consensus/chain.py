@@ -78,6 +78,7 @@ from p2pledger.engine.consensus.producer import Producer
 from p2pledger.engine.consensus.promise import SEAL, SigningPromise
 from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, ProducerRule, SlotClock
 from p2pledger.engine.consensus.tree import TreeBlock
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.activation import is_possible_version
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.evidence import EvidenceKind, sealed_header
@@ -222,7 +223,7 @@ class ChainEngine(Engine):
         """Blocks with valid seals whose parents are not executed in the tree yet."""
         self._early_blocks: set[bytes] = set()
         """Orphans whose slot has not begun yet."""
-        self._refused: OrderedDict[bytes, str] = OrderedDict()
+        self._refused: BoundedMap[bytes, str] = BoundedMap(limit=_MAX_REFUSED_IDS)
         self._retry_at_ms: dict[bytes, int] = {}
         """Missing ancestors, and when they will be asked for again."""
         self._request_counts: dict[bytes, int] = {}
@@ -432,9 +433,7 @@ class ChainEngine(Engine):
             self._out.append(Offence(sender, reason))
         # A clock goes on, and a seal is not part of the name: these may be right another time.
         if reason not in ("from_the_future", "bad_seal", "below_final"):
-            self._refused[block_id] = reason
-            if len(self._refused) > _MAX_REFUSED_IDS:
-                self._refused.popitem(last=False)
+            self._refused.put(block_id, reason)
 
     def _admit_blocks(self, queue: deque[Orphan]) -> None:
         """Add well-formed blocks to the tree, or to the orphans until their parent is available."""

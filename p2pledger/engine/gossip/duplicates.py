@@ -11,12 +11,12 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
-from collections import OrderedDict
 from collections.abc import Iterator
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.envelope import Envelope
+from p2pledger.primitives.bounded_map import BoundedMap
 
 MAX_AGE_MS: Final = 120_000
 """The most by which an envelope's time may differ from the receiver's clock."""
@@ -98,8 +98,8 @@ class DuplicateFilter:
     """The received sequence numbers of each run of each publisher, ordered from the least recently heard run."""
 
     def __init__(self) -> None:
-        self._runs: OrderedDict[bytes, ReceivedSequences] = OrderedDict()
-        self._fragmented_runs: OrderedDict[ReceivedSequences, None] = OrderedDict()
+        self._runs: BoundedMap[bytes, ReceivedSequences] = BoundedMap()
+        self._fragmented_runs: BoundedMap[ReceivedSequences, None] = BoundedMap(limit=MAX_FRAGMENTED_RUNS)
         self._newest_evicted_ms = -1
         """The newest time of any forgotten run. Its envelopes stay expired even if the clock is set back."""
 
@@ -114,10 +114,10 @@ class DuplicateFilter:
     def make_room(self, envelope: Envelope, wall_ms: int) -> bool:
         """Return whether ``store_run`` has room for the envelope's run."""
         if len(self._runs) >= MAX_RUNS and envelope.origin + envelope.run_id not in self._runs:
-            oldest = next(iter(self._runs.values()))
+            oldest = self._runs.oldest_value()
             if oldest.newest_ms >= wall_ms - MAX_AGE_MS:
                 return False
-            self._runs.popitem(last=False)
+            self._runs.pop_oldest()
             self._newest_evicted_ms = max(self._newest_evicted_ms, oldest.newest_ms)
         return True
 
@@ -125,14 +125,11 @@ class DuplicateFilter:
         """Store the run of an envelope whose numbers have been added, and apply the limits on gaps."""
         name = envelope.origin + envelope.run_id
         run.newest_ms = max(run.newest_ms, envelope.time_ms)
-        self._runs[name] = run
-        self._runs.move_to_end(name)
+        self._runs.put_newest(name, run)
         if run.gap_count > MIN_GAPS:
             run.limit_gaps(MAX_GAPS)
-            self._fragmented_runs[run] = None
-            self._fragmented_runs.move_to_end(run)
-            if len(self._fragmented_runs) > MAX_FRAGMENTED_RUNS:
-                self._fragmented_runs.popitem(last=False)[0].limit_gaps(MIN_GAPS)
+            if evicted := self._fragmented_runs.put_newest(run, None):
+                evicted[0].limit_gaps(MIN_GAPS)
 
 
 add_released_names(__name__)

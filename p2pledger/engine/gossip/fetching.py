@@ -21,6 +21,7 @@ from p2pledger.engine.gossip.control import MAX_ITEMS, Fetch, Fetched, Prune
 from p2pledger.engine.gossip.duplicates import MAX_RUNS
 from p2pledger.engine.gossip.links import Links
 from p2pledger.engine.gossip.streams import Stream
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.codec import U64_MAX
 
 _LAST_TOKEN: Final = 0
@@ -54,7 +55,8 @@ class Fetcher:
 
     def __init__(self, links: Links) -> None:
         self._links = links
-        self._backlogs: dict[Stream, _Backlog] = {}
+        self._backlogs: BoundedMap[Stream, _Backlog] = BoundedMap(limit=2 * MAX_RUNS)
+        """When it is full, half of them belong to forgotten streams."""
         self._silence_ticks: dict[bytes, int] = {}
         self._tick = _LAST_TOKEN + 1
         self.exhausted: list[Stream] = []
@@ -69,9 +71,9 @@ class Fetcher:
 
     def on_offer(self, link: bytes, stream: Stream, start: int, end: int) -> None:
         if stream.received.first_missing(start) < end:
-            if len(self._backlogs) > 2 * MAX_RUNS:  # Half of them belong to forgotten streams.
-                del self._backlogs[next(iter(self._backlogs))]
-            offers = self._backlogs.setdefault(stream, _Backlog()).offers
+            if stream not in self._backlogs:
+                self._backlogs.put(stream, _Backlog())
+            offers = self._backlogs[stream].offers
             earlier = offers.get(link, (start, end))
             offers[link] = min(start, earlier[0]), max(end, earlier[1])
             self._advance(stream)

@@ -21,6 +21,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.genesis import Genesis
 
 __all__ = ["Admission"]
@@ -57,7 +58,7 @@ class Admission:
             self._genesis_keys.update(
                 [stake.key for stake in genesis.stakes], [seat.key for seat in genesis.validators]
             )
-        self._refused: dict[bytes, None] = {}
+        self._refused: BoundedMap[bytes, None] = BoundedMap(limit=_MAX_REFUSED_KEYS)
         """The keys that were refused last, oldest first."""
 
     @property
@@ -69,10 +70,7 @@ class Admission:
         """Return None if this identity is admitted, else the code and the message of the refusal."""
         refusal = self._find_refusal(identity)
         if refusal is not None:
-            self._refused.pop(identity.node_key, None)
-            self._refused[identity.node_key] = None
-            if len(self._refused) > _MAX_REFUSED_KEYS:
-                del self._refused[next(iter(self._refused))]
+            self._refused.put_newest(identity.node_key, None)
         return refusal
 
     def sender_of(self, identity: Identity) -> bytes:

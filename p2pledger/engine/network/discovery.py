@@ -31,6 +31,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.addressbook import AddressBook, Endpoint, Entry
 from p2pledger.engine.network.effects import Dial
 from p2pledger.primitives.backoff import Backoff
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import MAX_ADDRESSES, Addresses, WantAddresses
 from p2pledger.primitives.errors import PeerFault
 
@@ -102,7 +103,7 @@ class Discovery:
         self._pending_dials: dict[Address, _DialPurpose] = {}
         """The dials in progress."""
         self._anchors = list(book.anchors)
-        self._banned: dict[Endpoint, int] = {}
+        self._banned: BoundedMap[Endpoint, int] = BoundedMap(limit=_MAX_BANNED)
         self._poll_at_ms = 0
         self._poll_interval_ms = _POLL_BACKOFF_MS.first
         self._test_at_ms = 0
@@ -310,9 +311,7 @@ class Discovery:
     def _ban(self, endpoint: Endpoint, now_ms: int) -> None:
         self.book.forget(endpoint)
         self.changes += 1
-        if len(self._banned) >= _MAX_BANNED:
-            del self._banned[next(iter(self._banned))]
-        self._banned[endpoint] = now_ms + _BAN_DURATION_MS
+        self._banned.put(endpoint, now_ms + _BAN_DURATION_MS)
 
     def _is_banned(self, endpoint: Endpoint, now_ms: int) -> bool:
         until_ms = self._banned.get(endpoint)

@@ -40,6 +40,7 @@ from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import read_if_intact
 from p2pledger.engine.node.batches import peek_digest
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import (
     PIECE_BYTES,
     RELAY_NAME_BYTES,
@@ -154,11 +155,11 @@ class Dispersal(PeerProtocol):
         self._deliver = deliver
         self._is_enabled = is_enabled
         self._relay_rotation = 0
-        self._sent: dict[bytes, _SentBatch] = {}
+        self._sent: BoundedMap[bytes, _SentBatch] = BoundedMap(limit=_MAX_SENT_BATCHES)
         self._suspensions: dict[bytes, _Suspension] = {}
         self._queues: dict[bytes, _MakerQueue] = {}
         self._assemblies: dict[bytes, _Assembly] = {}
-        self._early_pieces: dict[bytes, dict[tuple[bytes, int], bytes]] = {}
+        self._early_pieces: dict[bytes, BoundedMap[tuple[bytes, int], bytes]] = {}
         self._dropped = 0
         self.batches_sent = 0
         """New batches that this node has sent in pieces."""
@@ -204,10 +205,7 @@ class Dispersal(PeerProtocol):
         names = b"".join([relay[:RELAY_NAME_BYTES] for relay in relays]) or _NO_RELAY * len(pieces)
         head = BatchHead(digest, len(data), names, b"".join([sha256(piece).digest() for piece in pieces]))
         identifier, announcement = batch_head_id(self._key, head), head.encode()
-        self._sent.pop(identifier, None)
-        if len(self._sent) >= _MAX_SENT_BATCHES:
-            del self._sent[next(iter(self._sent))]
-        self._sent[identifier] = _SentBatch(head, relays, host.now_ms)
+        self._sent.put_newest(identifier, _SentBatch(head, relays, host.now_ms))
         self.batches_sent += is_new
         # The relays come first, since their pieces have the longer way.
         host.emit(*[Send(receivers[key].number, announcement, True) for key in dict.fromkeys((*relays, *receivers))])
@@ -326,10 +324,9 @@ class Dispersal(PeerProtocol):
     def _buffer_early_piece(self, session: PeerSession, piece: Piece) -> None:
         """Keep a piece that has no head yet, or is a late copy. If it is evicted too soon, it is requested again."""
         if self._is_validator(session.key):
-            early = self._early_pieces.setdefault(session.key, {})
-            early[piece.id, piece.index] = piece.data
-            if len(early) > _MAX_EARLY_PIECES:
-                del early[next(iter(early))]
+            if session.key not in self._early_pieces:
+                self._early_pieces[session.key] = BoundedMap(limit=_MAX_EARLY_PIECES)
+            self._early_pieces[session.key].put((piece.id, piece.index), piece.data)
 
     def _forward(self, maker: PeerSession, piece: Piece) -> None:
         host = self._host

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.primitives.bounded_map import BoundedMap
 
 __all__ = ["Fetcher", "Request"]
 
@@ -53,7 +54,7 @@ class Fetcher:
     def __init__(self, is_needed: Callable[[bytes], bool] | None = None) -> None:
         """Create a fetcher. It drops an item once all peers have failed to send it and ``is_needed`` returns False."""
         self._is_needed = is_needed
-        self._wanted: dict[bytes, _WantedItem] = {}
+        self._wanted: BoundedMap[bytes, _WantedItem] = BoundedMap(limit=_MAX_WANTED)
         self.abandoned_fetches = 0
         """The number of items dropped because too many were wanted, or because many attempts failed."""
 
@@ -81,11 +82,9 @@ class Fetcher:
         for item in items:
             if item in self._wanted:
                 continue
-            if len(self._wanted) >= _MAX_WANTED:
-                # A Byzantine node may have invented the oldest; if not, it will be requested again.
-                del self._wanted[next(iter(self._wanted))]
+            if self._wanted.put(item, _WantedItem(hints, due_ms=due_ms(item, hints))):
+                # A Byzantine node may have invented the evicted item; if not, it will be requested again.
                 self.abandoned_fetches += 1
-            self._wanted[item] = _WantedItem(hints, due_ms=due_ms(item, hints))
 
     def first_request(self, item: bytes) -> tuple[bytes, int] | None:
         """Return the peer that was first asked for a wanted item, and the time."""

@@ -18,6 +18,7 @@ from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.node.effects import Log
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.votes import Vote
 from p2pledger.primitives.codec import Fields
@@ -46,7 +47,7 @@ class LastVotes(PeerProtocol):
 
     def __init__(self, host: Host, recovery: Recovery, voted_view: int | None) -> None:
         self._host, self._node = host, host.node
-        self._departed_votes: dict[bytes, Vote] = {}
+        self._departed_votes: BoundedMap[bytes, Vote] = BoundedMap(limit=_MAX_DEPARTED_VOTES)
         self._voted_view = voted_view or 0
         self._final_view = self._node.final_block.header.view
         self._logged_votes = {
@@ -65,10 +66,7 @@ class LastVotes(PeerProtocol):
 
     def on_disconnect(self, session: PeerSession) -> None:
         if self._node.is_validator(session.key) and (votes := self._votes_of(session)):
-            self._departed_votes.pop(session.key, None)
-            self._departed_votes[session.key] = max(votes, key=lambda vote: (vote.view, vote.kind))
-            if len(self._departed_votes) > _MAX_DEPARTED_VOTES:
-                del self._departed_votes[next(iter(self._departed_votes))]
+            self._departed_votes.put_newest(session.key, max(votes, key=lambda vote: (vote.view, vote.kind)))
 
     def answer(self, session: PeerSession, query: Query) -> Answer:
         return Answer(query.request, "", (tuple(vote.encode() for vote in self._votes_of(session)[:_MAX_VOTES]),))

@@ -32,6 +32,7 @@ from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.rate_limits import TokenBucket
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import (
     MAX_PAYLOAD_BYTES,
     MAX_PAYLOAD_IDS,
@@ -126,15 +127,11 @@ class Neighbour:
     owes: int = 0
     """The number of requested payloads that this neighbour has announced and not yet delivered."""
     allowance: TokenBucket = field(default_factory=TokenBucket)
-    known: dict[bytes, None] = field(default_factory=dict)
+    known: BoundedMap[bytes, None] = field(default_factory=lambda: BoundedMap(limit=_MAX_KNOWN_IDS))
     gets_announcements: bool = True
 
     def mark_known(self, identifier: bytes) -> None:
-        known = self.known
-        if identifier not in known:
-            if len(known) >= _MAX_KNOWN_IDS:
-                del known[next(iter(known))]
-            known[identifier] = None
+        self.known.put(identifier, None)
 
 
 @dataclass(slots=True)
@@ -197,8 +194,8 @@ class Relay:
         self.neighbours: dict[bytes, Neighbour] = {}
         self.counters = RelayCounters()
         self.out: list[Outgoing] = []
-        self._seen: dict[bytes, int] = {}
-        self._cache: dict[bytes, _CachedPayload] = {}
+        self._seen: BoundedMap[bytes, int] = BoundedMap(limit=_MAX_SEEN_IDS)
+        self._cache: BoundedMap[bytes, _CachedPayload] = BoundedMap()
         self._cache_bytes = 0
         self._incomplete: dict[bytes, _IncompletePayload] = {}
         self._incomplete_bytes = 0
@@ -412,10 +409,7 @@ class Relay:
     def _cache_payload(self, identifier: bytes, messages: tuple[Message, ...], size_bytes: int) -> None:
         """Mark a payload as seen, and cache it to answer requests."""
         self._remove_wanted(identifier)
-        self._seen.pop(identifier, None)
-        if len(self._seen) >= _MAX_SEEN_IDS:
-            del self._seen[next(iter(self._seen))]
-        self._seen[identifier] = self._now_ms
+        self._seen.put_newest(identifier, self._now_ms)
         if (before := self._cache.pop(identifier, None)) is not None:
             self._cache_bytes -= before.size_bytes
         self._cache[identifier] = _CachedPayload(messages, size_bytes, self._now_ms + _CACHE_TTL_MS)
@@ -424,7 +418,7 @@ class Relay:
             self._drop_oldest()
 
     def _drop_oldest(self) -> None:
-        self._cache_bytes -= self._cache.pop(next(iter(self._cache))).size_bytes
+        self._cache_bytes -= self._cache.pop_oldest().size_bytes
 
     def _was_seen(self, identifier: bytes) -> bool:
         at_ms = self._seen.get(identifier)
@@ -535,7 +529,9 @@ class Relay:
                     if wanted.tries < _MAX_TRIES and wanted.requested_from not in wanted.fallbacks:
                         wanted.fallbacks.append(wanted.requested_from)  # what it sent may have been dropped on the way
                 self._request_from_next(identifier, wanted)
-        while self._cache and self._cache[next(iter(self._cache))].until_ms <= self._now_ms:
+        while self._seen and not self._was_seen(self._seen.oldest_key()):
+            self._seen.pop_oldest()
+        while self._cache and self._cache.oldest_value().until_ms <= self._now_ms:
             self._drop_oldest()
         if self._heartbeats % _DECAY_HEARTBEATS == 0:
             for neighbour in self.neighbours.values():

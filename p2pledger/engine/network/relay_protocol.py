@@ -11,6 +11,7 @@ from p2pledger.engine.network.effects import Send
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.engine.network.session import PeerSession
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import (
     BatchMessage,
     CertificateMessage,
@@ -41,7 +42,7 @@ class RelayProtocol(PeerProtocol):
     def __init__(self, host: Host, degree: int, deliver: Callable[[PeerSession, Message, bytes], None]) -> None:
         self._host, self._deliver = host, deliver
         self._relay = Relay(host.node.keypair.public_key, relays=True, degree=degree)
-        self._published: dict[bytes, None] = {}
+        self._published: BoundedMap[bytes, None] = BoundedMap(limit=_MAX_PUBLISHED)
 
     def poll(self) -> None:
         """Run the relay's heartbeat if it is due, and send the relay's output."""
@@ -77,9 +78,7 @@ class RelayProtocol(PeerProtocol):
         digest = sha256(data).digest()
         topic = 1 + now_ms // 1_000 % _RETRANSMISSION_TOPICS if digest in self._published else _FIRST_TOPIC
         if topic == _FIRST_TOPIC:
-            if len(self._published) >= _MAX_PUBLISHED:
-                del self._published[next(iter(self._published))]
-            self._published[digest] = None
+            self._published.put(digest, None)
         self._relay.publish(topic, data, now_ms)
 
     def receive(self, session: PeerSession, message: Message) -> None:

@@ -40,6 +40,7 @@ from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.effects import Log
 from p2pledger.engine.node.voting import MANY_VALIDATORS
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (
     MAX_SMALL_PAYLOAD_BYTES,
@@ -125,7 +126,7 @@ class Routes:
         self._allowance_bytes = 0
         """The most bytes of this node's batches that may be in transit through leaders at one time."""
         self._own_batches: dict[bytes, _OwnBatch] = {}
-        self._to_forward: dict[bytes, None] = {}
+        self._to_forward: BoundedMap[bytes, None] = BoundedMap(limit=_MAX_TO_FORWARD)
         self._fetched_view = self._fetched_bytes = 0
         self.due_ms: int | None = None
 
@@ -308,9 +309,7 @@ class Routes:
 
     def mark_for_forwarding(self, digest: bytes) -> None:
         """Note that a batch was sent to this node alone, which must forward it when it proposes the batch."""
-        if len(self._to_forward) >= _MAX_TO_FORWARD:
-            del self._to_forward[next(iter(self._to_forward))]
-        self._to_forward[digest] = None
+        self._to_forward.put(digest, None)
 
     def forward_batches(self, block: Block) -> None:
         """Broadcast the batches of a proposed block that their makers sent to this node alone."""

@@ -8,6 +8,7 @@ from typing import Final
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.network.rate_limits import RequestPacer, TokenBucket
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.votes import Vote
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.responses.releases import NodeRelease
@@ -32,7 +33,7 @@ class PeerSession:
     has_spoken: bool = False
     """Whether the other end has reported its position yet."""
     allowance: TokenBucket = field(default_factory=TokenBucket)
-    _known: dict[bytes, None] = field(default_factory=dict)
+    _known: BoundedMap[bytes, None] = field(default_factory=lambda: BoundedMap(limit=_MAX_KNOWN_BLOCKS))
     first_height: int = 1
     """The height of the oldest block that the other end reports keeping."""
     questions: set[int] = field(default_factory=set)
@@ -77,9 +78,7 @@ class PeerSession:
         """Record that the other end has this block. Return False if that was already known."""
         if block_id in self._known:
             return False
-        if len(self._known) >= _MAX_KNOWN_BLOCKS:
-            del self._known[next(iter(self._known))]
-        self._known[block_id] = None
+        self._known.put(block_id, None)
         return True
 
 

@@ -15,6 +15,7 @@ from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.queries import parse_stream_query, session_access
 from p2pledger.engine.network.reads import WAIT_MS, FreshReads
 from p2pledger.engine.network.session import PeerSession
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.history import Position
@@ -41,11 +42,11 @@ class StreamWaits(PeerProtocol):
 
     def __init__(self, host: Host, freshness: Freshness, reads: FreshReads) -> None:
         self._host, self._freshness, self._reads = host, freshness, reads
-        self._waiting: dict[_WaitingQuery, None] = {}
+        self._waiting: BoundedMap[_WaitingQuery, None] = BoundedMap()
         """The waiting queries, ordered by deadline."""
         self._by_stream: dict[bytes, dict[_WaitingQuery, None]] = {}
         self._counts: dict[int, int] = {}
-        self._ready: dict[_WaitingQuery, None] = {}
+        self._ready: BoundedMap[_WaitingQuery, None] = BoundedMap()
         """The waiting queries whose entries have come."""
         self.is_idle = True  # The node derives no streams before the first query.
 
@@ -53,7 +54,7 @@ class StreamWaits(PeerProtocol):
     def due_ms(self) -> int | None:
         if self._ready:
             return self._host.now_ms
-        return next(iter(self._waiting)).until_ms if self._waiting else None
+        return self._waiting.oldest_key().until_ms if self._waiting else None
 
     def on_query(self, session: PeerSession, query: Query, size_bytes: int) -> None:
         host, count = self._host, self._counts.get(session.number, 0)
@@ -82,7 +83,7 @@ class StreamWaits(PeerProtocol):
                 if not recent.must_wait(each.stream, each.position):
                     self._ready[each] = None
         for _ in range(min(_MAX_RELEASED_PER_STEP, len(self._waiting))):
-            first = next(iter(self._ready or self._waiting))
+            first = (self._ready or self._waiting).oldest_key()
             if not self._ready and first.until_ms > self._host.now_ms:
                 return
             self._release(first)

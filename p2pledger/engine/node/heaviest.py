@@ -31,6 +31,7 @@ from p2pledger.engine.node.effects import Effect, Log
 from p2pledger.engine.node.eligibility import EligibilityCache
 from p2pledger.engine.node.engines import make_chain_engine
 from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.votes import Certificate
@@ -75,7 +76,7 @@ class HeaviestChainFamily(ConsensusFamily):
             final=home.final_block.header,
             ask=EligibilityCache(home.genesis, home.chain).eligibility_after,
         )
-        self._first_senders: dict[bytes, bytes] = {}
+        self._first_senders: BoundedMap[bytes, bytes] = BoundedMap(limit=_MAX_REMEMBERED_SENDERS)
         """By block, the peer that sent it first."""
         self._work: consensus.SearchNonces | None = None
 
@@ -124,9 +125,8 @@ class HeaviestChainFamily(ConsensusFamily):
 
     def on_blocks_received(self, blocks: Sequence[Block], sender: bytes) -> None:
         for block in blocks:
-            if len(self._first_senders) >= _MAX_REMEMBERED_SENDERS:
-                del self._first_senders[next(iter(self._first_senders))]
-            self._first_senders.setdefault(block.id, sender)
+            if block.id not in self._first_senders:
+                self._first_senders.put(block.id, sender)
 
     def first_sender(self, block_id: bytes) -> bytes:
         return self._first_senders.get(block_id, b"")

@@ -33,6 +33,7 @@ from p2pledger.engine.consensus.simplex import Simplex
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.eligibility import read_eligibility
 from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.records import CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
@@ -71,10 +72,10 @@ class ProposalCounts:
         self._host, self._family, self._is_batch_missing, self._has_own_unordered_batch = home, family, lacks, has_own
         self._engine = home.genesis.engine
         self._clock = SlotClock(home.genesis.time_ms, home.genesis.parameters.slot_ms)
-        self.by_key: dict[bytes, Counter[str]] = {}
+        self.by_key: BoundedMap[bytes, Counter[str]] = BoundedMap(limit=_MAX_KEYS)
         self.since_ms = 0
         """When the node started. Older blocks are not counted."""
-        self._observations: dict[tuple[int, bytes], _ProposalObservation] = {}
+        self._observations: BoundedMap[tuple[int, bytes], _ProposalObservation] = BoundedMap(limit=_MAX_OBSERVATIONS)
         self._timeout_outcomes: dict[tuple[int, int], str] = {}
         """Simplex: by epoch and view, the outcome to count if that view gets no final block."""
         self._live_leader_views: set[tuple[int, int]] = set()
@@ -89,11 +90,8 @@ class ProposalCounts:
         header, now_ms = block.header, self._host.out.now_ms
         note = self._observations.get((header.view, header.proposer))
         if note is None:
-            if len(self._observations) >= _MAX_OBSERVATIONS:
-                del self._observations[next(iter(self._observations))]
-            note = self._observations[header.view, header.proposer] = _ProposalObservation(
-                now_ms, self._was_block_required(header)
-            )
+            note = _ProposalObservation(now_ms, self._was_block_required(header))
+            self._observations.put((header.view, header.proposer), note)
         note.is_valid |= reason == ""
         note.missing, note.missing_ms = missing, now_ms
 
@@ -170,7 +168,8 @@ class ProposalCounts:
                 self._count_slots(parent, header)
             elif header.view > parent.block.header.view + 1 and self._family.pending_restart is None:
                 self._count_views(parent.block.header.view + 1, header)
-        self._observations = {key: note for key, note in self._observations.items() if key[0] > header.view}
+        for decided in [key for key in self._observations if key[0] <= header.view]:
+            del self._observations[decided]
         if self._timeout_outcomes or self._live_leader_views:
             self._live_leader_views = {key for key in self._live_leader_views if key > (header.epoch, header.view)}
             self._timeout_outcomes = {
@@ -234,9 +233,7 @@ class ProposalCounts:
     def _count_outcome(self, key: bytes, outcome: str) -> None:
         counts = self.by_key.pop(key, None) or Counter[str]()
         counts[outcome] += 1
-        self.by_key[key] = counts
-        if len(self.by_key) > _MAX_KEYS:
-            del self.by_key[next(iter(self.by_key))]
+        self.by_key.put(key, counts)
 
 
 add_released_names(__name__)

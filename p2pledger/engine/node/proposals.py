@@ -39,6 +39,7 @@ from p2pledger.engine.node.outbox import Outbox
 from p2pledger.engine.node.priority import choose_batches
 from p2pledger.engine.node.retention import retention_of
 from p2pledger.engine.node.rules import RulesVersions
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
@@ -133,7 +134,7 @@ class Proposals:
         self.size_limit = BlockSizeLimit(
             parameters.block_bytes, parameters.max_batch_bytes, parameters.view_timeout_ms // 4
         )
-        self._pending_checks: dict[bytes, _PendingCheck] = {}
+        self._pending_checks: BoundedMap[bytes, _PendingCheck] = BoundedMap()
         self._absent_digests: set[bytes] = set()
         """The batches that pending blocks name, and that were not found on disk."""
 
@@ -156,7 +157,7 @@ class Proposals:
         answers: list[Verdict] = []
         wanting: Counter[bytes] = Counter()
         while len(self._pending_checks) > _MAX_PENDING_CHECKS and view is not None:
-            oldest = self._pending_checks.pop(next(iter(self._pending_checks)))
+            oldest = self._pending_checks.pop_oldest()
             answers.append(Verdict(oldest.block, "too_many_open"))
         for block_id, question in list(self._pending_checks.items()):
             block = question.block

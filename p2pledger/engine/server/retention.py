@@ -20,6 +20,7 @@ from p2pledger.engine.server.archive import StoreArchive
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.snapshots import Snapshots, chunk_at
 from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.codec import decode_trusted
 
@@ -44,7 +45,7 @@ class RetainingArchive(StoreArchive, Retention):
         super().__init__(store)
         self._snapshots = snapshots
         self._read_lock = threading.Lock()
-        self._open_snapshots: dict[int, tuple[IO[bytes], float]] = {}
+        self._open_snapshots: BoundedMap[int, tuple[IO[bytes], float]] = BoundedMap(limit=_MAX_OPEN_SNAPSHOTS)
         self.validator_proofs_requested = trio.Event()
         self.report_damage: Callable[[str, int | bytes], None] = lambda kind, item: None
 
@@ -151,9 +152,9 @@ class RetainingArchive(StoreArchive, Retention):
         path = self._snapshots.path_of(height)
         with self._read_lock, suppress(OSError, DamagedStore):  # Not reported: the cursor may be wrong.
             file = self._open_snapshots.pop(height)[0] if height in self._open_snapshots else path.open("rb")
-            self._open_snapshots[height] = file, monotonic()
-            if len(self._open_snapshots) > _MAX_OPEN_SNAPSHOTS:
-                self._open_snapshots.pop(next(iter(self._open_snapshots)))[0].close()
+            if evicted := self._open_snapshots.put(height, (file, monotonic())):
+                _, (oldest_file, _) = evicted
+                oldest_file.close()
             return chunk_at(file, path, cursor, most_bytes=MAX_CHUNK_BYTES, skip=skip)
         return None
 

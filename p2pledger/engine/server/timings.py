@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
 from p2pledger.primitives.chain.votes import VoteKind
@@ -53,20 +54,20 @@ class TimingsWriter:
 
     def __init__(self, directory: Path, now_ms: Callable[[], int]) -> None:
         self._path, self._now_ms = directory / TIMINGS_FILE, now_ms
-        self._times: dict[Hashable, int] = {}
-        self._blocks: dict[Hashable, bytes] = {}
+        self._times: BoundedMap[Hashable, int] = BoundedMap(limit=_MAX_PENDING_TIMINGS)
+        self._blocks: BoundedMap[Hashable, bytes] = BoundedMap(limit=_MAX_PENDING_TIMINGS)
 
     def record_times(self, records: Sequence[Record]) -> None:
         now_ms = self._now_ms()
         for record in records:
             match record:
                 case BatchRecord():
-                    _insert_bounded(self._times, (BatchRecord, record.digest), now_ms)
+                    _put_if_new(self._times, (BatchRecord, record.digest), now_ms)
                 case BlockRecord():
-                    _insert_bounded(self._times, (BlockRecord, record.id), now_ms)
-                    _insert_bounded(self._blocks, record.id, record.data)
+                    _put_if_new(self._times, (BlockRecord, record.id), now_ms)
+                    _put_if_new(self._blocks, record.id, record.data)
                 case CertificateRecord() if record.kind == VoteKind.NOTARISE:
-                    _insert_bounded(self._times, (CertificateRecord, record.block), now_ms)
+                    _put_if_new(self._times, (CertificateRecord, record.block), now_ms)
                 case FinalRecord():
                     self._write(record, now_ms)
 
@@ -85,10 +86,9 @@ class TimingsWriter:
                 os.close(file)
 
 
-def _insert_bounded(pending: dict[Hashable, _V], key: Hashable, value: _V) -> None:
-    pending.setdefault(key, value)
-    if len(pending) > _MAX_PENDING_TIMINGS:
-        del pending[next(iter(pending))]
+def _put_if_new(pending: BoundedMap[Hashable, _V], key: Hashable, value: _V) -> None:
+    if key not in pending:
+        pending.put(key, value)
 
 
 def read_timing(directory: Path, height: int, block: bytes) -> Timing:

@@ -28,6 +28,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.validators import Validators, max_faulty_weight
 from p2pledger.primitives.chain.votes import VoteKind
 
@@ -89,7 +90,7 @@ class LeaderRatings:
     def __init__(self, validators: Validators, seat: int | None) -> None:
         self._validators, self._seat = validators, seat
         self._records = [_Record() for _ in validators.members]
-        self._proposed_ms: dict[int, int] = {}
+        self._proposed_ms: BoundedMap[int, int] = BoundedMap(limit=_MAX_TIMED_VIEWS)
         self._quorum_delay_ms: int | None = None
         self.pace_ms: int | None = None
         """The longest pause that a healthy leader makes before it proposes."""
@@ -129,9 +130,7 @@ class LeaderRatings:
 
     def on_proposal(self, view: int, now_ms: int) -> None:
         if self.penalised:
-            if len(self._proposed_ms) >= _MAX_TIMED_VIEWS:
-                del self._proposed_ms[next(iter(self._proposed_ms))]
-            self._proposed_ms[view] = now_ms
+            self._proposed_ms.put(view, now_ms)
 
     def on_vote(self, signer: int, kind: VoteKind, view: int, now_ms: int) -> None:
         """Time a vote from the arrival of its proposal. The vote may be unverified: a lie only lengthens a timer."""
