@@ -2,6 +2,8 @@
 
     pip install nats-py                     # and put nats-server on the path; neither is a dependency
     python benchmarks/peer_nats.py
+    python benchmarks/peer_nats.py --only trio nats --rate 200 1000 --seconds 120 --burst 0 --rounds 1
+    python benchmarks/peer_nats.py --only trio --seconds 0 --baseline FOLDER_OF_ANOTHER_RELEASE
     python benchmarks/peer_nats.py --suspend --only trio --nodes 16 --rate 100 --seconds 20
 
 Each node or client has a process of its own, on loopback. One publishes, and all others subscribe. Gossip nodes find
@@ -11,6 +13,9 @@ each other from one seed, and sign and encrypt. NATS runs at its defaults, which
     rate        messages a second of one burst, until the last subscriber has all of them
     --suspend   compares the latency with that of a run in which the subscriber that has written the most bytes, and so
                 relays the most, is suspended as the measurement begins
+
+The rates run in turn on the same nodes. A gossip node's window is full only after a minute. NATS keeps no messages, so
+``--nats-seconds`` may shorten its part. The systems never run together, since each would delay the other.
 
 The rounds alternate between the systems, and the figures are their medians. A lost message fails the run.
 """
@@ -32,6 +37,7 @@ from contextlib import ExitStack, asynccontextmanager
 from importlib import import_module
 from importlib.util import find_spec
 from multiprocessing.connection import Connection
+from pathlib import Path
 from statistics import median, quantiles
 from typing import Any, Final
 
@@ -85,7 +91,7 @@ async def _serve(system: str, address: str, pipe: Connection, size_bytes: int) -
 
 
 def _run_node(system: str, *arguments: Any) -> None:
-    anyio.run(_serve, system, *arguments, backend="trio" if system == "trio" else "asyncio")
+    anyio.run(_serve, system, *arguments, backend="trio" if system in ("trio", "baseline") else "asyncio")
 
 
 def _receive(pipe: Connection, timeout_s: float = _TIMEOUT_S) -> Any:
@@ -111,18 +117,25 @@ def _measure(system: str, options: argparse.Namespace) -> dict[str, float]:
             pipe.send((pipe is publisher, count, rate))
         latencies_ms = []
         for pipe in pipes:
-            latencies_s, written_bytes[pipe] = _receive(pipe, _TIMEOUT_S + options.seconds)
+            latencies_s, written_bytes[pipe] = _receive(pipe, _TIMEOUT_S + seconds)
             latencies_ms += [1_000 * each for each in latencies_s]
         return latencies_ms
 
-    def latency(label: str) -> dict[str, float]:
-        latencies_ms = run(round(options.rate * options.seconds), options.rate)
-        cuts = quantiles(latencies_ms, n=100)
-        return {f"p50 ms{label}": cuts[49], f"p99 ms{label}": cuts[98], f"max ms{label}": max(latencies_ms)}
+    def latency(suffix: str) -> dict[str, float]:
+        figures: dict[str, float] = {}
+        for rate in options.rate if seconds else ():
+            latencies_ms, label = run(round(rate * seconds), rate), f"ms at {rate:g}{suffix}"
+            cuts = quantiles(latencies_ms, n=100)
+            figures |= {f"p50 {label}": cuts[49], f"p99 {label}": cuts[98], f"max {label}": max(latencies_ms)}
+        return figures
 
+    seconds = min(options.seconds, options.nats_seconds or options.seconds) if system == "nats" else options.seconds
     pipes: dict[Connection, int] = {}
     written_bytes: dict[Connection, int] = {}
     with ExitStack() as stack:
+        if system == "baseline":  # A spawned process takes this path before its imports.
+            sys.path.insert(0, str(options.baseline.resolve()))
+            stack.callback(sys.path.pop, 0)
         address, context = _start_server(stack) if system == "nats" else "", multiprocessing.get_context("spawn")
         for _ in range(options.nodes):
             publisher, far_end = context.Pipe()
@@ -134,10 +147,12 @@ def _measure(system: str, options: argparse.Namespace) -> dict[str, float]:
             pipes[publisher], own_address = process.pid, _receive(publisher)
             address = address or own_address
         time.sleep(1)  # The last nodes find their peers.
-        run(round(2 * options.rate), options.rate)
+        run(round(options.rate[0] * (2 if seconds else 0.5)), options.rate[0])
         figures = latency("")
         if not options.suspend:
-            return figures | {"a second": 1_000 * options.burst / max(run(options.burst, 0))}
+            if options.burst:
+                figures["a second"] = 1_000 * options.burst / max(run(options.burst, 0))
+            return figures
         del written_bytes[publisher]
         os.kill(pipes.pop(max(written_bytes, key=written_bytes.__getitem__)), signal.SIGSTOP)
         return figures | latency(", suspended")
@@ -147,20 +162,26 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Compare p2pledger.gossip with nats.py, with a process for each node.")
     parser.add_argument("--nodes", type=int, default=4)
     parser.add_argument("--size", type=int, default=1_000, help="bytes of a message")
-    parser.add_argument("--rate", type=float, default=200, help="messages a second while latency is measured")
-    parser.add_argument("--seconds", type=float, default=5)
-    parser.add_argument("--burst", type=int, default=50_000, help="messages with which the rate is measured")
+    parser.add_argument("--rate", type=float, nargs="+", default=[200], help="messages a second, for the latency")
+    parser.add_argument("--seconds", type=float, default=5, help="duration of each rate; 0 skips the latency")
+    parser.add_argument("--nats-seconds", type=float, help="a shorter duration for NATS")
+    parser.add_argument("--burst", type=int, default=50_000, help="messages of the burst; 0 skips it")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", nargs="+", choices=SYSTEMS, default=SYSTEMS)
     parser.add_argument("--suspend", action="store_true", help="measure latency with one subscriber suspended")
+    parser.add_argument("--baseline", type=Path, help="a built checkout of another release, also run under Trio")
     options = parser.parse_args()
+    if options.baseline is not None:
+        if not (options.baseline / "p2pledger/gossip.py").exists():
+            parser.error(f"{options.baseline} is not a checkout with p2pledger.gossip")
+        options.only = [*options.only, "baseline"]
     if "nats" in options.only and not (shutil.which("nats-server") and find_spec("nats")):
         parser.error("install nats-py and nats-server, or pass --only trio asyncio")
     rounds = [{system: _measure(system, options) for system in options.only} for _ in range(options.rounds)]
-    print(f"{'':20}" + "".join(f"{system:>12}" for system in options.only))
+    print(f"{'':26}" + "".join(f"{system:>12}" for system in options.only))
     for figure in rounds[0][options.only[0]]:
         medians = [median(each[system][figure] for each in rounds) for system in options.only]
-        print(f"{figure:20}" + "".join(f"{value:12,.{2 if value < 100 else 0}f}" for value in medians))
+        print(f"{figure:26}" + "".join(f"{value:12,.{2 if value < 100 else 0}f}" for value in medians))
 
 
 if __name__ == "__main__":
