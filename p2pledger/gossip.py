@@ -13,8 +13,8 @@ Messages are signed by their origin, and relayed to every node that is connected
 Blocking code, threads and notebooks use ``start`` instead of ``listen``.
 """
 
-from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES
-from p2pledger.engine.gossip.mesh import Counters, Message, PeerEvent
+from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, Message
+from p2pledger.engine.gossip.mesh import Counters, PeerEvent
 from p2pledger.engine.gossip.node import Node, listen
 from p2pledger.engine.gossip.subscription import PeerEvents, Subscription
 from p2pledger.engine.network.transport import CannotConnect

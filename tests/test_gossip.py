@@ -155,6 +155,74 @@ async def test_messages_published_without_a_peer_are_reported_and_sent_later(cap
     assert "no peer is connected" in caplog.text
 
 
+@pytest.mark.quick_cases("trio")
+@on_both_loops
+async def test_an_old_price_does_not_follow_a_new_one_after_a_reconnection():
+    is_up = True
+    async with gossip.listen() as feed, gossip.listen(admit=lambda _: is_up) as desk:
+        prices = desk.subscribe("price")
+        await desk.join(feed.address)
+        is_up = False
+        desk.disconnect(feed.key)
+        await await_until(lambda: not feed.peers)
+        await feed.publish("price", b"old")
+        await await_until(lambda: feed.counters.unsent)
+        is_up = True
+        await feed.wait_for_peers()
+        await feed.publish("price", b"new")
+        assert [message.data for message in await take(prices, 2)] == [b"old", b"new"]
+
+
+@pytest.mark.parametrize("ordered", [True, False])
+async def test_a_message_after_a_lost_one_is_delivered_at_once_or_when_the_node_stops(ordered, monkeypatch):
+    monkeypatch.setattr(streams, "WINDOW_BYTES", 1_000)
+    async with gossip.listen(ordered=ordered) as receiver, gossip.listen() as origin:
+        subscription = receiver.subscribe("t")
+        await origin.publish("t", bytes(1_000))
+        await origin.join(receiver.address)
+        await origin.publish("t", b"next")
+        await origin.flush()
+        assert receiver.counters.received == (0 if ordered else 1)
+    assert [message.data async for message in subscription] == [b"next"]
+    assert receiver.counters == gossip.Counters(received=1, missing=1)
+
+
+@on_both_loops
+async def test_flush_returns_when_the_peers_have_the_messages():
+    async with gossip.listen() as receiver, gossip.listen() as origin:
+        await origin.flush(timeout_s=0)
+        await origin.publish("t", b"alone")
+        with pytest.raises(TimeoutError, match="no peer is connected"):
+            await origin.flush(timeout_s=0.01)
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(origin.join, receiver.address)
+            await origin.flush()
+            assert receiver.counters.received == 1
+        for _ in range(500):
+            await origin.publish("t", bytes(1_000))
+        await origin.flush()
+        assert receiver.counters.received == 501
+    with pytest.raises(InvalidInput, match="closed"):
+        await origin.flush()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has several loopback addresses")
+async def test_a_seed_name_that_lists_the_own_address_first_leads_to_the_others(monkeypatch):
+    async def resolve(host, port, **_):
+        hosts = ["127.0.0.1", "127.0.0.2"] if host == "seed.test" else [host]
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (each, port)) for each in hosts]
+
+    with silent_address() as own:
+        port = own.partition(":")[2]
+    monkeypatch.setattr("trio.socket.getaddrinfo", resolve)
+    monkeypatch.setattr("trio._highlevel_open_tcp_stream.getaddrinfo", resolve)
+    async with (
+        gossip.listen(f"127.0.0.2:{port}", discover=True) as other,
+        gossip.listen(own, peers=[f"seed.test:{port}"], discover=True) as node,
+    ):
+        await await_until(lambda: node.peers == {other.key})
+
+
 @pytest.mark.quick_cases("trio-there2-here2-wrong_network")
 @pytest.mark.parametrize(
     ("there", "here", "code"),
@@ -343,6 +411,7 @@ async def test_bad_arguments_are_refused():
             ({"peers": [node]}, "not Node"),
             ({"keypair": bytes(32)}, "must be a Keypair"),
             ({"discover": [node.address]}, "must be a bool"),
+            ({"ordered": "no"}, "must be a bool"),
             ({"slow_peers": "drop"}, "slow_peers must be"),
             ({"network": b"x"}, "network must be a str"),
             ({"peers": node.address}, "list of addresses"),

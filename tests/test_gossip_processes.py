@@ -1,4 +1,4 @@
-"""Gossip among processes that fail, and with a process of release 0.4.0."""
+"""Gossip among processes that fail, and with processes of earlier releases."""
 
 import json
 import os
@@ -33,6 +33,7 @@ with gossip.start(peers=sys.argv[1:], discover=True, admit=lambda key: key.hex()
         if "publish" in command:
             node.publish("t", command["publish"].encode())
         state = {"address": node.address, "key": node.key.hex(), "peers": len(node.peers), "received": received}
+        state |= {"faults": node.counters.peer_faults, "is_new": hasattr(node, "flush")}
         print(json.dumps(state), flush=True)
 """
 RELEASED_RELAY = """
@@ -106,7 +107,7 @@ def test_survivors_of_kills_a_suspension_and_a_split_get_each_message_once(spawn
     wait_until(lambda: all(map(has_everything, [suspended, *survivors])), timeout_s=50, interval_s=0.1)
 
 
-def test_a_node_of_the_last_release_relays_for_new_ones(spawn, caplog):
+def test_a_node_of_0_4_0_relays_for_new_ones(spawn, caplog):
     relay = spawn(RELEASED_RELAY, env=os.environ | environment_of(program_of("c7905d87")))
     address, is_new = relay.stdout.readline().split()
     assert is_new == "False"
@@ -124,7 +125,46 @@ def test_a_node_of_the_last_release_relays_for_new_ones(spawn, caplog):
             third.publish("question", bytes(size))
             assert len(questions.receive(timeout_s=30).data) == size
             assert answers.receive(timeout_s=30).data == b"%d 0" % size
+        first.publish("other", b"")
+        first.flush(timeout_s=30)
         with gossip.start(keypair=keypair, peers=[address]):
             wait_until(
                 lambda: caplog.text, lambda text: "another session with this key" in text, timeout_s=50, interval_s=0.1
             )
+
+
+def test_a_node_of_0_5_0_publishes_receives_relays_and_says_goodbye(spawn):
+    def receive(subscription, count):
+        return [subscription.receive(timeout_s=30).data.decode() for _ in range(count)]
+
+    with (
+        gossip.start(discover=True, validate=lambda message: message.data != b"bad") as seed,
+        gossip.start() as leaf,
+    ):
+        at_seed, at_leaf = seed.subscribe("t"), leaf.subscribe("t")
+        old = spawn(MEMBER, seed.address, env=os.environ | environment_of(program_of("ee852d0a")))
+        state = request(old)
+        assert not state["is_new"]
+        seed.wait_for_peers(timeout_s=30)
+        for text in "a", "bad":
+            request(old, publish=text)
+        leaf.publish("t", b"alone")
+        leaf.join(state["address"])
+        request(old, publish="b")
+        assert receive(at_leaf, 3) == ["a", "bad", "b"]
+        leaf.publish("t", b"x" * 100_000)
+        leaf.flush(timeout_s=30)
+        texts = receive(at_seed, 4)
+        assert [text for text in texts if len(text) == 1] == ["a", "b"]
+        assert [text for text in texts if len(text) > 1] == ["alone", "x" * 100_000]
+        with gossip.start(peers=[state["address"]], discover=True) as visitor:
+            visitor.wait_for_peers(2, timeout_s=30)
+        seed.publish("t", b"last")
+        assert receive(at_leaf, 1) == ["last"]
+        wait_until(lambda: sorted(request(old)["received"]) == ["alone", "last", "x" * 100_000])
+        assert request(old)["faults"] == seed.counters.peer_faults == leaf.counters.peer_faults == 0
+        leaf.close()
+        old.stdin.close()
+        assert old.wait(30) == 0
+        with gossip.start(state["address"], discover=True) as stranger, pytest.raises(TimeoutError):
+            stranger.wait_for_peers(timeout_s=3)

@@ -32,6 +32,15 @@ def test_threads_publish_and_share_a_subscription(nodes):
             call()
 
 
+def test_flush_works_from_threads_and_loops(nodes):
+    origin, receiver = nodes
+    subscription = receiver.subscribe("t")
+    for flush in origin.flush, lambda: asyncio.run(origin.aio.flush()):
+        origin.publish("t", b"x")
+        flush()
+        assert subscription.receive(timeout_s=0).data == b"x"
+
+
 def test_waits_time_out(nodes):
     with pytest.raises(TimeoutError):
         nodes[0].subscribe("t").receive(timeout_s=0.01)

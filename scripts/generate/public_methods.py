@@ -1,6 +1,6 @@
 """The methods and properties that the Python reference lists. Listing one makes it public for good."""
 
-_GOSSIP_NODE = "address counters disconnect join key leave peers publish subscribe wait_for_peers watch_peers"
+_GOSSIP_NODE = "address counters disconnect flush join key leave peers publish subscribe wait_for_peers watch_peers"
 
 PUBLIC_METHODS = {
     "client": {

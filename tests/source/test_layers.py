@@ -48,7 +48,7 @@ PURE = (
     "primitives engine.ledger engine.consensus engine.node engine.network market"
     " engine.gossip.envelope engine.gossip.duplicates engine.gossip.links engine.gossip.mesh engine.gossip.control"
     " engine.gossip.streams engine.gossip.fetching engine.gossip.broadcast engine.gossip.dialling"
-    " engine.gossip.membership"
+    " engine.gossip.membership engine.gossip.ordering engine.gossip.confirming"
 )
 """These use no clock, randomness or I/O, so the simulator and the server drive the same objects."""
 IMPURE = "engine.network.transport engine.network.certificates market.index market.application"

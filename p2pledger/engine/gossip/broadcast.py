@@ -11,16 +11,19 @@ even a stream's first message crosses few links more than once.
 A new link begins with the offers and extents of all streams, so a reconnection needs no mechanism of its own.
 A restarted relay may be the only path between older nodes, so it fetches their whole windows. ``fetching.py`` acts on
 offers. Peers of release 0.4.0 take no part, and the relay floods them (``mesh.py``).
+
+The numbers of rejected messages are flooded, so that the nodes beyond a validating relay do not take them for losses.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, pairwise
 from typing import Final
 
-from p2pledger.engine.gossip.control import MAX_ITEMS, Extents, Fetch, Fetched, LinkStatus, Offers, Prune
+from p2pledger.engine.gossip.control import MAX_ITEMS, Extents, Fetch, Fetched, LinkStatus, Offers, Prune, Rejected
+from p2pledger.engine.gossip.duplicates import merge_ranges
 from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES
 from p2pledger.engine.gossip.fetching import Fetcher
 from p2pledger.engine.gossip.links import KEY_BYTES, Links, link_id
@@ -33,6 +36,7 @@ from p2pledger.engine.gossip.streams import (
     Stream,
     Streams,
 )
+from p2pledger.engine.network.relay import split_payload
 from p2pledger.primitives.chain.messages import Message
 from p2pledger.primitives.errors import PeerFault
 
@@ -43,7 +47,7 @@ _MAX_OFFER_DELAY_MS: Final = 1_000
 _KEEPALIVE_MS: Final = 2_000
 _AGE_ERROR_MS: Final = 500
 """The allowance for the time that an age spends in transit."""
-_LOSS_REPORT_DELAY_MS: Final = 5_000
+LOSS_DELAY_MS: Final = 5_000
 
 
 @dataclass(slots=True)
@@ -73,10 +77,12 @@ class Broadcast:
         self._streams = streams
         self._warn = warn
         self._started_ms = now_ms
-        self._fetcher = Fetcher(links)
+        self.fetcher = Fetcher(links)
         self._opened_ms: dict[bytes, int] = {}
         self._suspected_losses: dict[bytes, tuple[int, bool]] = {}
         """For each stream with missing messages: when to report them, and whether peers were asked a last time."""
+        self._new_rejections: dict[tuple[Stream, bool], list[tuple[int, int]]] = {}
+        """The ranges of which the peers have yet to be told, by stream and ``is_own``."""
         self._flags = True, False
         """This node's ``wants_all`` and ``wants_earlier``."""
         self._has_urgent_offers = False
@@ -92,9 +98,10 @@ class Broadcast:
     def on_closed(self, link: bytes) -> None:
         self._opened_ms.pop(link, None)
         if self.peers.pop(link, None) is not None:
-            self._fetcher.on_closed(link)
+            self.fetcher.on_closed(link)
             for stream in self._streams.by_id.values():
                 stream.children.discard(link)
+                stream.overdue.pop(link, None)
                 if stream.parent == link:
                     stream.parent = b""
 
@@ -109,22 +116,36 @@ class Broadcast:
     def spread(self, stream: Stream, envelope: StoredEnvelope, source: bytes, served: Container[bytes]) -> None:
         """Store, push and offer a new envelope. ``served`` are the key prefixes to which its origin has sent it."""
         origin = link_id(stream.id[:KEY_BYTES], stream.id[KEY_BYTES:].hex())
-        is_growing = not stream.stored or self._fetcher.is_fetching(stream)
+        numbers, end, now_ms, data = envelope
+        frames: tuple[Message, ...] = ()
+        is_waking = not stream.stored and numbers[0] > 0
+        is_growing = not stream.stored or self.fetcher.is_fetching(stream)
         if source in self.peers:
-            self._fetcher.on_envelope(source, stream, source == origin and envelope.end == stream.received.end)
+            self.fetcher.on_envelope(source, stream, source == origin and end == stream.received.end)
         self._streams.store(stream, envelope)
         for link, peer in self.peers.items():
             if link in (source, origin):
                 continue
+            if is_waking and stream.end_before(peer.started_ms) == numbers[0]:
+                peer.extents[stream.id] = None  # Otherwise the peer would wait for the earlier numbers.
+                self._send_offers(link, now_ms)
             is_served = link[:KEY_PREFIX_BYTES] in served
             if link in stream.children or (peer.wants_all and not is_served):
-                self._links.push(link, envelope.frames)
-                if len(envelope.frames) == 1:  # A receiver may lack the room to assemble a larger one.
+                frames = frames or _to_frames(data)
+                self._links.push(link, frames)
+                if len(frames) == 1:  # A receiver may lack the room to assemble a larger one.
                     continue
             elif is_growing and not is_served:
                 peer.is_urgent = True
                 self._has_urgent_offers |= bool(source)  # An origin lets its children offer first.
-            peer.offer(stream, envelope.numbers[0], envelope.end)
+            peer.offer(stream, numbers[0], end)
+
+    def reject(self, stream: Stream, ranges: Sequence[tuple[int, int]], now_ms: int, *, is_own: bool) -> None:
+        """Record messages that this node or another one has rejected, and pass on the news."""
+        if new := ranges if is_own else stream.received.add_withheld(ranges):
+            stream.grow(new[0][0], new[-1][1], now_ms)
+            self._streams.store_rejections(stream, new, now_ms)
+            self._new_rejections.setdefault((stream, is_own), []).extend(new)
 
     def receive(self, link: bytes, message: Message, now_ms: int) -> None:
         """Handle a control message. Raises PeerFault."""
@@ -142,15 +163,22 @@ class Broadcast:
                     if stream_id != streams.own.id and start < end:
                         stream = streams.open(stream_id, start, now_ms)
                         stream.grow(start, end, now_ms)
-                        self._fetcher.on_offer(link, stream, start, end)
+                        self.fetcher.on_offer(link, stream, start, end)
                 if is_last:
-                    self._fetcher.on_stopping(link)
+                    self.fetcher.on_stopping(link)
             case Fetch():
                 self._serve(link, peer, message)
             case Fetched(stream_id) if stream_id in streams.by_id:
-                self._fetcher.on_fetched(link, streams.by_id[stream_id], message)
+                self.fetcher.on_fetched(link, streams.by_id[stream_id], message)
             case Prune(stream_id) if stream_id in streams.by_id:
                 streams.by_id[stream_id].children.discard(link)
+            case Rejected(stream_id, rejected, is_own) if stream_id != streams.own.id:
+                _check_ranges(rejected)
+                stream = streams.open(stream_id, rejected[0][0], now_ms)
+                self.reject(stream, rejected, now_ms, is_own=False)
+                peer.is_urgent = True  # It does not wait long for an offer of these messages.
+                if is_own and len(self._links.sessions) == 1:
+                    stream.filtered_end = max(stream.filtered_end, rejected[-1][1])
             case Extents(extents):
                 for extent in extents:
                     self._on_extent(link, extent, now_ms)
@@ -163,22 +191,49 @@ class Broadcast:
     def synchronise(self, link: bytes, now_ms: int) -> None:
         """Tell a peer of everything that it may have missed."""
         if (peer := self.peers.get(link)) is not None:
+            since_ms = LONG_AGO_MS if peer.wants_earlier else peer.started_ms
             for stream in self._streams.by_id.values():
                 if peer.wants_earlier or stream.end_ms >= peer.started_ms - WINDOW_MS:
                     peer.extents[stream.id] = None
-                since_ms = LONG_AGO_MS if peer.wants_earlier else peer.started_ms
-                if first := next((each for each in stream.stored if each.arrived_ms >= since_ms), None):
-                    start = min(first.numbers[0], stream.first_since(peer.started_ms))
-                    peer.offer(stream, start, stream.stored[-1].end)
+                if stream.rejected and (start := stream.first_since(peer.started_ms)) < stream.rejected[-1][1]:
+                    peer.offer(stream, start, stream.rejected[-1][1])
+                if first := next((numbers for numbers, _, at_ms, _ in stream.stored if at_ms >= since_ms), None):
+                    start = min(first[0], stream.first_since(peer.started_ms))
+                    peer.offer(stream, start, stream.stored_end)
             self._send_offers(link, now_ms, is_last=self.is_stopping)
+
+    def request_confirmation(self, link: bytes, now_ms: int) -> range:
+        """Make a peer fetch the own messages that it lacks, and ping it. Return the offered numbers."""
+        own, peer = self._streams.own, self.peers.get(link)
+        if peer is None:  # Release 0.4.0 fetches nothing.
+            self._links.ping(link)
+            return range(own.end, own.end)
+        if numbers := self._streams.own_since(peer.started_ms):
+            peer.offer(own, numbers.start, numbers.stop)
+        self._send_offers(link, now_ms, is_last=True)
+        return numbers
+
+    def search(self, stream: Stream, first: int) -> None:
+        """Ask the peers a last time for a stream's missing messages, from ``first`` on."""
+        start = stream.searched.stop if first in stream.searched else first
+        stream.searched = range(first, stream.end)
+        for link in self._links.shuffle(self.peers)[:FAN_OUT]:
+            self.fetcher.on_offer(link, stream, start, stream.end)
+
+    def report_losses(self, stream: Stream) -> None:
+        """Warn of a stream's missing messages, unless their number has been reported."""
+        if (count := stream.missing_count) != stream.reported_losses:
+            stream.reported_losses = count
+            why = "no peer has supplied them in time"
+            self._warn("missing", f"{count} messages of {stream.id[:KEY_BYTES].hex()} cannot be fetched: {why}")
 
     def push_recent(self, link: bytes, now_ms: int) -> None:
         """Push the own envelopes that a peer may not have had time to fetch, before its link is closed."""
         own, peer = self._streams.own, self.peers.get(link)
         if peer is not None and not peer.wants_all and link not in own.children:
-            for envelope in own.stored:
-                if envelope.arrived_ms >= max(peer.started_ms, now_ms - 2 * _MAX_OFFER_DELAY_MS):
-                    self._links.push(link, envelope.frames)
+            for _, _, arrived_ms, data in own.stored:
+                if arrived_ms >= max(peer.started_ms, now_ms - 2 * _MAX_OFFER_DELAY_MS):
+                    self._links.push(link, _to_frames(data))
 
     def stop(self, now_ms: int) -> None:
         """Let all peers fetch what they lack. They have done so when ``Links`` has no unanswered ping."""
@@ -194,6 +249,9 @@ class Broadcast:
             self._flags = flags
             for link in self._opened_ms:
                 self._links.send(link, LinkStatus(now_ms - self._started_ms, *self._flags))
+        if self._new_rejections:
+            # Rejections that hold up no accepted message wait for the tick, so that spam costs the peers little.
+            self._share_rejections([(stream, is_own) for stream, is_own in self._new_rejections if stream.stored])
         if self._has_urgent_offers:
             self._has_urgent_offers = False
             for link in self._links.shuffle(link for link, peer in self.peers.items() if peer.is_urgent)[:FAN_OUT]:
@@ -201,11 +259,11 @@ class Broadcast:
 
     def tick(self, now_ms: int) -> None:
         self._streams.expire(now_ms)
-        self._fetcher.tick()
-        while self._fetcher.exhausted:
-            stream = self._fetcher.exhausted.pop()
+        self.fetcher.tick()
+        while self.fetcher.exhausted:
+            stream = self.fetcher.exhausted.pop()
             self._share_extent(stream, b"")
-            self._suspected_losses.setdefault(stream.id, (now_ms + _LOSS_REPORT_DELAY_MS, False))
+            self._suspected_losses.setdefault(stream.id, (now_ms + LOSS_DELAY_MS, False))
         quota = _OFFERS_PER_TICK
         for link, peer in sorted(self.peers.items(), key=lambda item: item[1].offered_ms):
             peer.served_bytes, idle_ms = 0, now_ms - peer.offered_ms
@@ -214,7 +272,24 @@ class Broadcast:
             if (has_news and is_due) or idle_ms >= _KEEPALIVE_MS:
                 quota -= has_news
                 self._send_offers(link, now_ms)
-        self._report_losses(now_ms)
+        self._share_rejections(list(self._new_rejections))
+        self._check_suspected_losses(now_ms)
+
+    def _share_rejections(self, keys: list[tuple[Stream, bool]]) -> None:
+        for stream, is_own in keys:
+            self._send_rejections(
+                list(self.peers), stream.id, self._new_rejections.pop((stream, is_own)), is_own=is_own
+            )
+
+    def _send_rejections(
+        self, links: list[bytes], stream_id: bytes, ranges: list[tuple[int, int]], *, is_own: bool
+    ) -> None:
+        merged = merge_ranges(ranges)
+        for at in range(0, len(merged), MAX_ITEMS):
+            message = Rejected(stream_id, tuple(merged[at : at + MAX_ITEMS]), is_own)
+            for link in links:
+                if link in self._links.up_to_date:
+                    self._links.send(link, message)
 
     def _send_offers(self, link: bytes, now_ms: int, *, is_last: bool = False) -> None:
         peer, extents = self.peers[link], []
@@ -237,22 +312,24 @@ class Broadcast:
             self._links.ping(link)
 
     def _serve(self, link: bytes, peer: _Peer, request: Fetch) -> None:
-        if any(earlier >= later for earlier, later in pairwise(chain(*request.ranges))):
-            raise PeerFault("the ranges of a request do not ascend", code="malformed")
+        _check_ranges(request.ranges)
         stream = self._streams.by_id.get(request.stream)
         if stream is not None:
             if request.grafts:
                 stream.children.add(link)
             peer.served_bytes += OVERHEAD_BYTES
-            for envelope in stream.select(request.ranges):
+            for numbers, end, _, data in stream.select(request.ranges):
                 if peer.served_bytes > WINDOW_BYTES:
-                    peer.offer(stream, envelope.numbers[0], stream.stored[-1].end)
+                    peer.offer(stream, numbers[0], stream.stored_end)
                     break
-                peer.served_bytes += envelope.size_bytes
-                self._links.push(link, envelope.frames)
-                if envelope.is_unsent:
-                    envelope.is_unsent = False
-                    self.sent_late += len(envelope.numbers)
+                peer.served_bytes += len(data) + OVERHEAD_BYTES
+                self._links.push(link, _to_frames(data))
+                if stream is self._streams.own and end in self._streams.unsent_ends:
+                    self._streams.unsent_ends.remove(end)
+                    self.sent_late += len(numbers)
+            rejected = stream.select_rejected(request.ranges) if peer.served_bytes <= WINDOW_BYTES else []
+            peer.served_bytes += OVERHEAD_BYTES * len(rejected)
+            self._send_rejections([link], stream.id, rejected, is_own=False)
         self._links.send(link, Fetched(request.stream, request.token))
         if self.is_stopping:
             self._links.ping(link)
@@ -277,27 +354,31 @@ class Broadcast:
         if before != (stream.earlier, stream.start, stream.end):
             self._share_extent(stream, link)
         if stream.missing_count > stream.reported_losses:
-            self._suspected_losses.setdefault(stream_id, (now_ms + _LOSS_REPORT_DELAY_MS, False))
+            self._suspected_losses.setdefault(stream_id, (now_ms + LOSS_DELAY_MS, False))
 
     def _share_extent(self, stream: Stream, source: bytes) -> None:
         for link, peer in self.peers.items():
             if link != source:
                 peer.extents[stream.id] = None
 
-    def _report_losses(self, now_ms: int) -> None:
+    def _check_suspected_losses(self, now_ms: int) -> None:
         for stream_id, (due_ms, has_asked) in list(self._suspected_losses.items()):
             stream = self._streams.by_id.get(stream_id)
             if stream is None or stream.missing_count <= stream.reported_losses:
                 del self._suspected_losses[stream_id]
-            elif now_ms < due_ms or self._fetcher.has_backlog(stream):
+            elif now_ms < due_ms or self.fetcher.has_backlog(stream):
                 continue
             elif not has_asked:
                 self._suspected_losses[stream_id] = due_ms, True
-                start = stream.searched.stop if stream.start in stream.searched else stream.start
-                stream.searched = range(stream.start, stream.end)
-                for link in self._links.shuffle(self.peers)[:FAN_OUT]:
-                    self._fetcher.on_offer(link, stream, start, stream.end)
+                self.search(stream, stream.start)
             else:
-                count = stream.reported_losses = stream.missing_count
-                why = "they are too old, or other nodes have rejected them"
-                self._warn("missing", f"{count} messages of {stream_id[:KEY_BYTES].hex()} cannot be fetched: {why}")
+                self.report_losses(stream)
+
+
+def _to_frames(data: bytes) -> tuple[Message, ...]:
+    return split_payload(0, data)[1]
+
+
+def _check_ranges(ranges: Sequence[tuple[int, int]]) -> None:
+    if any(earlier >= later for earlier, later in pairwise(chain(*ranges))):
+        raise PeerFault("the ranges of a control message do not ascend", code="malformed")

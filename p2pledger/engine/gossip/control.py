@@ -1,6 +1,7 @@
 """The messages that gossip nodes exchange besides payloads (docs/reference/protocol/gossip.md).
 
-Peers of release 0.4.0 know none of them. They are recognised by the empty name in their handshake.
+Peers of release 0.4.0 know none of them. They are recognised by the empty name in their handshake. Peers of
+release 0.5.0 know those up to ``Evict``, and are recognised by their pings (``links.py``).
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from p2pledger.primitives.schema.forms import within
 
 MAX_ITEMS: Final = 4_096
 """The maximum length of a list in one message."""
+MAX_LINK_BYTES: Final = 48
+"""A key, and a ``run_id`` in hexadecimal."""
 StreamId: TypeAlias = Annotated[bytes, within(40, 40)]
 """An origin's key, followed by its ``run_id``."""
 
@@ -30,7 +33,7 @@ class LinkStatus(Message):
 
 @dataclass(frozen=True, slots=True)
 class Offers(Message):
-    """The sender has new messages in each ``(stream, start, end)``. With ``is_last`` it is about to stop."""
+    """The sender has new messages in each ``(stream, start, end)``. With ``is_last`` it wants them fetched now."""
 
     type: ClassVar[int] = 101
     ranges: Annotated[tuple[tuple[StreamId, int, int], ...], within(0, MAX_ITEMS)]
@@ -97,6 +100,26 @@ class Evict(Message):
     type: ClassVar[int] = 107
 
 
+@dataclass(frozen=True, slots=True)
+class Rejected(Message):
+    """A node's validation has rejected the messages in these ranges. With ``is_own`` that node is the sender."""
+
+    type: ClassVar[int] = 108
+    stream: StreamId
+    ranges: Annotated[tuple[tuple[int, int], ...], within(1, MAX_ITEMS)]
+    is_own: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Goodbye(Message):
+    """The node with this link id stops, and gives up this listening address. Empty fields stand for the sender."""
+
+    type: ClassVar[int] = 109
+    link: Annotated[bytes, within(0, MAX_LINK_BYTES)]
+    address: Annotated[bytes, within(0, 18)]
+
+
 CONTROL_TYPES: Final[dict[int, type[Message]]] = {
-    kind.type: kind for kind in (LinkStatus, Offers, Extents, Fetch, Fetched, Prune, Introduce, Evict, Addresses)
+    kind.type: kind
+    for kind in (LinkStatus, Offers, Extents, Fetch, Fetched, Prune, Introduce, Evict, Rejected, Goodbye, Addresses)
 }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from math import inf
 from typing import Final, TypeVar
@@ -12,10 +12,10 @@ from typing import Final, TypeVar
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.dialling import Address, DialTarget
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
-from p2pledger.engine.gossip.envelope import RUN_ID_BYTES
+from p2pledger.engine.gossip.envelope import RUN_ID_BYTES, Message
 from p2pledger.engine.gossip.links import KEY_BYTES
 from p2pledger.engine.gossip.loops import current_loop
-from p2pledger.engine.gossip.mesh import Mesh, Message, PeerEvent
+from p2pledger.engine.gossip.mesh import Mesh, PeerEvent
 from p2pledger.engine.gossip.subscription import Inbox, Signal
 from p2pledger.engine.gossip.transport import LOG, Transport
 from p2pledger.engine.network.effects import OBSERVER, Effect, Event, TimerFired
@@ -43,6 +43,7 @@ class Driver:
         peers: Sequence[Address],
         discover: bool,
         waits: bool,
+        is_ordered: bool = True,
     ) -> None:
         network_hash, run_id = tagged_hash(GOSSIP_NETWORK_TAG, network.encode()), os.urandom(RUN_ID_BYTES)
         identity = LocalIdentity(network_hash, keypair, OBSERVER, run_id.hex(), shares_keys=True)
@@ -52,7 +53,9 @@ class Driver:
         self._admit = admit
         self._last_warning_s: dict[str, float] = {}
         self._confirming_since_ms: int | None = None
-        self.mesh = Mesh(network_hash, keypair, run_id, validate=guarded, warn=self._warn, now_ms=_now_ms())
+        self.mesh = Mesh(
+            network_hash, keypair, run_id, validate=guarded, warn=self._warn, now_ms=_now_ms(), is_ordered=is_ordered
+        )
         self.loop = current_loop()
         self.transport = Transport(identity, self, self.loop, waits=waits)
         self.inboxes: dict[str, list[Inbox[Message]]] = {}
@@ -114,15 +117,10 @@ class Driver:
     def handle(self, events: Sequence[Event]) -> list[Effect]:
         if self.has_stopped:
             return []
-        now_ms, missed = _now_ms(), 0
+        now_ms = _now_ms()
         if isinstance(events[0], TimerFired):
             self.mesh.tick(now_ms)
-        for message in self.mesh.handle(events, now_ms, _wall_ms()):
-            for inbox in self.inboxes.get(message.topic, ()):
-                missed += inbox.put(message, len(message.data))
-        if missed:
-            self.mesh.counters.missed += missed
-            self._warn("missed", f"a slow subscriber has missed messages ({self.mesh.counters.missed} so far)")
+        self._deliver(self.mesh.handle(events, now_ms, _wall_ms()))
         return self._collect_effects(now_ms)
 
     def flush(self, is_last: bool) -> list[Effect]:
@@ -137,6 +135,10 @@ class Driver:
         self.mesh.broadcast.synchronise(link, _now_ms())
         return self._collect_effects(_now_ms())
 
+    def on_resolved(self, seed: Address, hosts: Sequence[str]) -> None:
+        if self.mesh.membership is not None:
+            self.mesh.membership.on_resolved(seed, hosts)
+
     def on_stopped(self, error: Exception | None) -> None:
         if self.has_stopped:
             return
@@ -144,12 +146,22 @@ class Driver:
             self.failure = _to_node_error(error)
         self.is_open, self.has_stopped = False, True
         self.mesh.discard_queue()
+        self._deliver(self.mesh.release_held())
         for inboxes in self.inboxes.values():
             for inbox in inboxes:
                 inbox.close(self.failure)
         for peer_inbox in self.peer_inboxes:
             peer_inbox.close(self.failure)
         self.changed.wake()
+
+    def _deliver(self, messages: Iterable[Message]) -> None:
+        missed = 0
+        for message in messages:
+            for inbox in self.inboxes.get(message.topic, ()):
+                missed += inbox.put(message, len(message.data))
+        if missed:
+            self.mesh.counters.missed += missed
+            self._warn("missed", f"a slow subscriber has missed messages ({self.mesh.counters.missed} so far)")
 
     def _report_peers(self) -> None:
         for event in self.mesh.peer_events:

@@ -10,8 +10,8 @@ one range unless messages were lost or overtaken. Neither limit below lets a mes
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_right
-from collections.abc import Iterator
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
@@ -31,16 +31,33 @@ MIN_GAPS: Final = 512
 """The number of sequence gaps that every run may keep. Only the ``MAX_FRAGMENTED_RUNS`` most recent runs keep more."""
 
 
-class ReceivedSequences:
-    """The sequence numbers that have arrived from one run of one origin."""
+def merge_ranges(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Sort ranges, and join those that overlap or touch. A range excludes its end."""
+    merged: list[tuple[int, int]] = []
+    for start, end in sorted(ranges):
+        if merged and start <= merged[-1][1]:
+            merged[-1] = merged[-1][0], max(merged[-1][1], end)
+        else:
+            merged.append((start, end))
+    return merged
 
-    __slots__ = ("_bounds", "count", "newest_ms")
+
+def to_ranges(numbers: Sequence[int]) -> list[tuple[int, int]]:
+    """Return the ranges of strictly ascending numbers."""
+    if numbers and numbers[-1] - numbers[0] == len(numbers) - 1:
+        return [(numbers[0], numbers[-1] + 1)]
+    return merge_ranges((number, number + 1) for number in numbers)
+
+
+class RangeSet:
+    """A set of sequence numbers that have arrived, as ranges."""
+
+    __slots__ = ("_bounds", "count")
 
     def __init__(self) -> None:
         self._bounds = array("Q")
         """The start and the exclusive end of each range, ascending."""
         self.count = 0
-        self.newest_ms = 0
 
     @property
     def missing_count(self) -> int:
@@ -74,24 +91,61 @@ class ReceivedSequences:
 
     def add(self, number: int) -> bool:
         """Record a number, and return whether it is new."""
+        return bool(self.add_range(number, number + 1))
+
+    def add_range(self, start: int, end: int) -> list[tuple[int, int]]:
+        """Record a range that is not empty, and return its new parts."""
         bounds = self._bounds
-        if bounds and bounds[-1] == number:
-            bounds[-1] = number + 1
-        else:
-            at = bisect_right(bounds, number)
-            if at % 2:
-                return False
-            bounds[at:at] = array("Q", (number, number + 1))
-            if at + 2 < len(bounds) and bounds[at + 2] == number + 1:
-                del bounds[at + 1 : at + 3]
-            if at and bounds[at - 1] == number:
-                del bounds[at - 1 : at + 1]
-        self.count += 1
-        return True
+        if bounds and bounds[-1] == start:
+            bounds[-1] = end
+            self.count += end - start
+            return [(start, end)]
+        new = list(self.gaps(start, end))
+        low, high = bisect_left(bounds, start), bisect_right(bounds, end)
+        # An odd index lies in a range or touches it, and that range keeps its outer bound.
+        bounds[low:high] = array("Q", [bound for bound, at in ((start, low), (end, high)) if at % 2 == 0])
+        self.count += sum(gap_end - gap_start for gap_start, gap_end in new)
+        return new
 
     def limit_gaps(self, count: int) -> None:
         """Close all but the newest ``count`` gaps."""
         del self._bounds[1 : -2 * count - 1]
+
+
+class ReceivedSequences(RangeSet):
+    """The sequence numbers that have arrived from one run of one origin."""
+
+    __slots__ = ("accounted", "delivered_end", "newest_ms")
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.accounted = RangeSet()
+        """The numbers that are no loss: they have arrived, or another node has rejected them."""
+        self.delivered_end = 0
+        """The number after the last one that was delivered in order."""
+        self.newest_ms = 0
+
+    @property
+    def withheld_count(self) -> int:
+        """How many numbers other nodes have rejected, and have not arrived."""
+        return max(self.accounted.count - self.count, 0)
+
+    def add_range(self, start: int, end: int) -> list[tuple[int, int]]:
+        self.accounted.add_range(start, end)
+        return super().add_range(start, end)
+
+    def add_withheld(self, ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Record ranges that another node has rejected, and return the parts that were not accounted for."""
+        new = []
+        for start, end in ranges:
+            # At the limit a range counts as missing. Closing a gap instead would miscount the messages that fill it.
+            if self.accounted.gap_count < self.gap_count + MIN_GAPS or self.accounted.first_missing(start - 1) >= start:
+                new += self.accounted.add_range(start, end)
+        return new
+
+    def limit_gaps(self, count: int) -> None:
+        super().limit_gaps(count)
+        self.accounted.limit_gaps(count)
 
 
 class DuplicateFilter:

@@ -31,6 +31,21 @@ Entry = tuple[str, bytes] | bytes
 
 
 @dataclass(frozen=True, slots=True)
+class Message:
+    """A published message. ``origin`` is the publisher's public key, whose signature has been verified.
+
+    ``run_id`` is new each time the origin starts, and ``sequence`` counts its messages of that run from 0, over all
+    topics. With ``origin`` they identify the message.
+    """
+
+    topic: str
+    data: bytes
+    origin: bytes
+    run_id: bytes
+    sequence: int
+
+
+@dataclass(frozen=True, slots=True)
 class Envelope:
     """Messages with the sequence numbers ``first``, ``first + 1`` and so on.
 

@@ -25,7 +25,7 @@ from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.codec import U64_MAX
 
 _LAST_TOKEN: Final = 0
-"""The token of a request to a peer that is stopping."""
+"""The token of a request to a peer that is stopping or flushing."""
 _LATE_TICKS: Final = 2
 _FIRST_SILENCE_TICKS: Final = 8
 """How long a link may be silent after a request, until its round trip is known."""
@@ -69,6 +69,16 @@ class Fetcher:
         backlog = self._backlogs.get(stream)
         return backlog is not None and bool(backlog.asked)
 
+    def may_supply(self, stream: Stream, end: int) -> bool:
+        """Return whether an offer or a request may still bring a number below ``end``."""
+        if any(self._links.silent_ticks.get(link, _ANSWER_TICKS) < _ANSWER_TICKS for link in stream.overdue):
+            return True  # The answer is queued on a busy link.
+        backlog = self._backlogs.get(stream)
+        if backlog is None:
+            return False
+        is_requested = bool(backlog.asked) and backlog.asked_from is not None and backlog.asked_from < end
+        return is_requested or any(start < end for start, _ in backlog.offers.values())
+
     def on_offer(self, link: bytes, stream: Stream, start: int, end: int) -> None:
         if stream.received.first_missing(start) < end:
             if stream not in self._backlogs:
@@ -79,6 +89,8 @@ class Fetcher:
             self._advance(stream)
 
     def on_fetched(self, link: bytes, stream: Stream, answer: Fetched) -> None:
+        if stream.overdue.get(link) == answer.token:
+            del stream.overdue[link]
         if _LAST_TOKEN < answer.token <= self._tick:
             round_trip = self._tick - answer.token  # The shortest one may include a tick.
             self._silence_ticks[link] = min(_LATE_TICKS + 2 * max(round_trip - 1, 0), _ANSWER_TICKS)
@@ -123,6 +135,7 @@ class Fetcher:
                 backlog.answer_ticks = min(2 * backlog.answer_ticks, 8 * _ANSWER_TICKS)
             elif not self._is_silent(backlog.asked, waited):
                 return
+            stream.overdue[backlog.asked] = backlog.asked_tick
             self._end_request(stream, backlog)
         offers = backlog.offers = {
             link: (first, end)
@@ -131,7 +144,7 @@ class Fetcher:
         }
         if not offers:
             del self._backlogs[stream]
-            if stream.end > stream.received.end:
+            if stream.end > stream.received.accounted.end:
                 self.exhausted.append(stream)
             return
         link = stream.parent

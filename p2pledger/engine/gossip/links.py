@@ -37,6 +37,8 @@ LEFT: Final = "left"
 _TYPES: Final = CONTROL_TYPES | {
     kind.type: kind for kind in (Ping, Pong, Payload, PayloadHead, Piece, HavePayloads, WantPayload, MeshLink)
 }
+_REVISION: Final = 2
+"""The value of a ping. Earlier releases send 0, and would end the session at a message of this revision."""
 _KEEPALIVE_PONG: Final = Pong(1)
 """An unsolicited pong. It tells a neighbour that awaits the answer to its ping that this node is slow, not frozen."""
 
@@ -59,6 +61,10 @@ class Links:
         """The session of each link."""
         self.unanswered_pings: Counter[bytes] = Counter()
         """The number of unanswered pings for each link."""
+        self.pong_counts: Counter[bytes] = Counter()
+        """The number of answered pings for each link."""
+        self.up_to_date: set[bytes] = set()
+        """The links whose peers know all control messages."""
         self.last_progress_ms = 0
         """The last time that a neighbour with an unanswered ping reported that it is still reading."""
         self.faults: list[PeerFault] = []
@@ -116,7 +122,7 @@ class Links:
     def ping(self, key: bytes) -> None:
         """Ask a neighbour to confirm that it has handled everything sent to it so far."""
         self.unanswered_pings[key] += 1
-        self._effects += [*self._relay_effects(), Send(self.sessions[key], Ping(0).encode())]
+        self._effects += [*self._relay_effects(), Send(self.sessions[key], Ping(_REVISION).encode())]
 
     def disconnect_for_fault(self, key: bytes, fault: PeerFault) -> None:
         """Disconnect a neighbour that broke the protocol."""
@@ -139,6 +145,8 @@ class Links:
         if message.type in CONTROL_TYPES:
             self.control.append((key, message))
         elif isinstance(message, Ping):
+            if message.sent_ms >= _REVISION:
+                self.up_to_date.add(key)
             self._pongs.append(Send(number, Pong(message.sent_ms).encode()))
         elif not isinstance(message, Pong):
             if now_ms >= self._last_keepalive_ms.setdefault(number, now_ms) + HEARTBEAT_MS:
@@ -147,6 +155,7 @@ class Links:
             return self.relay.receive(key, message, now_ms)
         elif message != _KEEPALIVE_PONG:
             self.unanswered_pings -= Counter([key])
+            self.pong_counts[key] += 1
         elif key in self.unanswered_pings:
             self.last_progress_ms = now_ms
         return []
@@ -155,6 +164,8 @@ class Links:
         key = self._keys.pop(number, None)
         if key is not None:
             del self.sessions[key], self.silent_ticks[key]
+            self.pong_counts.pop(key, None)
+            self.up_to_date.discard(key)
             self.closed.append(key)
             self._last_keepalive_ms.pop(number, None)
             if self.unanswered_pings.pop(key, 0) and number in self._sessions_sent_to:

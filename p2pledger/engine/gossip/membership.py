@@ -7,6 +7,9 @@ a newcomer and evicts an older link, so a seed never turns anybody away.
 After a partition both sides have enough links, and would stay apart. A node therefore keeps dialling the peers that it
 has *lost*, for about an hour, and visits its seeds once a minute.
 
+A node that stops is not lost: it says goodbye, and an unrelated node may get its address. The goodbye is flooded, since
+nodes that are not its peers hold that address too. It is unsigned, so it ends no link and spares peers' addresses.
+
 The ledger's discovery (``network/discovery.py``) resists an attacker on the internet, at the price of reacting within
 minutes. This one must heal within the window of ``streams.py``, and leaves attackers to ``admit``. It shares the
 ledger's addresses, and the rule that a peer may report none of a narrower scope than its own.
@@ -19,12 +22,13 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
-from p2pledger.engine.gossip.control import Evict, Introduce
+from p2pledger.engine.gossip.control import MAX_LINK_BYTES, Evict, Goodbye, Introduce, Offers
 from p2pledger.engine.gossip.dialling import FAILURES_BEFORE_WARNING, Address, describe_failure
 from p2pledger.engine.gossip.links import LEFT, Links, is_legacy
 from p2pledger.engine.network.addressbook import Endpoint
-from p2pledger.engine.network.effects import DialFailed, SessionOpened
+from p2pledger.engine.network.effects import Dial, DialFailed, Effect, SessionOpened
 from p2pledger.primitives.backoff import Backoff
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import Addresses, Message
 
 MAX_LINKS: Final = 12
@@ -40,6 +44,16 @@ _ALONE_SEED_MS: Final = Backoff(100, 3_000)
 _SEARCH_MS: Final = Backoff(500, 60_000)
 _MAX_FAILURES: Final = 3
 _MAX_LOST_FAILURES: Final = 360
+_MAX_GOODBYES: Final = 4_096
+_VACANT_MS: Final = 60_000
+"""How long after a goodbye the address is ignored in other nodes' samples."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resolve(Effect):
+    """Look up the addresses of a seed's name, and pass them to ``Membership.on_resolved``."""
+
+    seed: Address
 
 
 @dataclass(slots=True)
@@ -62,6 +76,7 @@ class _Seed:
     dials: int = 0
     failures: int = 0
     dialled_ms: float = -inf
+    has_left: bool = False
 
 
 @dataclass(slots=True)
@@ -94,6 +109,9 @@ class Membership:
         self._candidates: dict[Address, _Candidate] = {}
         self._members: dict[bytes, _Member] = {}
         self._dialled_ms: dict[Address, int] = {}
+        self._departed_links: BoundedMap[bytes, None] = BoundedMap(limit=_MAX_GOODBYES)
+        self._vacant_until_ms: BoundedMap[bytes, int] = BoundedMap(limit=_MAX_GOODBYES)
+        self._to_visit: list[Address] = []
         self._poll_ms = self._retry_ms = self._search_ms = -inf
         self._searches = 0
         self._is_short = True
@@ -108,14 +126,31 @@ class Membership:
         if self._dialled_ms.pop(address, None) is None:
             return False
         candidate, seed = self._candidates.get(address), self.seeds.get(address)
+        if candidate is None and seed is None:  # It was forgotten during the dial.
+            return False
         # A seed that is known to discover, and has not been lost, has links of its own.
         is_settled = any(each.link == link and not each.is_lost for each in self._candidates.values())
         is_wanted = seed is None or seed.link != link or self._is_short or not is_settled
         if seed is not None:
-            seed.link, seed.failures = link, 0
+            seed.link, seed.failures, seed.has_left = link, 0, False
         if candidate is not None:
             candidate.link, candidate.is_lost = link, False
         return is_wanted
+
+    def on_resolved(self, seed: Address, hosts: Iterable[str]) -> None:
+        """Take all addresses of a seed's name as candidates, since dialling the name may always reach the same one."""
+        endpoints = [each for host in hosts if (each := Endpoint.of(host, seed[1]))]
+        if seed not in self.seeds or len(endpoints) < 2:
+            return
+        for endpoint in self._links.shuffle(endpoints)[: _MAX_CANDIDATES // 2]:
+            if (endpoint.ip, endpoint.port) != (self._ip, self._port):
+                candidate = self._add(endpoint.encode(), endpoint.scope)
+                if candidate is not None and not candidate.link:
+                    # Even a node with enough links visits one, which may belong to a separate group.
+                    self._to_visit = [(endpoint.host, endpoint.port)]
+
+    def say_goodbye(self) -> None:
+        self._send_to_all(Goodbye(b"", b""))
 
     def on_opened(self, link: bytes, event: SessionOpened) -> None:
         self._members[link] = _Member(Endpoint.of(event.host, event.port), event.is_dialled)
@@ -138,6 +173,8 @@ class Membership:
         self._poll_ms = -inf
         if (seed := self.seeds.get(address)) is not None:
             seed.link, seed.failures = (event.key, 0) if is_linked else (b"", seed.failures + 1)
+            if seed.failures >= _MAX_LOST_FAILURES or (is_linked and event.key not in self._departed_links):
+                seed.has_left = False
             if seed.failures == FAILURES_BEFORE_WARNING and not self._members:
                 self._warn("", describe_failure(event))
         if (candidate := self._candidates.get(address)) is not None:
@@ -172,12 +209,21 @@ class Membership:
             case Addresses(addresses) if member.owes_addresses:
                 member.owes_addresses, self._poll_ms, scope = False, -inf, member.remote.scope
                 for encoded in addresses[:_SAMPLE_SIZE]:
-                    self._add(encoded, scope)
+                    if now_ms >= self._vacant_until_ms.get(encoded, now_ms):
+                        self._add(encoded, scope)
             case Evict():
                 self._pause(member, now_ms)
+            case Goodbye(b"", _):
+                self._on_own_goodbye(link, member, now_ms)
+            case Offers(_, True) if link not in self._links.up_to_date:  # Release 0.5.0 sends it only when it stops.
+                self._on_own_goodbye(link, member, now_ms)
+            case Goodbye(departed, encoded) if departed not in self._members:
+                endpoint = Endpoint.decode(encoded)
+                if endpoint is not None and endpoint.scope >= member.remote.scope:
+                    self._forget(departed, endpoint, now_ms)
 
-    def poll(self, now_ms: int) -> list[Address]:
-        """Return the addresses to dial now."""
+    def poll(self, now_ms: int) -> list[Effect]:
+        """Return the addresses to dial now, and the names to resolve."""
         if now_ms < self._poll_ms:
             return []
         live = [link for link in self._members if not self._is_silent(link)]
@@ -188,7 +234,7 @@ class Membership:
         due = self._links.shuffle(
             address
             for address, each in self._candidates.items()
-            if (wanted > 0 or each.is_lost) and each.due_ms <= now_ms
+            if (wanted > 0 or each.is_lost or address in self._to_visit) and each.due_ms <= now_ms
             if each.link not in self._members and address not in self._dialled_ms
         )
         due.sort(key=lambda address: self._candidates[address].failures)
@@ -196,26 +242,55 @@ class Membership:
         if now_ms >= self._retry_ms:
             self._retry_ms = now_ms + _POLL_MS
             chosen += [address for address in due[len(chosen) :] if self._candidates[address].is_lost][:1]
+        chosen += [address for address in self._to_visit if address in due]
+        self._to_visit = []
         lacks_addresses = wanted > sum(not self._candidates[address].failures for address in due)
         for address in chosen:
             self._candidates[address].due_ms = now_ms + _RETRY_MS.first
         if lacks_addresses and live and now_ms >= self._search_ms:
             self._search_ms, self._searches = now_ms + _SEARCH_MS.nth(self._searches), self._searches + 1
             self._introduce(self._links.shuffle(live)[0])
-        chosen += self._due_seeds(bool(live), lacks_addresses, now_ms)
-        self._dialled_ms.update(dict.fromkeys(chosen, now_ms))
-        return list(dict.fromkeys(chosen))
+        seeds = self._due_seeds(bool(live), lacks_addresses, now_ms)
+        dialled_ms = dict.fromkeys(chosen + seeds, now_ms)
+        self._dialled_ms.update(dialled_ms)
+        names = [Resolve(seed) for seed in seeds if Endpoint.of(*seed) is None]
+        return [*(Dial(*address) for address in dialled_ms), *names]
 
     def _due_seeds(self, has_peer: bool, lacks_addresses: bool, now_ms: int) -> list[Address]:
         """Return the seed that has waited longest, if one is due."""
         for address, seed in sorted(self._links.shuffle(self.seeds.items()), key=lambda item: item[1].dialled_ms):
             pause_ms = _SEARCH_MS.nth(seed.dials) if lacks_addresses else _SEARCH_MS.limit
+            if seed.has_left:  # After a restart it may know of no other node.
+                pause_ms = _RETRY_MS.nth(seed.failures)
             if not has_peer:
                 pause_ms = _ALONE_SEED_MS.nth(seed.dials)
             if now_ms >= seed.dialled_ms + pause_ms and address not in self._dialled_ms:
                 seed.dialled_ms, seed.dials = now_ms, seed.dials + 1
                 return [address]
         return []
+
+    def _on_own_goodbye(self, link: bytes, member: _Member, now_ms: int) -> None:
+        address, member.address = member.address, None
+        if address is not None and (endpoint := Endpoint.of(*address)) is not None:
+            self._departed_links.pop(link, None)  # An earlier report was false.
+            self._forget(link, endpoint, now_ms)
+
+    def _forget(self, link: bytes, endpoint: Endpoint, now_ms: int) -> None:
+        """Forget the address of a node that has stopped, and tell the peers once."""
+        address = endpoint.host, endpoint.port
+        if link in self._departed_links or any(member.address == address for member in self._members.values()):
+            return
+        self._departed_links.put(link, None)
+        self._vacant_until_ms.put_newest(endpoint.encode(), now_ms + _VACANT_MS)
+        self._candidates.pop(address, None)
+        for seed_address, seed in self.seeds.items():
+            seed.has_left |= seed.link == link or seed_address == address
+        self._send_to_all(Goodbye(link[:MAX_LINK_BYTES], endpoint.encode()))
+
+    def _send_to_all(self, goodbye: Goodbye) -> None:
+        for link in self._members:
+            if link in self._links.up_to_date:
+                self._links.send(link, goodbye)
 
     def _introduce(self, link: bytes) -> None:
         if not is_legacy(link):

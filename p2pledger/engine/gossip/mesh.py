@@ -8,8 +8,9 @@ Each envelope is one payload of the relay. A receiver checks it in this order:
     sequence numbers        messages that have arrived before are removed (``duplicates.py``)
     ``validate``            messages that the application rejects are removed
 
-The remaining messages are delivered and passed on (``broadcast.py``). Peers of release 0.4.0 get them from the relay,
-which pushes to all of them that the origin has not served, and repairs losses by its announcements.
+The remaining messages are passed on (``broadcast.py``) and delivered (``ordering.py``). Peers of release 0.4.0 get
+them from the relay, which pushes to all of them that the origin has not served, and repairs losses by its
+announcements. It caches payloads only while such a peer is connected.
 """
 
 from __future__ import annotations
@@ -23,12 +24,15 @@ from typing import Final
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.broadcast import Broadcast
+from p2pledger.engine.gossip.confirming import Confirmations
+from p2pledger.engine.gossip.control import Fetch
 from p2pledger.engine.gossip.dialling import Address, FixedLinks
-from p2pledger.engine.gossip.duplicates import MAX_RUNS, MIN_GAPS, DuplicateFilter
-from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_RECIPIENTS, Envelope
+from p2pledger.engine.gossip.duplicates import MAX_RUNS, MIN_GAPS, DuplicateFilter, ReceivedSequences, to_ranges
+from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_RECIPIENTS, Envelope, Message
 from p2pledger.engine.gossip.links import KEY_BYTES, LEFT, Links, is_legacy, link_id
 from p2pledger.engine.gossip.membership import Membership
-from p2pledger.engine.gossip.streams import OVERHEAD_BYTES, WINDOW_MS, StoredEnvelope, Streams
+from p2pledger.engine.gossip.ordering import Ordering
+from p2pledger.engine.gossip.streams import WINDOW_MS, Streams
 from p2pledger.engine.network.effects import Dial, DialFailed, Effect, Event, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Relay
 from p2pledger.primitives.errors import PeerFault
@@ -42,21 +46,6 @@ _RELAY_TIMEOUT_MS: Final = 10_000
 """How long a neighbour may take for a payload. Backpressure can delay an honest one by seconds."""
 _BACKLOG_PAUSE_MS: Final = 15_000
 """Envelopes that follow each other on a link within this time count as one backlog."""
-
-
-@dataclass(frozen=True, slots=True)
-class Message:
-    """A published message. ``origin`` is the publisher's public key, whose signature has been verified.
-
-    ``run_id`` is new each time the origin starts, and ``sequence`` counts its messages of that run from 0, over all
-    topics. With ``origin`` they identify the message.
-    """
-
-    topic: str
-    data: bytes
-    origin: bytes
-    run_id: bytes
-    sequence: int
 
 
 @dataclass(slots=True)
@@ -78,6 +67,8 @@ class Counters:
     refused: int = 0
     peer_faults: int = 0
     callback_errors: int = 0
+    late: int = 0
+    withheld: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +95,7 @@ class Mesh:
         validate: Callable[[Message], bool] | None,
         warn: Callable[[str, str], None],
         now_ms: int = 0,
+        is_ordered: bool = True,
     ) -> None:
         self._network = network
         self._keypair = keypair
@@ -114,6 +106,8 @@ class Mesh:
         self._relay = Relay(
             keypair.public_key, relays=False, patience_ms=_RELAY_TIMEOUT_MS, shuns=False, max_incomplete_bytes=inf
         )
+        self._relay.is_caching = False
+        self._is_ordered = is_ordered
         self._queue: list[tuple[str, bytes]] = []
         self._started_ms = self._heartbeat_ms = now_ms
         self._backlogs: dict[bytes, tuple[int, int]] = {}
@@ -130,6 +124,8 @@ class Mesh:
         """The links that are ready for messages."""
         self.peer_events: list[PeerEvent] = []
         """The changes of ``peers``. The owner empties the list."""
+        self.ordering = Ordering(self.broadcast, warn)
+        self.confirmations = Confirmations(self.links, self.broadcast, self.streams.own, self.peers)
         self.counters = Counters()
 
     def discover(self, address: Address, seeds: Iterable[Address]) -> None:
@@ -138,7 +134,13 @@ class Mesh:
 
     def copy_counters(self) -> Counters:
         unsent = self.counters.unsent - self.broadcast.sent_late
-        return replace(self.counters, missing=self.streams.missing_count, unsent=unsent)
+        return replace(
+            self.counters,
+            missing=self.streams.missing_count,
+            unsent=unsent,
+            late=self.ordering.late_count,
+            withheld=self.streams.withheld_count,
+        )
 
     def publish(self, topic: str, data: bytes) -> None:
         """Queue a message within the limits of ``envelope.py``."""
@@ -156,9 +158,11 @@ class Mesh:
             envelope = Envelope(self._keypair.public_key, self._run_id, own.end, wall_ms, recipients, entries)
             data = replace(envelope, signature=self._keypair.sign(envelope.signed_bytes(self._network))).encode()
             own.grow(own.end, own.end + len(entries), now_ms)
-            stored = self._to_stored(self._relay.publish(0, data, now_ms), data, range(envelope.first, own.end), now_ms)
-            stored.is_unsent = not receivers
-            self.broadcast.spread(own, stored, b"", ())
+            if self._legacy_links:
+                self._relay.publish(0, data, now_ms)
+            if not receivers:
+                self.streams.unsent_ends.add(own.end)
+            self.broadcast.spread(own, (range(envelope.first, own.end), own.end, now_ms, data), b"", ())
         if not receivers:
             self.counters.unsent += len(self._queue)
             self._warn("alone", f"no peer is connected, so published messages wait for up to {WINDOW_MS // 1_000} s")
@@ -204,13 +208,22 @@ class Mesh:
             if self.broadcast.is_stopping or is_legacy(link):
                 what = f"peer {link[:KEY_BYTES].hex()} disconnected before confirming its messages"
                 self._warn("unconfirmed", f"{what}, and may have lost some")
+        if self.ordering.held_bytes:
+            messages += self.ordering.release()
         self.counters.received += len(messages)
         return messages
 
+    def release_held(self) -> Iterator[Message]:
+        """Yield the messages that gaps still hold back in a node that has stopped."""
+        for message in self.ordering.release_all():
+            self.counters.received += 1
+            yield message
+
     def tick(self, now_ms: int) -> None:
-        """Run the periodic work. Call this every ``TICK_MS``."""
+        """Run the periodic work. Call this every ``TICK_MS``, and then ``handle``."""
         self.links.tick()
         self.broadcast.tick(now_ms)
+        self.ordering.tick()
         if now_ms >= self._heartbeat_ms + HEARTBEAT_MS:
             self._heartbeat_ms = now_ms
             self._relay.heartbeat(now_ms)
@@ -230,6 +243,8 @@ class Mesh:
     def stop(self, now_ms: int) -> None:
         """Stop dialling, and ask all peers to confirm their messages."""
         self.fixed.targets.clear()
+        if self.membership is not None:
+            self.membership.say_goodbye()
         self.membership = None
         self.broadcast.stop(now_ms)
         for link in self._legacy_links:
@@ -238,8 +253,11 @@ class Mesh:
     def take_effects(self, now_ms: int) -> list[Effect]:
         """Return the frames to send, the sessions to end, and the addresses that are due to be dialled."""
         self.broadcast.flush(now_ms, lambda link: self.membership is not None and self.membership.is_discovered(link))
-        addresses = self.fixed.poll(now_ms) + ([] if self.membership is None else self.membership.poll(now_ms))
-        return [*self.links.take_effects(), *(Dial(*address) for address in dict.fromkeys(addresses))]
+        self.confirmations.poll(now_ms)
+        dials: list[Effect] = [Dial(*address) for address in self.fixed.poll(now_ms)]
+        if self.membership is not None:
+            dials += self.membership.poll(now_ms)
+        return [*self.links.take_effects(), *dict.fromkeys(dials)]
 
     def _on_opened(self, event: SessionOpened, now_ms: int) -> None:
         link = link_id(event.identity.node_key, event.identity.name)
@@ -250,10 +268,12 @@ class Mesh:
                 return
         if is_legacy(link):
             self._legacy_links.append(link)
+            self._relay.is_caching = True
             self._add_peer(link)
         else:
             neighbour = self._relay.neighbours[link]
             neighbour.is_linked = neighbour.gets_announcements = False
+            self.links.ping(link)  # The peer must know the revision before it answers the status.
             self.broadcast.on_opened(link, now_ms)
         if self.membership is not None:
             self.membership.on_opened(link, event)
@@ -266,6 +286,8 @@ class Mesh:
                 try:
                     self.broadcast.receive(link, message, now_ms)
                     self._add_peer(link)
+                    if isinstance(message, Fetch):
+                        self.confirmations.on_fetch(link, message)
                     if self.membership is not None:
                         self.membership.receive(link, message, now_ms)
                 except PeerFault as fault:
@@ -286,10 +308,12 @@ class Mesh:
             link = self.links.closed.pop()
             self._backlogs.pop(link, None)
             self.broadcast.on_closed(link)
+            self.confirmations.on_closed(link)
             if self.membership is not None:
                 self.membership.on_closed(link)
             if link in self._legacy_links:
                 self._legacy_links.remove(link)
+                self._relay.is_caching = bool(self._legacy_links)
             if link in self.peers:
                 self.peers.remove(link)
                 self.peer_events.append(PeerEvent(link[:KEY_BYTES], False))
@@ -303,9 +327,9 @@ class Mesh:
         return core.verify_batch(b"".join(keys), b"".join(signatures), signed)
 
     def _accept(self, delivery: Delivery, envelope: Envelope, now_ms: int, wall_ms: int) -> list[Message]:
-        """Relay and return the messages of a verified envelope that are new and valid."""
+        """Relay the new and valid messages of a verified envelope, and return those to deliver now."""
         messages = self._select_new_valid(delivery.source, envelope, now_ms, wall_ms)
-        identifier, data = delivery.id, delivery.data
+        data = delivery.data
         if messages and len(messages) == sum(not isinstance(entry, bytes) for entry in envelope.entries):
             served = {envelope.origin[:KEY_PREFIX_BYTES], *envelope.recipients}
             self._relay.push(delivery, [link for link in self._legacy_links if link[:KEY_PREFIX_BYTES] not in served])
@@ -314,18 +338,17 @@ class Mesh:
             if not messages:
                 return []
             data = envelope.redact_except({message.sequence - envelope.first for message in messages}).encode()
-            identifier = self._relay.publish(0, data, now_ms)
+            if self._legacy_links:
+                self._relay.publish(0, data, now_ms)
         numbers: Sequence[int] = range(messages[0].sequence, messages[-1].sequence + 1)
         if len(numbers) > len(messages):
             numbers = array("Q", (message.sequence for message in messages))
         stream = self.streams.by_id[envelope.origin + envelope.run_id]
-        stored = self._to_stored(identifier, data, numbers, now_ms)
-        self.broadcast.spread(stream, stored, delivery.source, envelope.recipients)
-        return messages if stored.end > stream.start else []
-
-    def _to_stored(self, identifier: bytes, data: bytes, numbers: Sequence[int], now_ms: int) -> StoredEnvelope:
-        frames = self._relay.frames_of(identifier)
-        return StoredEnvelope(numbers, numbers[-1] + 1, frames, len(data) + OVERHEAD_BYTES, now_ms)
+        end = numbers[-1] + 1
+        self.broadcast.spread(stream, (numbers, end, now_ms, data), delivery.source, envelope.recipients)
+        if end <= stream.start:
+            return []
+        return self.ordering.add(stream, messages) if self._is_ordered else messages
 
     def _is_expired(self, link: bytes, envelope: Envelope, now_ms: int, wall_ms: int) -> bool:
         """A slow node may need minutes for a peer's queue, so a backlog's age is judged from its newest envelope."""
@@ -364,10 +387,16 @@ class Mesh:
         if end > stream.earlier or wall_ms - envelope.time_ms <= now_ms - self._started_ms:
             stream.start = min(stream.start, start)
         run = stream.received
-        new = [message for message in present if run.add(message.sequence)]
+        new = _record_new(run, present)
         valid = new if self._validate is None else list(filter(self._validate, new))
         counters.duplicates += len(present) - len(new)
         counters.rejected += len(new) - len(valid)
+        if len(valid) < len(new):
+            rejected = {message.sequence for message in new} - {message.sequence for message in valid}
+            self.broadcast.reject(stream, to_ranges(sorted(rejected)), now_ms, is_own=True)
+        if len(present) < len(envelope.entries):  # Earlier releases show rejections only by their digests.
+            removed = [number for number, entry in enumerate(envelope.entries, envelope.first) if type(entry) is bytes]
+            self.broadcast.reject(stream, to_ranges(removed), now_ms, is_own=False)
         if valid or run.newest_ms:  # Origins whose messages are all rejected take no room.
             self.duplicate_filter.store_run(envelope, run)
         else:
@@ -378,6 +407,15 @@ class Mesh:
         self._relay.reject(delivery)
         self.links.disconnect_for_fault(delivery.source, fault)
         self._forget_closed()
+
+
+def _record_new(run: ReceivedSequences, messages: list[Message]) -> list[Message]:
+    """Record the numbers of an envelope's messages, and return the messages that have not arrived before."""
+    start, end = messages[0].sequence, messages[-1].sequence + 1
+    if start >= run.end and end - start == len(messages):
+        run.add_range(start, end)
+        return messages
+    return [message for message in messages if run.add(message.sequence)]
 
 
 def _split_into_envelopes(queue: list[tuple[str, bytes]]) -> Iterator[tuple[tuple[str, bytes], ...]]:

@@ -16,9 +16,9 @@ import anyio.lowlevel
 from p2pledger.engine.directory.contacts import address_text, host_and_port
 from p2pledger.engine.gossip.dialling import FAILURE_REASONS, DialTarget
 from p2pledger.engine.gossip.driver import Driver
-from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES
+from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message
 from p2pledger.engine.gossip.links import KEY_BYTES
-from p2pledger.engine.gossip.mesh import Counters, Message, PeerEvent
+from p2pledger.engine.gossip.mesh import Counters, PeerEvent
 from p2pledger.engine.gossip.subscription import Inbox, PeerEvents, Subscription
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.primitives.conversions import convert_buffer
@@ -147,6 +147,25 @@ class Node:
             self._driver.wake_transport()
         mesh.publish(topic, data)
 
+    async def flush(self, *, timeout_s: float = 10.0) -> None:
+        """Wait until all direct peers have the messages that were published so far. Without a peer it waits for one.
+        Raises TimeoutError, after which the messages are still sent.
+        """
+        await anyio.lowlevel.checkpoint()
+        self._driver.check_open()
+        self._driver.check_loop()
+        confirmations, end = self._mesh.confirmations, self._mesh.counters.published
+        confirmations.wanted_ends.append(end)
+        self._driver.wake_transport()
+        try:
+            with anyio.move_on_after(timeout_s):
+                await self._driver.wait_until(partial(confirmations.is_confirmed, end))
+                return
+        finally:
+            confirmations.wanted_ends.remove(end)
+        why = "a peer has not confirmed them" if self._mesh.peers else "no peer is connected"
+        raise TimeoutError(f"the messages were not flushed within {timeout_s:g} s: {why}")
+
     def subscribe(self, topic: str, *, max_messages: int = 65_536) -> Subscription:
         """Queue the messages that other nodes publish on a topic from now on. The queue holds ``max_messages`` and
         64 MiB; beyond that, the oldest are dropped and counted in ``Subscription.missed``.
@@ -177,6 +196,7 @@ async def listen(
     validate: Callable[[Message], bool] | None = None,
     discover: bool = False,
     slow_peers: Literal["wait", "skip"] = "wait",
+    ordered: bool = True,
 ) -> AsyncIterator[Node]:
     """Run a gossip node during an ``async with`` block, under Trio or asyncio.
 
@@ -184,6 +204,9 @@ async def listen(
     those that are down. With ``discover`` they are only seeds, from which it learns of other nodes. Only nodes with the
     same ``network`` name connect. Without a ``keypair`` it makes a new one. ``slow_peers`` says whether ``publish``
     waits for a peer whose queue is full, or leaves that peer behind.
+
+    The messages of one ``origin`` and ``run_id`` are delivered in order, so a missing one holds back later ones until
+    it arrives or is given up. With ``ordered=False`` each is delivered as it arrives.
 
     ``admit(key)`` decides whether a node may be a direct peer. ``validate(message)`` decides whether another node's
     message is delivered and relayed. Both are plain functions that run on the caller's event loop. An exception in
@@ -203,9 +226,19 @@ async def listen(
     require_type("keypair", keypair, Keypair, "Use Keypair.generate() or Keypair.from_seed(seed)")
     require_type("network", network, str)
     require_type("discover", discover, bool, "Pass the seeds' addresses as peers")
+    require_type("ordered", ordered, bool)
     if slow_peers not in ("wait", "skip"):
         raise InvalidInput(f'slow_peers must be "wait" or "skip", not {slow_peers!r}')
-    driver = Driver(network, keypair, admit, validate, peers=places, discover=discover, waits=slow_peers == "wait")
+    driver = Driver(
+        network,
+        keypair,
+        admit,
+        validate,
+        peers=places,
+        discover=discover,
+        waits=slow_peers == "wait",
+        is_ordered=ordered,
+    )
     try:
         async with driver.loop.run_transport(partial(driver.transport.run, (host, port))):
             await driver.wait_until(lambda: driver.port)

@@ -3,6 +3,9 @@
 Recent envelopes stay in a window, from which peers fetch what they missed. A stream's *extent* outlasts the window, so
 a peer that returns too late still learns how much it has lost.
 
+The window is the node's only store of messages. Its rows are plain tuples of bytes and numbers, which the garbage
+collector stops tracking. Instances of a class would cause full collections, and make each longer.
+
 A node is owed the messages that were published while it ran. That is judged by ages on monotonic clocks, because Unix
 clocks may differ by minutes. Extents are unsigned: a peer can falsify the count of missing messages, but cannot make a
 node skip one that was signed after its start.
@@ -15,12 +18,11 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
-from operator import attrgetter
-from typing import Final
+from operator import itemgetter
+from typing import Final, TypeAlias
 
 from p2pledger.engine.gossip.duplicates import MAX_RUNS, DuplicateFilter, ReceivedSequences
 from p2pledger.engine.gossip.envelope import MAX_ENTRIES
-from p2pledger.primitives.chain.messages import Message
 
 WINDOW_MS: Final = 60_000
 WINDOW_BYTES: Final = 64 * 1_048_576
@@ -29,20 +31,12 @@ OVERHEAD_BYTES: Final = 512
 _MAX_MARKS: Final = 32
 _MARK_INTERVAL_MS: Final = 1_000
 LONG_AGO_MS: Final = -(2**48)
-_END: Final = attrgetter("end")
+_MAX_REJECTIONS: Final = 65_536
 
-
-@dataclass(slots=True, eq=False)
-class StoredEnvelope:
-    """An envelope as the relay's frames. ``numbers`` are those of its messages, and ``end`` follows the last."""
-
-    numbers: Sequence[int]
-    end: int
-    frames: tuple[Message, ...]
-    size_bytes: int
-    arrived_ms: int
-    is_unsent: bool = False
-    """Whether this node is the origin, and has had no peer to send it to."""
+StoredEnvelope: TypeAlias = tuple[Sequence[int], int, int, bytes]
+"""The numbers of an envelope's messages, the number after the last, the time of its arrival, and its encoding."""
+_END: Final = itemgetter(1)
+_ARRIVED_MS: Final = itemgetter(2)
 
 
 @dataclass(slots=True, eq=False)
@@ -60,18 +54,28 @@ class Stream:
     """A sample of times and numbers, which thins out with age."""
     stored: list[StoredEnvelope] = field(default_factory=list)
     """The envelopes in the window, sorted by ``end``."""
+    rejected: list[tuple[int, int]] = field(default_factory=list)
+    """The ranges that were rejected within the window, here or elsewhere, sorted."""
     parent: bytes = b""
     """The link that pushes this stream to the node."""
     children: set[bytes] = field(default_factory=set)
+    overdue: dict[bytes, int] = field(default_factory=dict)
+    """By link, the token of the last request that has timed out and is still unanswered."""
     earlier: int = 0
     """Peers had seen the numbers below this one before this node started."""
     searched: range = range(0)
     """The numbers for which peers have been asked a last time."""
     reported_losses: int = 0
+    filtered_end: int = 0
+    """The number after the last one that this node's only peer has rejected."""
+
+    @property
+    def stored_end(self) -> int:
+        return self.stored[-1][1]
 
     @property
     def missing_count(self) -> int:
-        received = self.received
+        received = self.received.accounted
         unowed = max(self.start - received.start, 0) - sum(
             end - start for start, end in received.gaps(received.start, self.start)
         )
@@ -80,7 +84,7 @@ class Stream:
     def first_since(self, since_ms: int) -> int:
         """Return the lowest number that is known to have been published since a time, or ``end``."""
         marked = next((number for at_ms, number in self.marks if at_ms >= since_ms), self.end)
-        stored = next((each.numbers[0] for each in self.stored if each.arrived_ms >= since_ms), self.end)
+        stored = next((numbers[0] for numbers, _, at_ms, _ in self.stored if at_ms >= since_ms), self.end)
         return 0 if since_ms <= self.began_ms else min(marked, max(stored, self.start))
 
     def end_before(self, before_ms: int) -> int:
@@ -88,7 +92,7 @@ class Stream:
         if self.end_ms < before_ms:
             return self.end
         marked = max((number + 1 for at_ms, number in self.marks if at_ms < before_ms), default=0)
-        return max(marked, next((each.end for each in reversed(self.stored) if each.arrived_ms < before_ms), 0))
+        return max(marked, next((end for _, end, at_ms, _ in reversed(self.stored) if at_ms < before_ms), 0))
 
     def grow(self, start: int, end: int, at_ms: int) -> None:
         """Record that these numbers exist. Those that are new were published at this time."""
@@ -96,8 +100,10 @@ class Stream:
             if start == self.end == 0:
                 self.began_ms = at_ms
             if not self.marks or at_ms >= self.marks[-1][0] + _MARK_INTERVAL_MS:
-                if len(self.marks) == _MAX_MARKS:
+                if len(self.marks) >= _MAX_MARKS:
                     del self.marks[1::2]
+                if self.end and at_ms > self.end_ms + WINDOW_MS:  # The window no longer dates the last message.
+                    self.marks.append((self.end_ms, self.end - 1))
                 self.marks.append((at_ms, max(start, self.end)))
             self.end, self.end_ms = end, at_ms
 
@@ -110,14 +116,21 @@ class Stream:
             if at == len(self.stored):
                 return
             envelope = self.stored[at]
-            numbers = envelope.numbers
-            if envelope.end - ranges[current][1] > MAX_ENTRIES:  # This and all later ones begin after the range.
+            numbers, envelope_end, _, _ = envelope
+            if envelope_end - ranges[current][1] > MAX_ENTRIES:  # This and all later ones begin after the range.
                 current += 1
                 continue
-            overlapping = ranges[max(0, bisect_right(starts, numbers[0]) - 1) : bisect_left(starts, envelope.end)]
+            overlapping = ranges[max(0, bisect_right(starts, numbers[0]) - 1) : bisect_left(starts, envelope_end)]
             if any(numbers[bisect_left(numbers, start)] < end for start, end in overlapping):
                 yield envelope
             at += 1
+
+    def select_rejected(self, ranges: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Return the rejected ranges from the first to the last of these ascending ranges."""
+        if not ranges:
+            return []
+        first = bisect_right(self.rejected, ranges[0][0], key=_END)
+        return self.rejected[first : bisect_left(self.rejected, (ranges[-1][1], 0))]
 
 
 class Streams:
@@ -125,9 +138,16 @@ class Streams:
 
     def __init__(self, own_id: bytes, duplicate_filter: DuplicateFilter, now_ms: int) -> None:
         self._filter = duplicate_filter
-        self._window: deque[tuple[Stream, StoredEnvelope]] = deque()
+        self._window: deque[StoredEnvelope] = deque()
+        self._window_streams: deque[Stream] = deque()
+        """The stream of each row. A tuple that referred to it would stay tracked."""
         self._window_bytes = 0
-        self._forgotten_losses = 0
+        self._forgotten_losses = self._forgotten_withheld = 0
+        self._rejections: deque[tuple[int, int, int]] = deque()
+        """The time, start and end of each rejected range."""
+        self._rejection_streams: deque[Stream] = deque()
+        self.unsent_ends: set[int] = set()
+        """The ends of the own stored envelopes that no peer has been sent."""
         self.forgotten_ms: float = -inf
         """The newest ``end_ms`` of a forgotten stream."""
         self.own = Stream(own_id, ReceivedSequences(), 0, 0, now_ms)
@@ -138,6 +158,16 @@ class Streams:
         streams = list(self.by_id.values())  # Another thread may be reading the counters.
         return self._forgotten_losses + sum(each.missing_count for each in streams if each is not self.own)
 
+    @property
+    def withheld_count(self) -> int:
+        return self._forgotten_withheld + sum(each.received.withheld_count for each in list(self.by_id.values()))
+
+    def own_since(self, since_ms: int) -> range:
+        """Return the numbers of the own stored messages that were published since a time."""
+        stored = self.own.stored
+        at = bisect_left(stored, since_ms, key=_ARRIVED_MS)
+        return range(stored[at][0][0] if at < len(stored) else self.own.end, self.own.end)
+
     def open(self, stream_id: bytes, start: int, at_ms: int) -> Stream:
         """Return a stream. A new one is owed from ``start`` on."""
         stream = self.by_id.get(stream_id)
@@ -145,27 +175,45 @@ class Streams:
             if len(self.by_id) > MAX_RUNS:
                 self._forget_oldest()
             received = self._filter.get(stream_id) or ReceivedSequences()
-            known = (received.start, received.end) if received.count else (start, start)
+            known = (received.accounted.start, received.accounted.end) if received.count else (start, start)
             stream = self.by_id[stream_id] = Stream(stream_id, received, *known, at_ms)
-            self._forgotten_losses -= received.missing_count
+            self._forgotten_losses -= received.accounted.missing_count
+            self._forgotten_withheld -= received.withheld_count
         return stream
 
     def store(self, stream: Stream, envelope: StoredEnvelope) -> None:
+        _, _, arrived_ms, data = envelope
         insort(stream.stored, envelope, key=_END)
-        self._window.append((stream, envelope))
-        self._window_bytes += envelope.size_bytes
-        self.expire(envelope.arrived_ms)
+        self._window.append(envelope)
+        self._window_streams.append(stream)
+        self._window_bytes += len(data) + OVERHEAD_BYTES
+        self.expire(arrived_ms)
+
+    def store_rejections(self, stream: Stream, ranges: Sequence[tuple[int, int]], now_ms: int) -> None:
+        for start, end in ranges:
+            insort(stream.rejected, (start, end))
+            self._rejections.append((now_ms, start, end))
+            self._rejection_streams.append(stream)
+        self.expire(now_ms)
 
     def expire(self, now_ms: int) -> None:
-        window = self._window
-        while window and (self._window_bytes > WINDOW_BYTES or window[0][1].arrived_ms < now_ms - WINDOW_MS):
-            stream, envelope = window.popleft()
-            del stream.stored[bisect_left(stream.stored, envelope.end, key=_END)]
-            self._window_bytes -= envelope.size_bytes
+        window, oldest_ms = self._window, now_ms - WINDOW_MS
+        while window and (self._window_bytes > WINDOW_BYTES or _ARRIVED_MS(window[0]) < oldest_ms):
+            _, end, _, data = window.popleft()
+            stream = self._window_streams.popleft()
+            del stream.stored[bisect_left(stream.stored, end, key=_END)]
+            self._window_bytes -= len(data) + OVERHEAD_BYTES
+            if stream is self.own:
+                self.unsent_ends.discard(end)
+        while self._rejections and (len(self._rejections) > _MAX_REJECTIONS or self._rejections[0][0] < oldest_ms):
+            _, start, end = self._rejections.popleft()
+            rejected = self._rejection_streams.popleft().rejected
+            del rejected[bisect_left(rejected, (start, end))]
 
     def _forget_oldest(self) -> None:
         others = [each for each in self.by_id.values() if each is not self.own]
         for stream in sorted(others, key=lambda each: (bool(each.stored), each.end_ms))[: MAX_RUNS // 8]:
             del self.by_id[stream.id]
             self._forgotten_losses += stream.missing_count
+            self._forgotten_withheld += stream.received.withheld_count
             self.forgotten_ms = max(self.forgotten_ms, stream.end_ms)

@@ -11,7 +11,8 @@ from typing import Final, Generic, Self, TypeVar
 import anyio
 import anyio.lowlevel
 
-from p2pledger.engine.gossip.mesh import Message, PeerEvent
+from p2pledger.engine.gossip.envelope import Message
+from p2pledger.engine.gossip.mesh import PeerEvent
 from p2pledger.primitives.errors import InvalidInput
 
 _T = TypeVar("_T")

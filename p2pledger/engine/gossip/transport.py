@@ -24,6 +24,7 @@ import trio
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.links import LEFT, TICK_MS, link_id
 from p2pledger.engine.gossip.loops import AsyncioLoop, TrioLoop
+from p2pledger.engine.gossip.membership import Resolve
 from p2pledger.engine.gossip.streams import WINDOW_BYTES
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import (
@@ -75,6 +76,7 @@ class TransportCallbacks(Protocol):
     def handle(self, events: Sequence[Event]) -> list[Effect]: ...
     def flush(self, is_last: bool) -> list[Effect]: ...
     def on_queue_recovered(self, link: bytes) -> list[Effect]: ...
+    def on_resolved(self, seed: Address, hosts: Sequence[str]) -> None: ...
     def on_stopped(self, error: Exception | None) -> None: ...
 
 
@@ -238,11 +240,21 @@ class Transport:
                     self._sessions.send(number, payload)
                 case Dial(host, port):
                     self._sessions.dial(host, port)
+                case Resolve(seed):
+                    self._nursery.start_soon(self._resolve, seed)
                 case Disconnect(number, code, sentence) if code == LEFT and number in self._last_pushed:
                     self._nursery.start_soon(self._end_when_written, number, *self._last_pushed[number], sentence)
                 case Disconnect(number, code, sentence):
                     self._sessions.end(number, code, sentence)
         return receivers
+
+    async def _resolve(self, seed: Address) -> None:
+        try:
+            entries = await trio.socket.getaddrinfo(*seed, type=trio.socket.SOCK_STREAM)
+        except OSError:  # The dial of the same name reports it.
+            return
+        hosts = sorted({str(address[0]) for *_, address in entries})
+        await self._loop.call(partial(self._callbacks.on_resolved, seed, hosts))
 
     def _push(self, number: int, payload: bytes, frame: bytes) -> bool:
         """Queue a frame of a payload on a session. Return False if the session has ended or its queue is full.

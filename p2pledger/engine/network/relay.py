@@ -165,6 +165,16 @@ class _WantedPayload:
     tries: int = 1
 
 
+def split_payload(topic: int, data: bytes) -> tuple[bytes, tuple[Message, ...]]:
+    """Return the id of a payload, and the messages that carry it."""
+    if len(data) <= MAX_SMALL_PAYLOAD_BYTES:
+        return payload_id(topic, data), (Payload(topic, data),)
+    parts = [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
+    head = PayloadHead(topic, len(data), b"".join([sha256(part).digest() for part in parts]))
+    identifier = payload_head_id(head)
+    return identifier, (head, *(Piece(identifier, index, part) for index, part in enumerate(parts)))
+
+
 class Relay:
     """The relay of one node. The caller must empty ``out`` after each call.
 
@@ -194,6 +204,8 @@ class Relay:
         self.neighbours: dict[bytes, Neighbour] = {}
         self.counters = RelayCounters()
         self.out: list[Outgoing] = []
+        self.is_caching = True
+        """Whether payloads are kept for ``push`` and for requests. An owner with its own store turns it off."""
         self._seen: BoundedMap[bytes, int] = BoundedMap(limit=_MAX_SEEN_IDS)
         self._cache: BoundedMap[bytes, _CachedPayload] = BoundedMap()
         self._cache_bytes = 0
@@ -261,15 +273,7 @@ class Relay:
         if not 0 < len(data) <= MAX_PAYLOAD_BYTES:
             raise ValueError(f"a relayed payload must have 1 to {MAX_PAYLOAD_BYTES} bytes, not {len(data)}")
         self._now_ms = now_ms
-        messages: tuple[Message, ...]
-        if len(data) <= MAX_SMALL_PAYLOAD_BYTES:
-            identifier = payload_id(topic, data)
-            messages = (Payload(topic, data),)
-        else:
-            parts = [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
-            head = PayloadHead(topic, len(data), b"".join([sha256(part).digest() for part in parts]))
-            identifier = payload_head_id(head)
-            messages = (head, *(Piece(identifier, index, part) for index, part in enumerate(parts)))
+        identifier, messages = split_payload(topic, data)
         if self._was_seen(identifier):
             return identifier
         self.counters.published += 1
@@ -410,6 +414,8 @@ class Relay:
         """Mark a payload as seen, and cache it to answer requests."""
         self._remove_wanted(identifier)
         self._seen.put_newest(identifier, self._now_ms)
+        if not self.is_caching:
+            return
         if (before := self._cache.pop(identifier, None)) is not None:
             self._cache_bytes -= before.size_bytes
         self._cache[identifier] = _CachedPayload(messages, size_bytes, self._now_ms + _CACHE_TTL_MS)

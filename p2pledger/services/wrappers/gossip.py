@@ -19,7 +19,8 @@ from typing import Any, Generic, ParamSpec, Self, TypeVar
 
 import trio
 
-from p2pledger.engine.gossip.mesh import Counters, Message, PeerEvent
+from p2pledger.engine.gossip.envelope import Message
+from p2pledger.engine.gossip.mesh import Counters, PeerEvent
 from p2pledger.engine.gossip.node import Node, listen
 from p2pledger.engine.gossip.subscription import InboxReader, PeerEvents, Subscription
 from p2pledger.primitives.errors import InvalidInput
@@ -231,6 +232,10 @@ class BlockingNode(_ThreadedNode):
         """Like ``Node.publish``."""
         self._thread.call(partial(self._thread.node.publish, topic, data))
 
+    def flush(self, *, timeout_s: float = 10.0) -> None:
+        """Like ``Node.flush``."""
+        self._thread.call(partial(self._thread.node.flush, timeout_s=timeout_s))
+
     def subscribe(self, topic: str, *, max_messages: int = 65_536) -> BlockingSubscription[Message]:
         """Like ``Node.subscribe``."""
         subscribe = partial(self._thread.node.subscribe, topic, max_messages=max_messages)
@@ -267,6 +272,10 @@ class AsyncioNode(_ThreadedNode):
     async def publish(self, topic: str, data: bytes) -> None:
         """Like ``Node.publish``, except that a call that is cancelled late may have published."""
         await self._thread.call_async(partial(self._thread.node.publish, topic, data))
+
+    async def flush(self, *, timeout_s: float = 10.0) -> None:
+        """Like ``Node.flush``."""
+        await self._thread.call_async(partial(self._thread.node.flush, timeout_s=timeout_s))
 
     def subscribe(self, topic: str, *, max_messages: int = 65_536) -> Subscription:
         """Like ``Node.subscribe``."""

@@ -1,4 +1,7 @@
-"""Gossip nodes in memory, on links with delays. Nodes can be killed, suspended and silently partitioned."""
+"""Gossip nodes in memory, on links with delays. Nodes can be killed, suspended and silently partitioned.
+
+Every delivery is checked for its order.
+"""
 
 import random
 from collections import Counter
@@ -7,6 +10,7 @@ from itertools import count
 
 from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.links import TICK_MS, link_id
+from p2pledger.engine.gossip.membership import Resolve
 from p2pledger.engine.gossip.mesh import Mesh
 from p2pledger.engine.network.effects import (
     OBSERVER,
@@ -18,6 +22,7 @@ from p2pledger.engine.network.effects import (
     Send,
     SessionClosed,
     SessionOpened,
+    TimerFired,
 )
 from p2pledger.engine.network.frames import HEADER_BYTES
 from p2pledger.primitives.keys import Keypair
@@ -26,14 +31,16 @@ WALL_MS = 1_800_000_000_000
 
 
 class Node:
-    def __init__(self, network, address, validate):
+    def __init__(self, network, address, validate, is_ordered):
         keypair, run_id = Keypair.from_seed(network.random.randbytes(32)), network.random.randbytes(8)
         self.address, self.identity = address, Identity(keypair.public_key, OBSERVER, run_id.hex())
         self.link, self.warnings = link_id(keypair.public_key, run_id.hex()), []
-        self.mesh = Mesh(bytes(32), keypair, run_id, validate=validate, warn=self.warn, now_ms=network.now_ms)
+        self.mesh = Mesh(
+            bytes(32), keypair, run_id, validate=validate, warn=self.warn, now_ms=network.now_ms, is_ordered=is_ordered
+        )
         self.sessions, self.arrivals_ms, self.delivered = {}, {}, Counter()
         self.received_bytes = self.pushed_frames = self.side = 0
-        self.is_running = True
+        self.is_running, self.is_ordered, self.last_numbers = True, is_ordered, {}
 
     def warn(self, _, text):
         self.warnings.append(text)
@@ -47,11 +54,12 @@ class Network:
     def __init__(self, seed=0, delay_ms=(1, 20)):
         self.random, self.delay_ms = random.Random(seed), delay_ms
         self.now_ms, self.nodes, self.balancers = 0, {}, {}
+        self.names = {}
         self._queue, self._held, self._numbers = [], [], count(1)
 
-    def add(self, *, seeds=None, peers=(), address=None, validate=None):
+    def add(self, *, seeds=None, peers=(), address=None, validate=None, is_ordered=True):
         """Start a node. With a list of ``seeds`` it discovers."""
-        node = Node(self, address or ("10.0.0.1", 1 + len(self.nodes)), validate)
+        node = Node(self, address or ("10.0.0.1", 1 + len(self.nodes)), validate, is_ordered)
         self.nodes[node.address] = node
         if seeds is not None:
             node.mesh.discover(node.address, seeds)
@@ -64,6 +72,11 @@ class Network:
             node.mesh.publish("t", data)
         node.mesh.sign_and_send(self.now_ms, WALL_MS + self.now_ms)
         self._apply_effects(node)
+
+    def stop(self, node):
+        node.mesh.stop(self.now_ms)
+        self._apply_effects(node)
+        self.kill(node)
 
     def kill(self, node):
         node.is_running = False
@@ -99,7 +112,7 @@ class Network:
     def _tick(self, node):
         if node.is_running:
             node.mesh.tick(self.now_ms)
-            self._apply_effects(node)
+            self._deliver(node, node, [TimerFired()])
             self._after(TICK_MS, self._tick, node)
 
     def _deliver(self, sender, node, events):
@@ -111,6 +124,9 @@ class Network:
             elif isinstance(events[0], Received):
                 node.received_bytes += sum(HEADER_BYTES + len(event.payload) for event in events)
             for message in node.mesh.handle(events, self.now_ms, WALL_MS + self.now_ms):
+                stream = message.origin, message.run_id
+                assert not node.is_ordered or message.sequence > node.last_numbers.get(stream, -1)
+                node.last_numbers[stream] = message.sequence
                 node.delivered[message.data] += 1
                 node.arrivals_ms[message.data] = self.now_ms
             self._apply_effects(node)
@@ -127,6 +143,8 @@ class Network:
                     node.pushed_frames += bulk
                 case Disconnect(session):
                     self._close(node, session)
+                case Resolve(seed):
+                    node.mesh.membership.on_resolved(seed, self.names[seed[0]])
                 case Dial(host, port):
                     delay_ms = self.random.randint(*self.delay_ms)
                     self._after(6 * delay_ms, self._connect, node, (host, port), delay_ms)
@@ -148,8 +166,14 @@ class Network:
         else:
             session = next(self._numbers)
             node.sessions[session], other.sessions[session] = (other, delay_ms), (node, delay_ms)
-            self._deliver(node, node, [SessionOpened(session, other.identity, True, *address, address)])
+            remote = other.address if address[0] in self.names else address
+            self._deliver(node, node, [SessionOpened(session, other.identity, True, *remote, address)])
             self._deliver(other, other, [SessionOpened(session, node.identity, False, node.address[0], 50_000)])
+
+
+def inject(network, sender, node, *messages):
+    session = node.mesh.links.sessions[sender.link]
+    network._deliver(node, node, [Received(session, message.encode()) for message in messages])
 
 
 def discovered(network, count):

@@ -1,5 +1,7 @@
 """Sequence numbers are recognised again, whatever their order and whichever limit is reached."""
 
+from itertools import combinations, product
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,6 +14,8 @@ from p2pledger.engine.gossip.duplicates import (
     MIN_GAPS,
     DuplicateFilter,
     ReceivedSequences,
+    merge_ranges,
+    to_ranges,
 )
 from p2pledger.engine.gossip.envelope import Envelope
 from p2pledger.engine.gossip.streams import Streams
@@ -73,3 +77,12 @@ def test_the_losses_of_forgotten_streams_stay_counted():
         streams.open(number.to_bytes(40), 5, number).grow(5, 6, number)
     assert streams.missing_count == 2 * MAX_RUNS
     assert len(streams.by_id) <= MAX_RUNS + 1
+
+
+def test_added_ranges_agree_with_a_set():
+    for ranges in product(combinations(range(6), 2), repeat=3):
+        run, seen = ReceivedSequences(), set()
+        for start, end in ranges:
+            assert run.add_range(start, end) == to_ranges(sorted(set(range(start, end)) - seen))
+            seen.update(range(start, end))
+        assert (run.count, run.gap_count) == (len(seen), len(merge_ranges(ranges)) - 1)

@@ -1,5 +1,6 @@
 """Fan-out, recovery and discovery together with restarts, validation, large messages and faulty peers."""
 
+import gc
 import time
 
 import pytest
@@ -10,14 +11,9 @@ from p2pledger.engine.gossip.broadcast import FAN_OUT
 from p2pledger.engine.gossip.control import Fetch, Offers
 from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.streams import WINDOW_MS
-from p2pledger.engine.network.effects import Received
-from tests.engine.gossip.network import Network, assert_delivered_once, discovered, linked, publish
+from p2pledger.engine.network.relay import split_payload
+from tests.engine.gossip.network import Network, assert_delivered_once, discovered, inject, linked, publish
 from tests.polling import wait_until
-
-
-def inject(network, sender, node, *messages):
-    session = node.mesh.links.sessions[sender.link]
-    network._deliver(node, node, [Received(session, message.encode()) for message in messages])
 
 
 @pytest.mark.parametrize("earlier", [0, 1])
@@ -61,7 +57,7 @@ def test_a_large_message_survives_the_end_of_its_first_sender():
     network.run(0.5)
     network._held.clear()  # The test delivers these frames, in the order of a slow link.
     stream = origin.mesh.streams.own
-    head, *pieces = stream.stored[0].frames
+    _, (head, *pieces) = split_payload(0, stream.stored[0][-1])
     inject(network, origin, receiver, head, pieces[0])
     inject(network, relay, receiver, Offers(((stream.id, 0, 1),), False))
     network.run(0.05)
@@ -202,3 +198,43 @@ def test_leave_after_a_burst_loses_nothing_at_a_slow_peer():
             origin.publish("t", bytes(50_000))
         origin.leave(slow.address)
         wait_until(lambda: slow.counters.received, lambda count: count == 400, timeout_s=50, interval_s=0.1)
+
+
+def test_a_flush_covers_peers_that_are_not_pushed_to_and_is_no_goodbye(monkeypatch):
+    monkeypatch.setattr(broadcast, "FAN_OUT", 1)
+    network = Network()
+    origin, *others = discovered(network, 5)
+    network.publish(origin, b"x")
+    origin.mesh.confirmations.wanted_ends.append(1)
+    for _ in range(300):
+        network._apply_effects(origin)
+        assert all(node.delivered for node in others) or not origin.mesh.confirmations.is_confirmed(1)
+        network.run(0.001)
+    assert origin.mesh.confirmations.is_confirmed(1)
+    assert all(origin.address in node.mesh.membership._candidates for node in others)
+
+
+def test_a_peer_that_drops_a_message_as_expired_does_not_confirm_it():
+    network = Network()
+    origin, receiver = linked(network, 2, 1)
+    origin.mesh.publish("t", bytes(10_000))
+    origin.mesh.sign_and_send(network.now_ms, 0)
+    origin.mesh.confirmations.wanted_ends.append(1)
+    network.run(10)
+    assert not origin.mesh.confirmations.is_confirmed(1)
+    assert receiver.received_bytes < 20 * 10_000
+
+
+def test_stored_messages_leave_the_garbage_collector_no_work():
+    def count_tracked():
+        gc.collect()
+        return len(gc.get_objects())
+
+    network = Network()
+    origin, _, last = linked(network, 3, 1)
+    publish(network, [origin], 1)
+    before = count_tracked()
+    publish(network, [origin] * 300, 0.001)
+    network.run(1)
+    assert last.counters.received == 301
+    assert count_tracked() - before < 100

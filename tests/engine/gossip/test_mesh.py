@@ -47,11 +47,13 @@ def signed(*data, first=0, run_id=b"run-0001", time_ms=WALL_MS, recipients=(), n
 
 
 class Node:
-    """A mesh with three neighbours of release 0.4.0, on the sessions 0, 1 and 2."""
+    """A mesh with three neighbours of release 0.4.0, on the sessions 0, 1 and 2. It delivers at once."""
 
     def __init__(self, validate=None):
         self.warnings = []
-        self.mesh = Mesh(NETWORK, OWN, bytes(8), validate=validate, warn=lambda _, text: self.warnings.append(text))
+        self.mesh = Mesh(
+            NETWORK, OWN, bytes(8), validate=validate, warn=lambda _, text: self.warnings.append(text), is_ordered=False
+        )
         for number, keypair in enumerate(NEIGHBOURS):
             self.mesh.handle([SessionOpened(number, Identity(keypair.public_key, OBSERVER, ""))], 0, WALL_MS)
         self.mesh.take_effects(0)

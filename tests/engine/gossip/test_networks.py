@@ -12,13 +12,16 @@ from tests.sizes import sized
 
 
 @pytest.mark.slow
-def test_500_nodes_with_churn_get_everything_at_a_bounded_cost():
+def test_500_nodes_with_churn_get_everything_in_order_at_a_bounded_cost():
     network, published = Network(), {}
     nodes = discovered(network, 500)
     leaving = [nodes[0], *network.random.sample(nodes[1:], 49)]
     staying = [node for node in nodes if node not in leaving]
     before_bytes = sum(node.received_bytes for node in staying)
+    feed, overtaken = staying[0], set()
     for at in range(0, 50, 5):
+        published |= publish(network, [feed] * 2)
+        overtaken.update(node for node in staying if node.mesh.ordering.held_bytes)
         # Random origins are the worst case: each message needs a new tree.
         published |= publish(network, network.random.choices(staying, k=sized(1, full=10)), 0.1)
         for node in leaving[at : at + 5]:
@@ -26,7 +29,13 @@ def test_500_nodes_with_churn_get_everything_at_a_bounded_cost():
             network.add(seeds=[network.random.choice(staying).address])
     network.run(2)
     assert_delivered_once(staying, published)
-    cost = (sum(node.received_bytes for node in staying) - before_bytes) / (1_000 * len(published) * (len(staying) - 1))
+    prices = [data for data, (origin, _) in published.items() if origin is feed]
+    for node in staying[1:]:
+        assert [data for data in node.delivered if published[data][0] is feed] == prices
+    assert overtaken, "some messages must arrive out of order"
+    copies = (sum(node.received_bytes for node in staying) - before_bytes) / (1_000 * (len(staying) - 1))
+    # The feed reuses its tree. So that it does not hide the worst case, its overhead is charged to the others.
+    cost = (copies - len(prices)) / (len(published) - len(prices))
     print(f"{cost:.2f} bytes received for each byte of payload")
     assert cost <= 3
     assert max(len(node.mesh.peers) for node in staying) <= MAX_LINKS

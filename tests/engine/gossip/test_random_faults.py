@@ -8,7 +8,7 @@ from tests.engine.gossip.network import WALL_MS, Network
 from tests.sizes import sized
 
 
-def run_faults(seed, discovers, behind_ms):
+def run_faults(seed, discovers, behind_ms, is_ordered):
     """Return the running nodes, each with the messages that were published since it started, and all messages."""
     network = Network(seed)
     rng, options, owed, published = network.random, {}, {}, []
@@ -16,7 +16,7 @@ def run_faults(seed, discovers, behind_ms):
     def start(address=None):
         peers = rng.sample([*owed], min(len(owed), rng.choice((1, 1, 2))))
         chosen = options.get(address) or ({"seeds": [x.address for x in peers]} if discovers else {"peers": peers})
-        node = network.add(address=address, **chosen)
+        node = network.add(address=address, is_ordered=is_ordered, **chosen)
         options[node.address], owed[node] = chosen, []
 
     for _ in range(5):
@@ -51,17 +51,19 @@ def run_faults(seed, discovers, behind_ms):
     return owed, published
 
 
-@pytest.mark.quick_cases("2-False-5000")
+@pytest.mark.quick_cases("2-False-5000-True")
+@pytest.mark.parametrize("is_ordered", [False, True])
 @pytest.mark.parametrize("behind_ms", sized([5_000], full=[0, 5_000]))
 @pytest.mark.parametrize(
     ("seed", "discovers"),
     sized([(2, False), (20, False), (32, False), (6, True)], full=[*product(range(40), (False, True))]),
 )
-def test_each_message_of_a_running_origin_arrives_once(seed, discovers, behind_ms):
-    owed, published = run_faults(seed, discovers, behind_ms)
+def test_each_message_of_a_running_origin_arrives_once(seed, discovers, behind_ms, is_ordered):
+    owed, published = run_faults(seed, discovers, behind_ms, is_ordered)
     for node, messages in owed.items():
         lost = [(origin, data) for origin, data in messages if not node.delivered[data]]
-        assert [data for origin, data in lost if origin.is_running] == []
+        # A split may outlast the wait at a gap.
+        assert sum(origin.is_running for origin, _ in lost) <= (node.counters.late if is_ordered else 0)
         streams = node.mesh.streams.by_id
         assert not any(streams[each.mesh.streams.own.id].missing_count for each, _ in messages if each.is_running)
         assert set(node.delivered.values()) <= {1}
