@@ -32,6 +32,7 @@ from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, side_key
 from p2pledger.services.importing.equal_terms import (
+    UNAVAILABLE,
     UNREADABLE,
     ByTerms,
     fetch_earlier_trades,
@@ -434,6 +435,27 @@ class Pairing:
         if self._has_blotter:
             await self._lists.enter(sender)
             await self._lists.refuse_overtaken()
+            # A draft that both firms have completed meanwhile is no unpaired booking any more.
+            await self.unattributed.compare_with_trades(retired_day=0)
+            for firm in sorted(self._lists.listed_firms & self.days.keys()):
+                await self._refuse_entered_meanwhile(firm)
+
+    async def _refuse_entered_meanwhile(self, firm: bytes) -> None:
+        """Refuse the rows that another import has entered as the firm's own sides since ``plan``."""
+
+        def is_own_side(line: FirmTrade) -> bool:
+            return line.source == "own" and bool(line.own_reference) and not self._staging.has_seen(firm, line.id)
+
+        try:
+            lines = await fetch_trades(self._market.client, firm, self.days[firm], is_own_side)
+        except RequestFailed as error:
+            if error.code not in UNAVAILABLE:
+                raise
+            return
+        sides = {self._options.salt(line.own_reference, line.trade_day): line for line in lines.values()}
+        for row, trade, row_firm in self.unattributed.new_rows() if sides else ():
+            if row_firm == firm and (side := sides.get(trade.salt)) and self._has_key(side, trade):
+                self.refuse(row, trade, "your firm has entered it during this import. Import again")
 
     async def enter(self, sender: Sender) -> None:
         """Send the rows that ``plan`` has paired."""

@@ -19,7 +19,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
-from typing import Final
 
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.paging import fetch_all_pages
@@ -38,13 +37,11 @@ from p2pledger.primitives.market.bookings import (
 )
 from p2pledger.primitives.responses.bookings import BookedTradeList, UnpairedBookingLine
 from p2pledger.services.importing.booking import Trade
-from p2pledger.services.importing.equal_terms import UNREADABLE, ByTerms, refuse_repeat, terms_of, tolerance_of
+from p2pledger.services.importing.equal_terms import UNAVAILABLE, ByTerms, refuse_repeat, terms_of, tolerance_of
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import Job, Sender
 from p2pledger.services.importing.staging import Row, Staging, State
 from p2pledger.services.importing.unattributed import UnattributedRows
-
-_UNAVAILABLE: Final = (*UNREADABLE, "unknown_account")  # A dry run does not register its new parties.
 
 
 class TradeLists:
@@ -60,7 +57,7 @@ class TradeLists:
         """For each firm, the counterparties that have listed trades which it has not."""
         self.compared_bookings: set[bytes] = set()
         """The bookings that pairing has read."""
-        self._listed_firms: set[bytes] = set()
+        self.listed_firms: set[bytes] = set()
         """The firms whose unpaired bookings may repeat a listed trade."""
 
     async def _fetch(self, firm: bytes, first_day: int, last_day: int) -> list[BookedTradeList]:
@@ -137,7 +134,7 @@ class TradeLists:
                     lists[key] += self.key_mark(trade) + _mark(trade.id, trade.common_reference) + _mark(trade.id)
                 days[key].update((trade.trade_day, trade.settle_day))
                 rows[key] = row
-                self._listed_firms.update((firm,) if trade.own else (firm, other))
+                self.listed_firms.update((firm,) if trade.own else (firm, other))
         jobs = [
             Job(rows[key], b"", (ListBookedTrades(*key, min(days[key]), max(days[key]), part),), key[:1])
             for key, prefixes in lists.items()
@@ -159,17 +156,17 @@ class TradeLists:
             try:
                 await self._refuse_overtaken(firm, await self._fetch(firm, min(days[firm]), max(days[firm])))
             except RequestFailed as error:
-                if error.code not in _UNAVAILABLE:
+                if error.code not in UNAVAILABLE:
                     raise
 
     async def _refuse_drafted(self) -> None:
         market, bookings = self._market, ByTerms[UnpairedBookingLine]()
-        for firm in sorted(self._listed_firms):
+        for firm in sorted(self.listed_firms):
             try:
                 for line in (await fetch_all_pages(partial(market.client.unpaired_bookings, firm))).statement.lines:
                     bookings.add(DealTerms(line.terms, line.cash), line)
             except RequestFailed as error:
-                if error.code not in _UNAVAILABLE:
+                if error.code not in UNAVAILABLE:
                     raise
         if not bookings.lists:
             return

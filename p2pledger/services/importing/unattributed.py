@@ -15,7 +15,7 @@ from p2pledger.primitives.responses.bookings import FirmTrade
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.booking import Trade
 from p2pledger.services.importing.equal_terms import (
-    UNREADABLE,
+    UNAVAILABLE,
     ByTerms,
     fetch_earlier_trades,
     fetch_trades,
@@ -99,7 +99,7 @@ class UnattributedRows:
         try:
             lines = await fetch_trades(client, firm, days, lambda line: True)
         except RequestFailed as error:
-            if error.code not in UNREADABLE:
+            if error.code not in UNAVAILABLE:
                 raise
             return []
         if ends:

@@ -376,6 +376,23 @@ def test_a_firm_drafts_a_trade_just_before_an_operator_lists_it(firms, monkeypat
     assert_refused(report, "drafted during this import")
 
 
+@pytest.mark.parametrize("party", [SELLER, BUYER, ""])
+def test_both_firms_complete_a_trade_just_before_an_operator_lists_it(firms, monkeypatch, party):
+    def complete():
+        firms.load(SELLER if party == BUYER else BUYER, "B,7,70", own_side=False).check()
+        firms.load(party or SELLER, "A,7,70", own_side=False).check()
+
+    async def overtake(self, sender):
+        monkeypatch.undo()
+        await trio.to_thread.run_sync(complete)
+        await self.list_trades(sender)
+
+    monkeypatch.setattr(Pairing, "list_trades", overtake)
+    report = load_with_both_keys(firms, party, "A,7,70")
+    assert firms.delivered() == 7
+    assert_refused(report, "during this import" if party else "has these terms")
+
+
 @pytest.mark.parametrize("party", [SELLER, ""])
 def test_an_operator_imports_a_trade_just_before_a_firm_drafts_it(firms, monkeypatch, party):
     async def overtake(self, sender):
