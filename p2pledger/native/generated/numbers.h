@@ -117,6 +117,7 @@ enum {
     GATE_PORTING_ENDS_OFFERS = 8,
     GATE_DEALS_BOOKED_ONCE = 8,
     GATE_LATE_SIDES = 8,
+    GATE_REPO_CHANGES_SHARE_VALUATION = 8,
 };
 
 /* Operations. */

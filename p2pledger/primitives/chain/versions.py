@@ -173,6 +173,7 @@ class Gate(Enum):
     PORTING_ENDS_OFFERS = 8, "A customer that leaves an expelled broker also gets its units in offers and orders."
     DEALS_BOOKED_ONCE = 8, "The draft of a trade, repo or contract that the other firm has booked is refused."
     LATE_SIDES = 8, "An unmatched instruction can still match after a reorganisation, or after the duplicate window."
+    REPO_CHANGES_SHARE_VALUATION = 8, "Changes under a large master agreement are valued together, minutes later."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

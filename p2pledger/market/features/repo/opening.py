@@ -42,6 +42,7 @@ from p2pledger.market.features.repo.rows import (
     put_agreement,
     put_repo,
     repos_under,
+    revaluation_ms,
     unused_id,
 )
 from p2pledger.primitives.chain.versions import Gate
@@ -204,13 +205,14 @@ class MoveRepoMarginRule:
                 require_eligible(books, place, terms, account, asset, amount)
         delivery.pledge(asset, account, terms.id, -amount if operation.withdraw else amount)
         delivery.make(books, place)
+        due_ms = revaluation_ms(books, place, row)
         if operation.withdraw:
             debtor, missing = shortfall(prices, current_repos(books, place, terms.id))
             require_covered(prices, missing if debtor == account else 0, "the margin is needed")
         elif prices.worth(asset, amount) >= row.total and account in row.call.short:
             # The call was met as it stood. If the price has fallen since, that is a new call with its own deadline.
             row = row.with_call(ON_TIME, 0)
-        put_agreement(books, row, place.time_ms)
+        put_agreement(books, row, due_ms)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.rule import (
 )
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.corporate_actions import open_actions_of, require_action
 from p2pledger.market.conditions.limits import count_usage
 from p2pledger.market.conditions.retired import is_retired, missing
 from p2pledger.market.conditions.trades import TradeLeg, sale_legs
@@ -64,6 +65,8 @@ __all__ = [
 
 MOST_OPEN: Final = 256
 """The limit on open repos under one agreement. A valuation and a close-out read all of them at once."""
+_MIN_OPEN_TO_WAIT: Final = 16
+_WAIT_PER_REPO_MS: Final = 1_000
 
 
 def split(total: int) -> tuple[int, bytes]:
@@ -405,6 +408,24 @@ def put_agreement(books: Books, row: AgreementRow, next_ms: int) -> None:
     books.put(AgreementRow, AgreementRow.key(row.terms.id), replace(row, next_ms=next_ms))
 
 
+def revaluation_ms(books: Books, place: BlockContext, row: AgreementRow) -> int:
+    """Return the time at which to value an agreement after a change.
+
+    A valuation reads all open repos, so a large agreement waits for further changes. It does not wait during a margin
+    call, which the change may have met, nor across a time that could alter a new call.
+    """
+    now_ms = place.time_ms
+    if row.open_count < _MIN_OPEN_TO_WAIT or row.called or not place.has(Gate.REPO_CHANGES_SHARE_VALUATION):
+        return now_ms
+    due_ms = max(now_ms, min(row.next_ms, now_ms + row.open_count * _WAIT_PER_REPO_MS))
+    calendar = require_calendar(books, row.terms.calendar)
+    today = calendar.day_of(now_ms)
+    boundaries_ms = [calendar.cut_off_ms(today), calendar.time_ms(today + 1, 0)]
+    for each in (*row.terms.eligible, *row.received):
+        boundaries_ms += [require_action(books, action).record_ms for action in open_actions_of(books, each.asset)]
+    return now_ms if any(now_ms <= each <= due_ms for each in boundaries_ms) else due_ms
+
+
 def put_debt(books: Books, row: DebtRow, next_ms: int) -> None:
     """Write a debt, and schedule its collection for ``next_ms``; 0 deletes it."""
     _requeue(books, DueKind.REPO_DEBT, row.id, row.next_ms, next_ms)
@@ -446,7 +467,8 @@ def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int
     if agreement.open_count + opened > MOST_OPEN:
         raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
     call = agreement.call.after_outage(books, place, agreement.next_ms)
-    put_agreement(books, replace(agreement, open_count=agreement.open_count + opened, call=call), place.time_ms)
+    agreement = replace(agreement, open_count=agreement.open_count + opened, call=call)
+    put_agreement(books, agreement, revaluation_ms(books, place, agreement))
 
 
 add_released_names(__name__)
