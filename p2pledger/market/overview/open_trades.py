@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.side_views import rejected_sides
 from p2pledger.market.features.settlement.views import concerns, instruction_line
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager, page_of
+from p2pledger.market.reading.memo import Memo
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.codec import Fields
@@ -37,6 +38,7 @@ from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
 from p2pledger.primitives.responses.open_trades import QUEUES, OpenTrade, OpenTrades, OwnReferences, TradeAction
 
 _MAX_SCANNED: Final = 2_000
+_REQUESTS: Final = Memo[dict[bytes, set[bytes]]]()
 
 
 def open_trades(read: Reading, fields: Fields) -> OpenTrades:
@@ -51,7 +53,7 @@ def open_trades(read: Reading, fields: Fields) -> OpenTrades:
     principals: dict[bytes, bytes] = {}
 
     def lines() -> Iterator[OpenTrade]:
-        rejected = sorted((key, row) for key, row, _ in rejected_sides(read.books, accounts) if key > after)
+        rejected = ((key, row) for key, row, _ in rejected_sides(read.books, accounts, after))
         for key, row in pager.rows(merge(read.indexed(OPEN_INSTRUCTIONS, accounts, after), rejected)):
             if trade := queue.trade(key, row) if row.is_open else queue.rejected_side(key, row):
                 principals[trade.line.id] = key
@@ -64,7 +66,8 @@ def open_trades(read: Reading, fields: Fields) -> OpenTrades:
 class _Queue:
     def __init__(self, read: Reading, accounts: set[bytes], name: str) -> None:
         self._read, self._accounts, self._name = read, accounts, name
-        self._breaks, self._requests = Breaks(read), _requests_by_instruction(read, accounts)
+        self._breaks = Breaks(read)
+        self._requests = _REQUESTS.get(read, frozenset(accounts), lambda each: _requests_by_instruction(each, accounts))
 
     def trade(self, key: bytes, row: InstructionRow) -> OpenTrade | None:
         """Return the trade of a principal instruction, or None if it is not in the queue."""

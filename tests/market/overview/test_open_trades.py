@@ -4,8 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.settlement import break_pairing
 from p2pledger.market.overview import open_trades
-from p2pledger.market.reading.access import NoView
+from p2pledger.market.reading import memo
+from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.responses.open_trades import OpenTrades
 from tests.market.market_world import account, founded
@@ -62,3 +65,35 @@ def test_rejected_conflicting_and_linked_sides_are_their_senders_alone():
     world.do(Cancel(rejected.id, account("bob")), "bob")
     assert listed("alice", "breaks") == {"alice-8": ["correct"], "alice-1": ["correct", "resend", "cancel"]}
     assert listed("bob", "open") == {"bob-7": ["hold", "cancel"]}
+
+
+def test_pages_readers_and_blocks_share_a_pairing_until_a_side_changes(monkeypatch):
+    world, pairings, pair = founded(), [], break_pairing._pair_accounts
+    monkeypatch.setattr(break_pairing, "_pair_accounts", lambda *given: pairings.append(1) or pair(*given))
+    sides = {by: [side(by, n, by == "bob") for n in range(1, 34)] for by in ("alice", "bob")}
+    world.block(*(world.signed([each], by) for by in sides for each in sides[by]))
+    first = queue(world, "alice", "breaks")
+    world.do(instruct("alice", dvp(quantity=99, price=1), ""), "alice")
+    assert queue(world, "alice", "breaks") == first
+    assert (len(queue(world, "bob", "breaks")), len(pairings)) == (33, 1)
+    world.do(Cancel(sides["bob"][0].id, account("bob")), "bob")
+    assert [each.terms.id for each in queue(world, "alice", "unmatched") if each.terms.own_reference] == [
+        sides["alice"][0].id
+    ]
+    world.do(side("bob", 1, 2), "bob")
+    assert (len(queue(world, "alice", "breaks")), len(pairings)) == (33, 3)
+
+
+def test_a_memo_notices_a_new_row_and_drops_the_least_recently_used_result(monkeypatch):
+    monkeypatch.setattr(memo, "_MIN_ROWS", 1)
+    monkeypatch.setattr(memo, "_MAX_ROWS", 2)
+    world, kept, steps, ours = founded(), memo.Memo(), [], side("alice", 1)
+
+    def get(key):
+        read = Reading(world.version, world.place, bytes(32))
+        return kept.get(read, key, lambda each: steps.append(key) or each.version.get(Table.INSTRUCTIONS, ours.id))
+
+    assert not any(map(get, "abacab"))
+    assert steps == list("abcb")
+    world.do(ours, "alice")
+    assert get("b")

@@ -1,29 +1,23 @@
-"""Trade breaks: pairs the unmatched instructions of two firms that nearly match, and shows how they differ.
-
-Each instruction is in at most one break, and both parties see the same pairs. The most alike are paired first. To keep
-the work linear, an instruction is compared only with its neighbours in a few sort orders.
-"""
+"""Trade breaks: shows how the unmatched instructions of two firms differ. ``break_pairing.py`` finds the pairs."""
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections import Counter
-from collections.abc import Callable, Iterator, Sequence, Set
+from collections.abc import Iterator, Sequence
 from itertools import islice
-from operator import attrgetter
-from typing import Any, Final
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import statement_of
+from p2pledger.market.features.settlement.break_pairing import FIGURES, Pairing, pair_breaks
 from p2pledger.market.features.settlement.fees import visible_legs
-from p2pledger.market.features.settlement.firms import firms_of, legs_by_firm, with_firms
-from p2pledger.market.features.settlement.indexes import queued_instructions
+from p2pledger.market.features.settlement.firms import firms_of
+from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, open_instructions
 from p2pledger.market.features.settlement.linking import conflicting_trade, is_between_firms
 from p2pledger.market.features.settlement.match_index import waiting_counterparts
-from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
-from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, Side, affirmed_rivals, distance, rival_group
+from p2pledger.market.features.settlement.matching import MATCHING_FIELDS
+from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, affirmed_rivals, rival_group
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
     InstructionRow,
@@ -58,67 +52,6 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 
 INSTRUCTIONS: Final = ListOf("instructions", Reference("instruction"), 1, PAGE)
-_NEIGHBOURS: Final = 2
-_FIGURES: Final = attrgetter("quantities", "amounts", "trade_day", "settle_day", "calendar")
-_ORDERS: Final[tuple[Callable[[Statement], Any], ...]] = (
-    lambda side: (side.reference, side.securities, side.trade_day),
-    lambda side: (side.securities, side.trade_day, side.quantities, side.amounts),
-    lambda side: (side.securities, side.trade_day, sum(side.amounts) / max(1, sum(side.quantities))),
-    lambda side: (side.amounts, side.quantities, side.securities),
-)
-
-
-def _pair(
-    left: Sequence[Side], right: Sequence[Side], strict: Set[bytes] = frozenset(), rounds: int = 6
-) -> dict[bytes, Side]:
-    """Return the other side of each instruction that has one. Those in ``strict`` take no other common reference."""
-    candidates, sides = set[tuple[bytes, bytes]](), dict((*left, *right))
-    for order in _ORDERS:
-        ordered, seen = sorted((order(side), identifier) for identifier, side in right), Counter[Any]()
-        for identifier, side in left:
-            at = bisect_left(ordered, (key := order(side), b""))
-            for middle in (at - seen[key], at + seen[key]):  # Equal trades spread over their counterparts.
-                window = ordered[max(0, middle - _NEIGHBOURS) : max(0, middle + _NEIGHBOURS)]
-                candidates.update((identifier, other) for _, other in window)
-            seen[key] += 1
-    ranked = sorted(
-        (apart, abs(sum(sides[one].amounts) - sum(sides[other].amounts)), one, other)
-        for one, other in candidates
-        if strict.isdisjoint((one, other)) or sides[one].agrees(sides[other], "reference")
-        if (apart := distance(sides[one], sides[other])) is not None
-    )
-    pairs: dict[bytes, Side] = {}
-    for _, _, one, other in ranked:
-        if one not in pairs and other not in pairs:
-            pairs[one], pairs[other] = (other, sides[other]), (one, sides[one])
-    if pairs and rounds > 1:  # The others now have new neighbours.
-        left, right = ([side for side in each if side[0] not in pairs] for each in (left, right))
-        pairs |= _pair(left, right, strict, rounds - 1)
-    _split_chance_pairs(pairs, sides, [(apart, one, other) for apart, _, one, other in ranked])
-    return pairs
-
-
-def _split_chance_pairs(
-    pairs: dict[bytes, Side], sides: dict[bytes, Statement], ranked: Sequence[tuple[int, bytes, bytes]]
-) -> None:
-    """Split each pair whose sides both have an unpaired candidate that is as near. Such a pair hides two breaks."""
-    candidates: dict[bytes, list[tuple[int, bytes]]] = {}
-    for apart, one, other in ranked:
-        candidates.setdefault(one, []).append((apart, other))
-        candidates.setdefault(other, []).append((apart, one))
-    for apart, *ends in ranked:
-        if ends[0] in pairs and pairs[ends[0]][0] == ends[1]:
-            spare = [next((x for far, x in candidates[end] if far <= apart and x not in pairs), b"") for end in ends]
-            for one, other in zip(ends, spare, strict=True) if all(spare) else ():
-                pairs[one], pairs[other] = (other, sides[other]), (one, sides[one])
-
-
-def _nearest_in_quantity(sides: Sequence[Side], rivals: Sequence[Side]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield each side with the rival that a clerk should compare first."""
-    ordered = sorted((sum(side.quantities or side.amounts), key) for key, side in rivals)
-    for key, side in sides:
-        at = bisect_left(ordered, (quantity := sum(side.quantities or side.amounts), b""))
-        yield key, min((abs(other - quantity), rival) for other, rival in ordered[max(0, at - 1) : at + 1])[1]
 
 
 class Breaks:
@@ -126,15 +59,16 @@ class Breaks:
 
     def __init__(self, read: Reading) -> None:
         self._read = read
-        self._pairs: dict[object, dict[bytes, Side]] = {}
-        self._rivals: dict[bytes, bytes] = {}
+        self._pairings: dict[frozenset[bytes], Pairing] = {}
 
     def rival(self, identifier: bytes, row: InstructionRow) -> bytes:
         """Return an instruction of the counterparty that may be the same trade; empty if it can safely affirm."""
         if not self._read.place.has(Gate.TRADES_SETTLE_ONCE):
             return b""
         if (line := self.line(identifier, row)) is None:
-            return repeated_trade(self._read.books, identifier, row) or self._rivals.get(identifier, b"")
+            pairing = self._pairings.get(frozenset(firms_of(row)))
+            nearest = pairing.rivals.get(identifier, b"") if pairing else b""
+            return repeated_trade(self._read.books, identifier, row) or nearest
         return line.theirs.id if line.is_duplicate or any(x.field != "reference" for x in line.differences) else b""
 
     def line(self, identifier: bytes, row: InstructionRow) -> TradeBreak | None:
@@ -143,11 +77,11 @@ class Breaks:
             return None
         if row.conflict:
             return self._conflict(identifier, row)
-        if (parties := frozenset(firms_of(row))) not in self._pairs:
-            self._pairs[parties] = self._pair_accounts(statement_of(self._read.books, identifier, row))
-        if identifier not in (pairs := self._pairs[parties]):
+        if (parties := frozenset(firms_of(row))) not in self._pairings:
+            self._pairings[parties] = pair_breaks(self._read, statement_of(self._read.books, identifier, row))
+        if identifier not in (pairs := self._pairings[parties].pairs):
             return None
-        other, stated = pairs[identifier]
+        other, differing = pairs[identifier]
         other_row = require_instruction(self._read.books, other)
         is_duplicate = other_row.matched is Matched.MATCHED
         if not concerns(self._read, other, other_row) or (is_duplicate and not row.own_reference):
@@ -156,7 +90,7 @@ class Breaks:
         differences = tuple(
             Difference(x.name, x.iso_reason.replace("NMAT", "IIND"), *(self._text(side, x.name) for side in sides))
             for x in MATCHING_FIELDS
-            if not pairs[other][1].agrees(stated, x.name)
+            if x.name in differing
         )
         return TradeBreak(*sides, differences, is_duplicate)
 
@@ -182,58 +116,6 @@ class Breaks:
             accounts = (_own_accounts_text(books, row.by, terms) for terms in (ours, theirs))
             differences = [Difference("accounts", "SAFE", *accounts)]
         return TradeBreak(ours, theirs, tuple(differences), False)
-
-    def _statement_of_trade(self, identifier: bytes, row: InstructionRow) -> Statement:
-        books, by_firm = self._read.books, self._read.place.has(Gate.FIRMS_MATCH)
-        return statement_of(books, identifier, with_firms(books, identifier, row) if by_firm else row)
-
-    def _pair_accounts(self, statement: Statement) -> dict[bytes, Side]:
-        books, accounts = self._read.books, sorted((statement.by, statement.counterparty))
-        left, right = (
-            list(waiting_counterparts(books, replace(statement, by=by, counterparty=other)))
-            for by, other in (accounts, accounts[::-1])
-        )
-        pairs, strict = {}, set[bytes]()
-        if left and right:
-            if self._read.place.has(Gate.FIRMS_MATCH):
-                strict = {
-                    key for key, side in (*left, *right) if side.reference and require_instruction(books, key).is_side
-                }
-            pairs = _pair(left, right, strict)
-        groups: dict[bytes, list[Side]] = {}
-        for side in (*left, *right):
-            groups.setdefault(rival_group(side[1]), []).append(side)
-        for sides in groups.values():
-            affirmed = affirmed_rivals(books, sides[0][1])
-            if waiting := groups.get(rival_group(sides[0][1], reverse=True)):
-                self._rivals |= _nearest_in_quantity(sides, [x for x in waiting if x[0] not in pairs] or waiting)
-            elif affirmed:
-                self._rivals |= dict.fromkeys(dict(sides), next(iter(affirmed)))
-            for day in {row.trade_day for row in affirmed.values() if row}:
-                if rest := [side for side in sides if side[0] not in pairs and side[1].trade_day == day]:
-                    rows = [(key, row) for key, row in affirmed.items() if row and row.trade_day == day]
-                    pairs |= _pair(rest, [(key, self._statement_of_trade(key, row)) for key, row in rows])
-        return pairs | self._pair_reversed(*([x for x in each if x[0] not in pairs] for each in (left, right)))
-
-    def _pair_reversed(self, left: Sequence[Side], right: Sequence[Side]) -> dict[bytes, Side]:
-        """Pair the sides that differ only in direction: both firms buy, or both sell.
-
-        Sides without own references are left out, since released programs affirm a sale and its repurchase.
-        """
-        books, pairs, waiting = self._read.books, dict[bytes, Side](), dict[object, list[Side]]()
-        shared = {_FIGURES(side) for _, side in left} & {_FIGURES(side) for _, side in right}
-        for sides, ends in (left, attrgetter("giver", "taker")), (right, attrgetter("taker", "giver")):
-            for key, side in sides:
-                if _FIGURES(side) not in shared or not (row := require_instruction(books, key)).own_reference:
-                    continue
-                legs = sorted((ends(leg), leg.asset, leg.amount) for leg in legs_by_firm(row, legs_of(books, key)))
-                others = waiting.setdefault((_FIGURES(side), *legs), [])
-                if sides is left:
-                    others.append((key, side))
-                elif others and side.agrees(others[-1][1], "reference"):
-                    other = others.pop()
-                    pairs[key], pairs[other[0]] = other, (key, side)
-        return pairs
 
     def _text(self, terms: InstructionTerms, field: str) -> str:
         if field in ("trade_day", "settle_day"):
@@ -284,9 +166,9 @@ def trade_breaks(read: Reading, fields: Fields) -> TradeBreaks:
     accounts, breaks = read.with_managed(read.accounts_for("the trades of", party)), Breaks(read)
 
     def lines() -> Iterator[TradeBreak]:
-        for key in sorted(item.reference for item in queued_instructions(read, accounts) if item.reference > after):
-            row = read.books.row(InstructionRow, key)
-            if row is not None and row.by in accounts and (line := breaks.line(key, row)):
+        rows = read.indexed(OPEN_INSTRUCTIONS, accounts, after) if read.has_indexes else open_instructions(read)
+        for key, row in rows:
+            if key > after and row.by in accounts and (line := breaks.line(key, row)):
                 yield line
 
     return TradeBreaks(*page_of(lines(), lambda line: line.ours.id, after))
@@ -305,9 +187,9 @@ def rivals(read: Reading, fields: Fields) -> Rivals:
         if (own := waiting.get(side.by + side.counterparty)) is None:
             own = waiting[side.by + side.counterparty] = {}
             for at, (other, stated) in enumerate(islice(waiting_counterparts(books, side), MAX_COMPARED + 1)):
-                group, figures = rival_group(stated), _FIGURES(stated)
+                group, figures = rival_group(stated), FIGURES(stated)
                 own |= dict.fromkeys((group, figures, (group, figures)) if at < MAX_COMPARED else ("more",), other)
-        group, figures = rival_group(side, reverse=True), _FIGURES(side)
+        group, figures = rival_group(side, reverse=True), FIGURES(side)
         if (group, figures) in own and read.place.has(Gate.TRADES_SETTLE_ONCE):  # The ledger pairs them, or refuses.
             continue
         rival = (

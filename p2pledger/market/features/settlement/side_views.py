@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from heapq import merge
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import signer_of
@@ -68,13 +69,15 @@ def state_of(books: Books, identifier: bytes, row: InstructionRow) -> tuple[str,
     return "incomplete" if row.processing is Processing.PENDING else "waiting", b""
 
 
-def rejected_sides(books: Books, accounts: Iterable[bytes]) -> Iterator[tuple[bytes, InstructionRow, int]]:
-    """Yield the identifier, row and deadline of each rejected side of these senders."""
+def rejected_sides(
+    books: Books, accounts: Iterable[bytes], after: bytes = b""
+) -> Iterator[tuple[bytes, InstructionRow, int]]:
+    """Yield the identifier, row and deadline of each rejected side of these senders, in order after ``after``."""
     if not any(books.rows(Rejection)):
         return
-    for account in sorted(accounts):
-        for key, rejection in books.rows(Rejection, Rejection.prefix(account)):
-            yield key[33:65], require_instruction(books, key[33:65]), rejection.deadline_ms
+    by_sender = [books.rows(Rejection, Rejection.prefix(each), Rejection.key(each, after)) for each in sorted(accounts)]
+    for key, rejection in merge(*by_sender, key=lambda found: found[0][33:65]):
+        yield key[33:65], require_instruction(books, key[33:65]), rejection.deadline_ms
 
 
 def rejection_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
