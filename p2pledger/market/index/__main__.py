@@ -38,6 +38,7 @@ from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
 from p2pledger.market.index.node_access import NodeAccess
+from p2pledger.market.index.priority import Priority
 from p2pledger.market.index.pruning import prune_step, waiting_for
 from p2pledger.market.index.service import Service
 from p2pledger.market.index.store import INDEX_FILE, Index, set_index_aside
@@ -63,8 +64,6 @@ _MANY_BLOCKS: Final = 64
 _HOLD_NOTE_S: Final = 600.0
 """The seconds between log notes which say that a retention hold is preventing the pruning of the index."""
 _MAX_NOTED: Final = 64
-_NICENESS: Final = 10
-"""The Unix niceness of the index process. Its low priority lets the node get the processor first."""
 
 
 def _tell(**values: object) -> None:
@@ -138,7 +137,7 @@ def _drop_replaced(folders: list[Path], follower: Follower) -> None:
                 shutil.rmtree(folder)
 
 
-async def _run(directory: Path, node_port: int) -> None:
+async def _run(directory: Path, node_port: int, priority: Priority) -> None:
     async with trio.open_nursery() as nursery:
         pace = _Pace()
         nursery.start_soon(pace.follow_node)
@@ -205,7 +204,7 @@ async def _run(directory: Path, node_port: int) -> None:
             follower.version.root()  # It raises if a query has met a damaged page.
             begun_s = trio.current_time()
             if follower.behind:
-                service.tell(await trio.to_thread.run_sync(follower.advance))
+                service.tell(await trio.to_thread.run_sync(priority.run, follower.advance))
             while config.index_keep_days and await trio.to_thread.run_sync(
                 prune_step, index, directory, config.index_keep_days
             ):
@@ -213,16 +212,16 @@ async def _run(directory: Path, node_port: int) -> None:
                     break  # New blocks go first.
             if is_migrating:
                 is_migrating = await trio.to_thread.run_sync(migration.step, _LONGEST_REST_S)
-            elif follower.behind < _MANY_BLOCKS:
+            elif follower.behind < (1 if priority.is_late else _MANY_BLOCKS):
                 await pace.wait(begun_s, follower, service)
 
 
 def main() -> int:
     """Run the index until the node ends, and return the exit code."""
-    os.nice(_NICENESS)
+    priority = Priority()
     directory = Path(sys.argv[1])
     try:
-        trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0)
+        trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0, priority)
     except* core.StateUnreadable:
         StateStore(directory / INDEX_FOLDER / STATE_FOLDER).discard_checkpoint()
         _tell(error="its copy of the state cannot be read, and is rebuilt", code="state_damaged")
