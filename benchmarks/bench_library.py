@@ -4,6 +4,7 @@
     python benchmarks/bench_library.py --rows first-trade --investors 100000
     python benchmarks/bench_library.py --rows cpu
     python benchmarks/bench_library.py --rows real-time
+    python benchmarks/bench_library.py --rows own-sides
 
 ``trade`` has 256 tasks call ``ledger.trade``, and ``each_of`` gives the same trades to the bulk call. ``postgres`` is a
 central registrar: a stored function with durable commits, no replica and no signatures, under the best of three numbers
@@ -12,6 +13,7 @@ of pgbench clients. All trade among eight brokers, whose row locks PostgreSQL ho
 ``cpu`` is the client's CPU time for trades, instructions and orders (``client_costs.py``).
 ``real-time`` is the time from sending a funded trade's second side until the block that settles it is final, beside the
 latency of a plain trade. Each starts on an idle network.
+``own-sides`` has both firms instruct each trade, on the ledger and on PostgreSQL (``own_sides.py``).
 
 The systems alternate, and a figure is the median of the rounds. A missed target is only reported.
 """
@@ -19,12 +21,9 @@ The systems alternate, and a figure is the median of the rounds. A missed target
 from __future__ import annotations
 
 import argparse
-import os
-import re
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable
 from functools import partial
@@ -35,6 +34,8 @@ from typing import Final
 import trio
 from against_release import REPOSITORY, core_of, python_in, source_of
 from client_costs import KINDS, VENUE, Costs, cost_rows, measure_costs
+from own_sides import TRADES_PER_COMMIT, ledger_own_side_rate, open_real_time_market, postgres_own_side_rate
+from postgres_server import pgbench_rate, postgres_server
 
 import p2pledger
 from p2pledger.cli.output import say, table
@@ -44,7 +45,7 @@ from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 
-ROWS: Final = ("trade", "each_of", "postgres", "first-trade", "cpu", "real-time")
+ROWS: Final = ("trade", "each_of", "postgres", "first-trade", "cpu", "real-time", "own-sides")
 _RELEASE: Final = "ledger.trade of the release"
 _TARGETS: Final = {"trade": 12, "each_of": 25}
 _FEW_INVESTORS: Final = 20
@@ -107,30 +108,12 @@ def postgres_programs() -> Path:
     for program in (*sorted(Path("/usr/lib/postgresql").glob("*/bin/pg_ctl"), reverse=True), *on_path):
         if program.with_name("pgbench").exists():
             return program.parent
-    sys.exit("bench_library: install PostgreSQL with pgbench, or leave postgres out of --rows")
+    sys.exit("bench_library: install PostgreSQL with pgbench, or leave postgres and own-sides out of --rows")
 
 
 def postgres_rate(programs: Path, seconds: float) -> float:
-    user = "nobody" if os.geteuid() == 0 else None  # The server refuses to run as root.
-    with tempfile.TemporaryDirectory() as folder:
-        if user:
-            shutil.chown(folder, user)
-
-        def run(program: str, *words: str, text: str = "") -> str:
-            options = {"cwd": folder, "user": user, "env": {"PGHOST": folder, "PGDATABASE": "postgres"}}
-            command = [programs / program, *words]
-            return subprocess.run(command, input=text, stdout=subprocess.PIPE, text=True, check=True, **options).stdout
-
-        run("initdb", "--auth=trust", "register")
-        run("pg_ctl", "start", "-D", "register", "-l", "log", "-o", f"-c listen_addresses='' -k '{folder}'")
-        try:
-            run("psql", "--set=ON_ERROR_STOP=1", text=_REGISTER)
-            script = "\\set seller random(0, 7)\nSELECT settle(:seller, (:seller + 1) % 8);\n"
-            load = "--no-vacuum", "--protocol=prepared", "--file=-", f"--time={max(1, round(seconds / 3))}"
-            reports = [run("pgbench", *load, f"--client={clients}", text=script) for clients in (2, 8, 32)]
-            return max(float(re.findall(r"tps = ([\d.]+)", report)[0]) for report in reports)
-        finally:
-            run("pg_ctl", "stop", "-D", "register")
+    with postgres_server(programs, _REGISTER) as run:
+        return pgbench_rate(run, "\\set seller random(0, 7)\nSELECT settle(:seller, (:seller + 1) % 8);\n", seconds)
 
 
 async def register_investors(cluster: p2pledger.Cluster, numbers: range) -> None:
@@ -171,8 +154,7 @@ async def settlement_times_ms(count: int) -> tuple[list[float], list[float]]:
     plain_ms, matched_ms = [], []
     async with p2pledger.Cluster(4, seed=7, index=False) as cluster:
         ledger = await cluster.ledger()
-        hours = {"utc_offset": "+00:00", "opening_minute": "00:00", "settlement_minute": "00:00", "late": "move"}
-        (await ledger.do("set_calendar", by="CSDC", name="RT", cut_off_minute="24:00", real_time=True, **hours)).check()
+        await open_real_time_market(ledger)
         today = time.strftime("%F", time.gmtime())
         legs = "broker-1,broker-2,CND100000017@CSDC,1; broker-2,broker-1,CNY@ICBC,1.00"
         terms = {"origin": "party", "calendar": "RT", "tolerance": 0, "leg_count": 2, "legs": legs}
@@ -211,6 +193,12 @@ def compare_rates(options: argparse.Namespace) -> None:
         runs[_RELEASE] = partial(library_rate, release, "trade")
     if "postgres" in options.rows:
         runs["postgres"] = partial(postgres_rate, postgres_programs())
+    if "own-sides" in options.rows:
+        peer = partial(postgres_own_side_rate, postgres_programs())
+        runs["own sides, four validators"] = partial(trio.run, ledger_own_side_rate, 4)
+        runs["own sides, one validator"] = partial(trio.run, ledger_own_side_rate, 1)
+        runs["own sides, PostgreSQL, one a commit"] = partial(peer, in_batches=False)
+        runs[f"own sides, PostgreSQL, {2 * TRADES_PER_COMMIT} a commit"] = partial(peer, in_batches=True)
     rates: dict[str, list[float]] = {name: [] for name in runs}
     for number in range(options.rounds):
         for name in reversed(runs) if number % 2 else runs:

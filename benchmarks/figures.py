@@ -1,7 +1,8 @@
 """Measures the main tables of docs/operating/performance.md and the README's figures, and writes them there.
 
-    make figures                            # about half an hour on two idle cores
+    make figures                            # up to an hour and a half on two idle cores
     make figures FIGURES_ARGS=--quick       # one short round, which writes copies of the pages under --out
+    make figures FIGURES_ARGS='--hold market 1200'    # only say whether this rate holds for five minutes
 
 Each round runs every step once, and every second round reverses their order. A figure is the median of the rounds.
 The sustained rates are single runs of five minutes.
@@ -23,8 +24,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from functools import partial
-from itertools import takewhile
+from functools import cache, partial
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -37,6 +37,7 @@ from p2pledger import core
 from p2pledger.cli.output import say
 from p2pledger.lab.bench.core import Amounts, measure
 from p2pledger.lab.bench.finality import why_not_sustained
+from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.machine import busy_cores, describe_machine
 from p2pledger.lab.bench.report import stages_plot, standalone_svg
 from p2pledger.lab.bench.settlement_run import Plan
@@ -50,7 +51,10 @@ PLOT: Final = "docs/operating/plots/stages.svg"
 OURS, PEER = "p2pledger", "CometBFT"
 RATES: Final = (100, 500)
 MISSING: Final = "not measured"
-_MAX_HOLDS: Final = 4
+_MAX_RUNS: Final = 5
+"""The limit on the runs of one bisection."""
+_RESOLUTION: Final = 1.1
+"""A search ends when the lowest rate that failed is at most this multiple of the highest that held."""
 CORE_ROWS: Final = {
     "transfers verified and executed": ("block", "signatures not seen before"),
     "the same, with signatures already checked": ("block", "signatures checked before"),
@@ -134,25 +138,46 @@ def throughput(system: str, runner: Runner, offers: Sequence[int], plan: Values)
     return {}
 
 
+def sustained_plans(size: Size) -> dict[str, Values]:
+    founded = {"warmup_s": 2.0, "parameters": FOUNDED}
+    return {"trades": founded, "market": {**founded, "workload": "market", "investors": size.investors}}
+
+
+def hold(runner: Runner, plan: Values, seconds: float, rate: int) -> Values | None:
+    """Offer one rate, and print the verdict. Return the settled rate and the latencies, or None if it did not hold."""
+    run = runner({**plan, "arrivals": f"fixed:{rate}", "seconds": plan["warmup_s"] + seconds})
+    p50, p99 = ((histogram_of(run).percentile_us(share) or 0) / 1000 for share in (0.5, 0.99))
+    figures = f"{run['committed_per_s']:,.0f} settled a second, p50 {p50:,.0f} ms, p99 {p99:,.0f} ms"
+    if lags := run["index_lags"]:
+        figures += f", index lag {final_lag_s(lags, run['plan']['seconds']):.1f} s at the end"
+        figures += f" and {max(lag_s for _, lag_s in lags):.1f} s at most"
+    why = "; ".join(why_not_sustained(run))
+    say(f"        {rate:,} a second for {seconds:g} s: {f'not held, {why}' if why else 'held'} ({figures})")
+    return None if why else {"rate": run["committed_per_s"], "p50": p50, "p99": p99}
+
+
+def bisect_rate(holds: Callable[[int], object], good: int, bad: int) -> int:
+    """Return the highest rate found to hold below ``bad``. While ``good`` is 0, the rate drops by a quarter."""
+    for _ in range(_MAX_RUNS):
+        rate = round_rate((good + bad) / 2 if good else 0.75 * bad)
+        if bad <= _RESOLUTION * good or rate <= good:
+            break
+        good, bad = (rate, bad) if holds(rate) else (good, rate)
+    return good
+
+
 def sustained(name: str, runner: Runner, rates: Sequence[int], size: Size, plan: Values) -> Values:
-    """A rate that holds for ``hold_s``, and its latency.
+    """The highest rate found to hold for ``hold_s``, and its latency.
 
-    Short runs rise until one falls behind. Long runs then begin a quarter below the last good one, since a node slows
-    down as its state grows, and drop by a quarter until one keeps up.
+    Short runs rise until one falls behind, and long runs bisect below that one. They decide alone, since a node slows
+    down as its state grows. A short run that fails is repeated once, or a single stall would cap the result.
     """
-
-    def kept_up(rate: int, seconds: float) -> Values | None:
-        run = runner({**plan, "arrivals": f"fixed:{rate}", "seconds": plan["warmup_s"] + seconds})
-        why = "; ".join(why_not_sustained(run))
-        say(f"        {rate:,} a second for {seconds:g} s: {why or 'kept up'}")
-        return None if why else run
-
-    rate = max(takewhile(lambda rate: kept_up(rate, size.probe_s), rates), default=rates[0])
-    for _ in range(_MAX_HOLDS):
-        if run := kept_up(rate := round_rate(0.75 * rate), size.hold_s):
-            latencies = {f"{name} p{p}": (histogram_of(run).percentile_us(p / 100) or 0) / 1000 for p in (50, 99)}
-            return {f"{name} rate": run["committed_per_s"], **latencies}
-    raise P2PLedgerError(f"not even {rate:,} transactions a second were sustained")
+    probe = partial(hold, runner, plan, size.probe_s)
+    ceiling = next((rate for rate in rates if not (probe(rate) or probe(rate))), rates[-1])
+    long_run = cache(partial(hold, runner, plan, size.hold_s))
+    if not (rate := bisect_rate(long_run, 0, ceiling)):
+        raise P2PLedgerError(f"not even a quarter of {ceiling:,} transactions a second was sustained")
+    return {f"{name} {figure}": value for figure, value in long_run(rate).items()}
 
 
 def interfaces() -> Values:
@@ -203,10 +228,9 @@ def steps_of(size: Size, cometbft: Path | None, postgres: Path | None) -> Iterat
             yield f"round {number}, {title}", steps[title]
     yield "stages", partial(stages, first)
     yield "core", partial(core_rates, size)  # It alternates its own rounds.
-    founded = {**first, "parameters": FOUNDED}
-    market = {**founded, "workload": "market", "investors": size.investors}
-    yield "sustained trades", partial(sustained, "trades", ours, size.trade_rates, size, founded)
-    yield "sustained market", partial(sustained, "market", ours, size.market_rates, size, market)
+    plans = sustained_plans(size)
+    yield "sustained trades", partial(sustained, "trades", ours, size.trade_rates, size, plans["trades"])
+    yield "sustained market", partial(sustained, "market", ours, size.market_rates, size, plans["market"])
 
 
 def run_steps(results: Results, steps: Iterator[tuple[str, Callable[[], Values]]], file: Path) -> None:
@@ -325,9 +349,18 @@ def write_pages(results: Results, root: Path) -> None:
         say(f"wrote {root / name}")
 
 
+def check_rate(size: Size, workload: str, rate: str, seconds: float | None) -> int:
+    plans, seconds = sustained_plans(size), size.hold_s if seconds is None else seconds
+    if workload not in plans or not rate.isdecimal() or not int(rate) or not seconds > 0:
+        raise P2PLedgerError(f"--hold takes {' or '.join(plans)}, and its rate and --seconds must be positive")
+    return 0 if hold(partial(run_in, REPOSITORY), plans[workload], seconds, int(rate)) else 1
+
+
 def produce(options: argparse.Namespace) -> int:
     core_of(REPOSITORY)
     size = QUICK if options.quick else Size()
+    if options.hold:
+        return check_rate(size, *options.hold, options.seconds)
     cometbft, peer, postgres = None, "", None
     if options.cometbft or (peer_cometbft.BUILT / "cometbft").exists():
         cometbft, peer = peer_cometbft.programs_in(options.cometbft or str(peer_cometbft.BUILT))
@@ -363,7 +396,16 @@ def main() -> int:
     add("--resume", action="store_true", help="keep the saved results, and run only the missing steps")
     add("--cometbft", default="", metavar="DIR", help="its built programs, if not in benchmarks/peers/cometbft/build")
     add("--out", type=Path, default=REPOSITORY / "build" / "figures", help="the folder for every round's results")
+    add(
+        "--hold",
+        nargs=2,
+        metavar=("WORKLOAD", "RATE"),
+        help="only try one rate of market or trades; exit code 1 if it fails",
+    )
+    add("--seconds", type=float, help="the length of the run of --hold")
     options = parser.parse_args()
+    if options.seconds is not None and not options.hold:
+        parser.error("--seconds needs --hold")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         return produce(options)
