@@ -24,6 +24,7 @@ __all__ = [
     "stake_id",
 ]
 
+MAX_PARTY_NAME_BYTES: Final = 200
 _INSTRUMENT_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}")
 _REGISTER_PATTERN: Final = re.compile(r"[A-Z0-9]{1,4}")
 _ISIN_PATTERN: Final = re.compile(r"[A-Z]{2}[A-Z0-9]{9}[0-9]")
@@ -130,15 +131,22 @@ def match_known_name(name: str, known: Collection[str]) -> str:
     return next((one for one in known if normalize("NFKC", one).strip() == plain), name)
 
 
-def suggest_name(name: str, known: Sequence[str]) -> str:
-    """Return "Did you mean ...?" if a known name is similar, and otherwise list the known names."""
+def nearest_name(name: str, known: Iterable[str]) -> str | None:
+    """Return the most similar known name, or None if none is similar."""
     from difflib import get_close_matches
 
     folded, typed = {item.casefold(): item for item in known}, name.casefold()
     code = typed.partition("@")[0]  # Another register for the same instrument is nearer than another instrument.
     parts = [one for one in folded if len(code) > 1 and (code in one) and typed not in folded]
     if near := get_close_matches(typed, parts, n=1, cutoff=0) or get_close_matches(typed, folded, n=1, cutoff=0.55):
-        return f"Did you mean {folded[near[0]]}?"
+        return folded[near[0]]
+    return None
+
+
+def suggest_name(name: str, known: Sequence[str]) -> str:
+    """Return "Did you mean ...?" if a known name is similar, and otherwise list the known names."""
+    if (nearest := nearest_name(name, known)) is not None:
+        return f"Did you mean {nearest}?"
     shown = ", ".join(f'"{one}"' if "," in one else one for one in sorted(known)[:20])
     return f"Known: {shown}{', ...' if len(known) > 20 else ''}" if known else ""
 

@@ -368,7 +368,9 @@ Calls take the least CPU time with whole names or identifiers, books as `SYMBOL@
 lists and dicts. `python benchmarks/bench_library.py --rows cpu` measures it.
 
 A call looks up only the parties that it names or returns, and a draft's `names` need not have others.
-The whole directory is read by `names()`, and to suggest the nearest name for an unknown one.
+The whole directory is read by `names()`, or where that is cheaper than a call's lookups.
+The error for an unknown name suggests the nearest one. Among more than 1,000 parties, it may miss a name with several
+typing errors, or with a wrong or missing letter outside the Latin alphabet.
 
 ### Overload
 

@@ -18,27 +18,21 @@ ALLOWED = {
         "names": "returns all parties",
         "_read_names": "implements names()",
         "fetch_all_names": "implements names()",
-        "__init__": "the resolver's fallback, which suggests the nearest name for an unknown one",
     },
     "client/api/party_cache.py": {
         "fetch_accounts_by_name": "the download itself",
         "load_all": "the download itself",
         "look_up": "a node has refused the lookup",
-        "run_with_display": "a result shows other parties on every read",
-        "fetch_names": "suggests the nearest name for an unknown one",
+        "load_if_few": "the ledger has few parties for each one that is needed",
+        "look_up_similar": "one page, if the node cannot suggest a name",
     },
-    "client/access/on_demand_names.py": {"_all": "a command suggests a name, or needs many parties"},
+    "client/access/on_demand_names.py": {"_all": "implements iteration, which no command uses"},
     "client/access/remote.py": {"fetch_names": "a lookup would reveal the parties of a confidential command"},
     "cli/holdings/directory.py": {"*": "lists all parties"},
     "services/web/validator_proofs.py": {"_execute": "no download: this directory is the path of the node"},
-    "services/importing/market.py": {"*": "checks a whole register against all names and LEIs, or suggests a name"},
-    "services/fix/gateway/market.py": {"_fresh_names": "one round has many unknown names"},
+    "services/importing/market.py": {"*": "checks all LEIs, or a file that names a tenth of the parties"},
+    "services/fix/gateway/market.py": {"_fresh_names": "lookups have already cost as much as the download"},
 }
-ITERATING = {
-    "primitives/notation/values.py:parse_scalar": "suggests the nearest name for an unknown one",
-    "client/access/consortium.py:account": "suggests the nearest name for an unknown one",
-}
-"""A command's names download all parties when their ``accounts`` are iterated."""
 OWN_NAMES = (
     "client/access/on_demand_names.py",
     "client/api/events.py",
@@ -93,10 +87,11 @@ def iterating_functions(node, function=""):
 
 
 @pytest.mark.slow
-def test_only_the_listed_functions_iterate_over_all_names():
+def test_no_command_iterates_over_all_names():
+    """A command's names download all parties when their ``accounts`` are iterated."""
     found = set()
     for path in modules(PACKAGE):
         name = path.relative_to(PACKAGE).as_posix()
         if not name.startswith(DEVELOPMENT + OWN_NAMES) and ".accounts" in path.read_text():
             found |= {f"{name}:{function}" for function in iterating_functions(parsed(path))}
-    assert found == ITERATING.keys()
+    assert not found

@@ -225,7 +225,9 @@ class Consortium:
             return genesis_account_id(known)
         if account := names.find_account(member):
             return account
-        hint = suggest_account(member, list(dict.fromkeys([*founders, *(names.accounts or self.member_keys)])))
+        hint = suggest_account(
+            member, list(dict.fromkeys([*founders, *(names.similar_names(member) or self.member_keys)]))
+        )
         if has_key:
             hint = "A key of this name is here, but no party has the name (see 'p2pledger docs integrating/keys')"
         raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")

@@ -1,8 +1,7 @@
 """The names that commands use. A party is looked up when it is first parsed or displayed.
 
 Commands parse and print outside their sessions, so each lookup blocks and opens a session of its own. ``prefetch``
-saves these for the accounts of a response. Iterating over ``accounts``, as the hint for an unknown name does, reads all
-parties.
+saves these for the accounts of a response. Iterating over ``accounts`` reads all parties.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from typing import Final, TypeAlias
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.names import all_decimals
-from p2pledger.client.api.party_cache import PartyCache
+from p2pledger.client.api.party_cache import PARTIES_PER_LOOKUP, PartyCache
 from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
@@ -22,8 +21,8 @@ from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
 
 _BlockingQuery: TypeAlias = Callable[[Callable[[Client], Awaitable[None]]], None]
-_MAX_SESSIONS: Final = 32
-"""After this many lookups, a command reads all parties instead."""
+_MANY_SESSIONS: Final = 32
+"""After this many lookups, a command reads all parties instead if that is cheaper."""
 
 
 class _Accounts(Mapping[str, bytes]):
@@ -34,10 +33,17 @@ class _Accounts(Mapping[str, bytes]):
     def load(self, *keys: str | bytes) -> None:
         if any(map(self.cache.lacks, keys)):
             self._sessions += 1
-            if self._sessions > _MAX_SESSIONS:
-                self._all()
-            else:
-                self._query(lambda client: self.cache.look_up(client, keys))
+            self._query(lambda client: self._look_up(client, keys))
+
+    async def _look_up(self, client: Client, keys: tuple[str | bytes, ...]) -> None:
+        if self._sessions > _MANY_SESSIONS:
+            await self.cache.load_if_few(client, PARTIES_PER_LOOKUP * self._sessions)
+        await self.cache.look_up_many(client, keys)
+
+    def similar_names(self, text: str) -> list[str]:
+        if not self.cache.is_complete:
+            self._query(lambda client: self.cache.look_up_similar(client, [text]))
+        return list(self.cache.accounts)
 
     def load_for_display(self, key: bytes) -> None:
         """Like ``load``, but a lost node must not hide an outcome. Accounts are then shown in hexadecimal."""
@@ -79,8 +85,12 @@ class _OnDemandNames(Names):
         return Names.find_account(self, text)
 
     def names_within(self, text: str) -> Iterable[str]:
-        parts = possible_names(text)
-        return self.accounts if parts is None else load_parties(self, parts)
+        return load_parties(self, possible_names(text))
+
+    def similar_names(self, text: str) -> list[str]:
+        if not isinstance(self.accounts, _Accounts):
+            return Names.similar_names(self, text)
+        return self.accounts.similar_names(text)
 
     def with_party(self, name: str, account: bytes) -> Names:
         if not isinstance(self.accounts, _Accounts):

@@ -88,7 +88,7 @@ class LedgerBase:
         self._open_wallet = open_wallet
         self._clock_offset_ms = ahead_ms or (lambda: 0)
         self.client = client
-        self._resolver = Resolver(client, keypairs, key_files, self._read_names)
+        self._resolver = Resolver(client, keypairs, key_files)
         self._fast_path = FastPath(client, self._resolver)
 
     async def __aenter__(self) -> Self:

@@ -3,13 +3,16 @@
 Names are found in the table of look-alikes, and accounts in the table of parties. Both tables are public on a closed
 network too, and nodes of all releases serve their rows.
 
+A page of parties costs little more than a lookup. So a caller that needs many parties reads all instead, but only if
+the ledger has few for each one that it needs (``PARTIES_PER_NAME``, ``PARTIES_PER_LOOKUP``).
+
 Code that displays accounts is synchronous, and only it knows which accounts it shows. ``DisplayNames`` records
 the accounts that it lacks, and ``run_with_display`` looks them up together and runs that code again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from dataclasses import field, replace
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -29,7 +32,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.names import genesis_account_id
+from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, genesis_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.forms import reader_of
 
@@ -41,7 +44,12 @@ _PARTIES_TABLE: Final = 6
 _LEI_KIND: Final = 3
 _FEW_PARTIES: Final = 64
 """Fewer parties than this fit one small response."""
-_MAX_PASSES: Final = 8
+PARTIES_PER_NAME: Final = 10
+"""The parties that may be downloaded in place of one name in a batch of lookups."""
+PARTIES_PER_LOOKUP: Final = 250
+"""The parties that may be downloaded in place of a lookup with its own round trips."""
+_MIN_PASSES: Final = 8
+"""The passes of ``run_with_display`` before it considers a download."""
 
 
 class PartyCache:
@@ -54,6 +62,7 @@ class PartyCache:
         self.nodes: dict[bytes, str] = {}
         self.imitated: set[bytes] = set()
         self.is_complete = False
+        self._party_count: int | None = None
         self._current_names: dict[bytes, str] = {}
         self._asked: set[str | bytes] = set()
 
@@ -94,11 +103,36 @@ class PartyCache:
         await self._add(client, found | {_party_name(row): account for account, row in rows.items()})
         self._asked |= wanted
 
-    async def load_if_few(self, client: Client) -> None:
-        """Read all parties if one small response holds them, so that no later lookup is needed."""
-        lines = (await client.rows(_PARTIES_TABLE, limit=_FEW_PARTIES)).lines
-        await self._add(client, {_party_name(row): account for account, row in lines})
-        self.is_complete = len(lines) < _FEW_PARTIES
+    async def look_up_many(self, client: Client, keys: Collection[str | bytes]) -> None:
+        """Like ``look_up``, but read all parties if that is cheaper. The cache then misses those registered later."""
+        if len(keys) > _FEW_PARTIES:
+            await self.load_if_few(client, PARTIES_PER_NAME * len(keys))
+        await self.look_up(client, keys)
+
+    async def look_up_similar(self, client: Client, texts: Iterable[str]) -> None:
+        """Read the parties that errors can suggest for these unknown names."""
+        from p2pledger.primitives.responses.directory import Directory
+
+        for text in texts:
+            await self.load_if_few(client)
+            if self.is_complete:
+                return
+            name = text.encode(errors="replace")[:MAX_PARTY_NAME_BYTES].decode(errors="ignore")
+            try:
+                lines = (await client.view(Directory, "nearest_party", name)).statement.lines
+            except RequestFailed:  # Older nodes lack the view.
+                lines = (await client.directory()).statement.lines
+            await self._add(client, {line.name: line.account for line in lines if line.name})
+
+    async def load_if_few(self, client: Client, limit: int = 0) -> None:
+        """Read all parties if one small response holds them, or if there are at most about ``limit``."""
+        if self._party_count is None and not self.is_complete:
+            lines = (await client.rows(_PARTIES_TABLE, limit=_FEW_PARTIES)).lines
+            await self._add(client, {_party_name(row): account for account, row in lines})
+            self._party_count = _extrapolate_count(lines)
+            self.is_complete = len(lines) < _FEW_PARTIES
+        if (self._party_count or 0) <= limit:
+            await self.load_all(client)
 
     async def load_all(self, client: Client) -> None:
         if not self.is_complete:
@@ -132,6 +166,9 @@ class DisplayNames(Names):
     def names_within(self, text: str) -> Iterable[str]:
         return self.accounts if self.present is None else self.present.names_within(text)
 
+    def similar_names(self, text: str) -> list[str]:
+        return list(self.accounts) if self.present is None else self.present.similar_names(text)
+
     def party_name(self, account: bytes) -> str | None:
         if self.cache.lacks(account):
             self.missed.add(account)
@@ -147,7 +184,8 @@ async def run_with_display(client: Client, names: Names, work: Callable[[], Awai
     """Repeat ``work``, which must only read, until ``names`` has every account that its result or error displays."""
     if not isinstance(names, DisplayNames):
         return await work()
-    for _ in range(_MAX_PASSES):
+    passes = 0
+    while True:
         names.missed.clear()
         try:
             result = await work()
@@ -157,23 +195,37 @@ async def run_with_display(client: Client, names: Names, work: Callable[[], Awai
             if not names.missed or isinstance(error, ConnectionLost | TimedOut):
                 raise
         await names.cache.look_up(client, names.missed)
-    await names.cache.load_all(client)
-    return await work()
+        passes += 1
+        if passes >= _MIN_PASSES:  # Each read shows other parties. The limit doubles, so that the loop ends.
+            await names.cache.load_if_few(client, PARTIES_PER_NAME * 2**passes)
 
 
 async def fetch_names(client: Client, required: Sequence[str] = (), optional: Iterable[str | bytes] = ()) -> Names:
     """Return a resolver for these names and accounts, and for all founders, nodes and assets.
 
-    If a ``required`` name is unknown, it has all parties, so that the caller's error can suggest one.
+    If a ``required`` name is unknown, it has similar ones, so that the caller's error can suggest one.
     """
     cache, decimals = PartyCache(client.genesis), await all_decimals(client)
     await cache.load_nodes(client)
-    await cache.look_up(client, [*required, *optional])
+    await cache.look_up_many(client, [*required, *optional])
     names = await names_with_accounts(client, cache.to_names(decimals), required)
-    if all(names.prefixes.get(text.strip().lower()) or names.find_account(text) for text in required if text):
+    unknown = [x for x in required if x and not (names.prefixes.get(x.strip().lower()) or names.find_account(x))]
+    if not unknown:
         return names
-    await cache.load_all(client)
+    await cache.look_up_similar(client, unknown)
     return replace(cache.to_names(decimals), prefixes=names.prefixes)
+
+
+async def estimate_party_count(client: Client) -> int:
+    return _extrapolate_count((await client.rows(_PARTIES_TABLE, limit=_FEW_PARTIES)).lines)
+
+
+def _extrapolate_count(first_rows: Sequence[tuple[bytes, bytes]]) -> int:
+    """Estimate the number of parties from the first few. Accounts are hashes, so they are spread evenly."""
+    if len(first_rows) < _FEW_PARTIES:
+        return len(first_rows)
+    last_account = int.from_bytes(first_rows[-1][0])
+    return len(first_rows) * 2**256 // (last_account + 1)
 
 
 async def fetch_accounts_by_name(client: Client) -> dict[str, bytes]:

@@ -26,6 +26,7 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import all_decimals, fetch_accounts_named
 from p2pledger.client.api.party_cache import DisplayNames, PartyCache
 from p2pledger.client.api.prefixes import is_full_id, is_prefix
+from p2pledger.client.api.references import TYPED_ARGUMENTS, names_with_accounts
 from p2pledger.client.api.shared_reads import ReadRequest
 from p2pledger.client.api.signing import local_signing_keys
 from p2pledger.client.api.sub_accounts import find_sub_accounts
@@ -39,6 +40,8 @@ from p2pledger.primitives.responses.queries import PartyAnswer
 
 _T = TypeVar("_T")
 _MAX_CACHED: Final = 65_536
+_MANY_NAMES: Final = 512
+"""More possible names than this get a thorough lookup, which may read a small directory instead."""
 _STALE_PAUSE_S: Final = 0.25
 _CODES_NEEDING_NODES: Final = ("unknown_account", "unknown_node", "bad_field")
 """Errors that the names of nodes may resolve."""
@@ -49,7 +52,7 @@ class _NeedsLookup(Exception):
 
 
 class _NeedsMore(Exception):
-    """Raised if the lookups so far cannot resolve a text. A thorough lookup follows, and then the whole directory."""
+    """Raised if the lookups so far cannot resolve a text. A thorough lookup follows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,24 +81,23 @@ class _PartialNames(Names):
         return account
 
     def names_within(self, text: str) -> Iterable[str]:
-        if (parts := possible_names(text)) is None:
-            raise _NeedsMore
-        if missing := parts.difference(self.asked, self.fixed):
+        if missing := possible_names(text).difference(self.asked, self.fixed):
+            if len(missing) > _MANY_NAMES and self.unknown is None:
+                raise _NeedsMore
             raise _NeedsLookup(*missing)
         return self.accounts
 
 
 class Resolver:
-    """Resolves and caches the names and keys for one ``Ledger``. ``directory`` fetches the names of all parties."""
+    """Resolves and caches the names and keys for one ``Ledger``."""
 
     def __init__(
         self,
         client: Client,
         keypairs: Iterable[Keypair],
         key_files: Callable[[], Mapping[str, Keypair]],
-        directory: Callable[[], Awaitable[Names]],
     ) -> None:
-        self._client, self._key_files, self._directory = client, key_files, directory
+        self._client, self._key_files = client, key_files
         self._keypairs = {keypair.public_key: keypair for keypair in keypairs}
         self.all_names: Names | None = None
         """The whole directory, if it was read and no lookup has contradicted it since."""
@@ -211,42 +213,35 @@ class Resolver:
         base, wanted = self._base_names, set(texts)
         is_fresh = base is None
         names = base = base or await self._ensure_loaded()
-        is_thorough = False
+        is_thorough, mistyped = False, set[str]()
         while True:
             try:
                 missing = [text for text in wanted if text not in names.fixed and text not in names.asked]
                 if is_thorough:
-                    names = await self._look_up_thoroughly(names, wanted, to_sign)
+                    with allow_stale() if to_sign else nullcontext(()) as marks:
+                        names = await self._look_up_thoroughly(names, wanted, mistyped)
+                    if marks:  # Stale names may explain an error, but never resolve a name.
+                        accept_stale(marks[-1])
+                        await work(names)
+                        await trio.sleep(_STALE_PAUSE_S)
+                        continue
                 elif missing:
                     names = await self._look_up_names(names, missing, to_sign)
                 return await work(names)
             except _NeedsLookup as lacking:
                 wanted.update(lacking.args)
             except _NeedsMore:
-                if is_thorough:
-                    break
                 is_thorough = True
             except InvalidInput as error:
-                if names.unknown:  # The directory suggests the nearest name.
-                    break
-                if not is_fresh:  # An asset or a key file may be new.
+                if names.unknown and not names.unknown <= mistyped:  # The next error suggests the nearest name.
+                    mistyped |= names.unknown
+                    names, is_fresh = await self.load(), True
+                elif not is_fresh:  # An asset or a key file may be new.
                     names, is_fresh = await self.load(), True
                 elif error.code in _CODES_NEEDING_NODES and not is_thorough:
                     is_thorough = True
                 else:
                     raise
-        return await (self._with_current_directory(work) if to_sign else work(await self._directory()))
-
-    async def _with_current_directory(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
-        """Run ``work`` with the whole directory. A stale one may explain an error, but never resolves a name."""
-        while True:
-            with allow_stale() as marks:
-                names = await self._directory()
-            if not marks:
-                return await work(names)
-            accept_stale(marks[-1])
-            await work(names)
-            await trio.sleep(_STALE_PAUSE_S)
 
     async def _ensure_loaded(self) -> _PartialNames:
         async with self._load_lock:  # One read serves all the calls that wait for it.
@@ -286,13 +281,14 @@ class Resolver:
             names = replace(names, prefixes={**names.prefixes, **sub_accounts})
         return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})
 
-    async def _look_up_thoroughly(self, names: _PartialNames, texts: set[str], to_sign: bool) -> _PartialNames:
+    async def _look_up_thoroughly(self, names: _PartialNames, texts: set[str], mistyped: set[str]) -> _PartialNames:
         cache = PartyCache(self._client.genesis)
-        with allow_stale() if to_sign else nullcontext(()) as marks:
-            await cache.load_nodes(self._client)
-            await cache.look_up(self._client, texts)
-        if marks:
-            raise _NeedsMore
+        await cache.load_nodes(self._client)
+        await cache.look_up_many(self._client, texts)
+        if mistyped:
+            await cache.look_up_similar(self._client, mistyped)
+            typed = await names_with_accounts(self._client, cache.to_names({}), TYPED_ARGUMENTS.get())
+            names = replace(names, prefixes={**names.prefixes, **typed.prefixes})
         accounts = cache.to_names({}).accounts
         return replace(
             names, accounts=accounts, nodes=cache.nodes, imitated=cache.imitated, asked={*texts}, unknown=set()

@@ -14,8 +14,10 @@ from p2pledger.market.holdings.due import Parked
 from p2pledger.market.reading.access import PAGE, Reading, operations_of, optional
 from p2pledger.market.reading.readers import is_closed, keepers_of, wants_closed
 from p2pledger.market.reading.redaction import Redacted
+from p2pledger.market.reading.similar_names import candidate_parties
 from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, nearest_name
 from p2pledger.primitives.responses.views import Directory, DirectoryLine, KeeperLine, Readers, Signers
 from p2pledger.primitives.schema.forms import Operation
 
@@ -37,7 +39,7 @@ def directory(read: Reading, fields: Fields) -> Directory:
     for key, party in read.books.rows(Party, after=after or None):
         if len(lines) == PAGE:
             break
-        lines[key] = DirectoryLine(key, party.name, party.roles, party.lei, party.country, key)
+        lines[key] = _party_line(key, party)
     last = max(lines) if len(lines) == PAGE else b"\xff" * 32
     for key, row in read.books.rows(Owner, after=after or None) if read.scope.reads_all else ():
         if key > last or len(lines) == 2 * PAGE:
@@ -45,6 +47,20 @@ def directory(read: Reading, fields: Fields) -> Directory:
         lines.setdefault(key, DirectoryLine(key, "", (), "", "", row.owner))
     ordered = [lines[key] for key in sorted(lines)][:PAGE]
     return Directory(tuple(ordered), ordered[-1].account if len(ordered) == PAGE else b"")
+
+
+def nearest_party(read: Reading, fields: Fields) -> Directory:
+    """Return the party that a mistyped name most probably means, if one is found."""
+    text = fields.text("name", most=MAX_PARTY_NAME_BYTES)
+    candidates = candidate_parties(read.books, text)
+    name = nearest_name(text, candidates)
+    if name is None or (party := read.books.row(Party, candidates[name])) is None:
+        return Directory((), b"")
+    return Directory((_party_line(candidates[name], party),), b"")
+
+
+def _party_line(account: bytes, party: Party) -> DirectoryLine:
+    return DirectoryLine(account, party.name, party.roles, party.lei, party.country, account)
 
 
 def signers(read: Reading, fields: Fields) -> Signers:

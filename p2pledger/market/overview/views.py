@@ -32,6 +32,7 @@ from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import NotEntitled, Reader, Tells
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES
 from p2pledger.primitives.responses.amendments import MAX_OPERATION_BYTES
 from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES
 from p2pledger.primitives.responses.views import MAX_RESPONSE_BYTES, pack
@@ -76,6 +77,7 @@ _ALL: Final = (
     View("own_references", open_trades.own_references, (INSTRUCTIONS,), Tells.OWN),
     # Parties are public. Their accounts are listed only for readers who may read everything.
     View("directory", directory.directory, (Account("after", optional=True),), Tells.PUBLIC),
+    View("nearest_party", directory.nearest_party, (Text("name", 1, MAX_PARTY_NAME_BYTES),), Tells.PUBLIC),
     View("signers", directory.signers, (_OPERATIONS,), Tells.PUBLIC),
     View("readers", directory.readers, (), Tells.PUBLIC),
     View("shortages", shortages.shortages, (_OPERATIONS,), Tells.OWN),

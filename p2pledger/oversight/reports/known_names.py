@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from functools import cached_property
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Party, ValidatorsRow
 from p2pledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.market.conditions.membership import ReaderRow
+from p2pledger.market.reading.similar_names import candidate_parties
 from p2pledger.primitives.names import genesis_account_id, node_names
+from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
 
 __all__ = ["KnownNames", "names_of"]
+
+_MAX_LIST_LENGTH: Final = 4_096
+"""A longer list may contain too many possible names to look them up."""
 
 
 class _Accounts(Mapping[str, bytes]):
@@ -28,6 +34,15 @@ class _Accounts(Mapping[str, bytes]):
             if account is not None and party is not None and party.name == name:
                 return account
         raise KeyError(name)
+
+    def resembling(self, texts: Iterable[str]) -> dict[str, bytes]:
+        """Return the accounts of the parties whose names look like these texts, by their exact names."""
+        found = {}
+        for text in texts:
+            for account in (owner_of(self._books, NameKind.PARTY, text), genesis_account_id(text)):
+                if account and (party := self._books.row(Party, account)):
+                    found[party.name] = account
+        return found
 
     def __iter__(self) -> Iterator[str]:
         return (party.name for _, party in self._books.rows(Party))
@@ -81,6 +96,24 @@ class KnownNames(Names):
     """The names of the parties, assets and nodes in one state, looked up on demand."""
 
     books: Books | None = None
+
+    def find_account(self, text: str) -> bytes | None:
+        if isinstance(self.accounts, _Accounts):
+            return replace(self, accounts=self.accounts.resembling([text])).find_account(text)
+        return Names.find_account(self, text)
+
+    def names_within(self, text: str) -> Iterable[str]:
+        if isinstance(self.accounts, _Accounts) and len(text) <= _MAX_LIST_LENGTH:
+            return self.accounts.resembling(possible_names(text))
+        return self.accounts
+
+    def similar_names(self, text: str) -> list[str]:
+        return list(self.accounts if self.books is None else candidate_parties(self.books, text))
+
+    def parties_at(self, prefix: bytes) -> list[bytes]:
+        if self.books is None:
+            return Names.parties_at(self, prefix)
+        return [account for account, _ in self.books.rows(Party, prefix)]
 
     def party_name(self, account: bytes) -> str | None:
         party = None if self.books is None else self.books.row(Party, account)

@@ -6,7 +6,7 @@ import re
 from dataclasses import replace
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import Account, Asset, Party
+from p2pledger.engine.ledger.tables import Account, Asset
 from p2pledger.market.conditions.parties import holder_of, party_named
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.errors import InvalidInput
@@ -37,7 +37,7 @@ def find_party(books: Books, text: str) -> bytes:
         names = replace(names, prefixes={text.lower(): found})
     if (account := names.find_account(text)) and books.account(account) is not None:
         return account
-    hint = suggest_account(text, [party.name for _, party in books.rows(Party)])
+    hint = suggest_account(text, names.similar_names(text))
     raise InvalidInput(f"there is no party {text!r}", hint=hint, code="unknown_account")
 
 

@@ -143,7 +143,11 @@ def _strip_combining_marks(text: str) -> str:
 
 def skeleton_key(kind: int, text: str) -> bytes:
     """Return the 32-byte key in table LOOKALIKES that all similar names of one kind share."""
-    return tagged_hash(LOOKALIKE_TAG, bytes((kind,)) + skeleton(text).encode())
+    return key_of_skeleton(kind, skeleton(text))
+
+
+def key_of_skeleton(kind: int, letters: str) -> bytes:
+    return tagged_hash(LOOKALIKE_TAG, bytes((kind,)) + letters.encode())
 
 
 def name_keys(kind: int, text: str) -> tuple[bytes, ...]:

@@ -16,7 +16,7 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.names import object_id
+from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import (
     Account,
@@ -152,7 +152,7 @@ class RegisterParty(Operation):
     """The operator or depository that registers the party."""
     party: Account
     """The account that becomes a party."""
-    name: Annotated[str, within(1, 200), limit_raised(64, 4)]
+    name: Annotated[str, within(1, MAX_PARTY_NAME_BYTES), limit_raised(64, 4)]
     """The party's name, which must not resemble another party's."""
     lei: Annotated[str, fields.Lei("lei")]
     """The party's legal entity identifier (ISO 17442). Required unless its only role is investor."""

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from itertools import combinations
 from typing import Final
 
-_MAX_CUTS: Final = 32
+from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES
+
 _QUOTED_PATTERN: Final = r'"(?:[^"]|"")*"'
 _FIELD_START_PATTERN: Final = r"(?:^|(?<=[,;=]))\s*"
 _FIELD_END_PATTERN: Final = r"\s*(?=[,;]|$)"
@@ -36,12 +36,16 @@ def split(text: str, separator: str) -> list[str]:
     return [text[start + 1 : end].strip() for start, end in zip([-1, *cuts], [*cuts, len(text)], strict=True)]
 
 
-def possible_names(text: str) -> set[str] | None:
-    """Return the parts of a text that ``quote_names`` would quote if they were names, or None if there are too many."""
+def possible_names(text: str) -> set[str]:
+    """Return the parts of a text that ``quote_names`` would quote if they were names of parties."""
     cuts = [-1, *[found.start() for found in re.finditer("[,;=]", text)], len(text)]
-    if len(cuts) > _MAX_CUTS:
-        return None
-    parts = {text[start + 1 : end].strip() for start, end in combinations(cuts, 2)}
+    parts = set()
+    for first, start in enumerate(cuts):
+        for last in range(first + 1, len(cuts)):
+            part = text[start + 1 : cuts[last]].strip()
+            if len(part) > MAX_PARTY_NAME_BYTES:
+                break
+            parts.add(part)
     return set(filter(_NEEDS_QUOTES_PATTERN.search, parts))
 
 

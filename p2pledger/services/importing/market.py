@@ -15,7 +15,7 @@ from p2pledger.client.api.client import AssetLine, Client, RequestFailed
 from p2pledger.client.api.ledger import fetch_all_names
 from p2pledger.client.api.names import rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.party_cache import fetch_names, fetch_parties
+from p2pledger.client.api.party_cache import PartyCache, fetch_names, fetch_parties
 from p2pledger.client.api.sub_accounts import find_sub_accounts
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Register, Table
@@ -176,7 +176,11 @@ class Market:
                 self._accounts[name] = await self.read_policy(account)
                 return account
         self.on_unknown("party", name)
-        raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, self._accounts)}".strip())
+        known = await self._similar_names(name) if self._needs_suggestion(name) else ()
+        raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, known)}".strip())
+
+    async def _similar_names(self, name: str) -> Iterable[str]:
+        return self._accounts
 
     async def _find_account(self, name: str) -> bytes | None:
         account = self.find_party(name) or self._names.find_account(name)
@@ -247,8 +251,11 @@ class Market:
         """Return all assets that a code may mean."""
         return self._by_code[code]
 
+    def _needs_suggestion(self, text: str) -> bool:
+        return text not in self._suggestions and len(self._suggestions) < _MAX_SUGGESTIONS  # Each one is slow.
+
     def _suggest(self, text: str, known: Iterable[str]) -> str:
-        if text not in self._suggestions and len(self._suggestions) < _MAX_SUGGESTIONS:  # Each one is slow.
+        if self._needs_suggestion(text):
             self._suggestions[text] = suggest_name(text, list(known))
         return self._suggestions.get(text, "")
 
@@ -369,7 +376,10 @@ def units(column: str, number: str, asset: AssetLine) -> int:
 class PartialMarket(Market):
     """It knows only the founders, the parties of local keys, and those that are looked up."""
 
-    _is_complete = False
+    def __init__(self, remote: RemoteNetwork, client: Client) -> None:
+        super().__init__(remote, client)
+        self._looked_up: set[str | bytes] = set()
+        self._similar = PartyCache(client.genesis)
 
     @property
     def names(self) -> Names:
@@ -382,6 +392,7 @@ class PartialMarket(Market):
     async def look_up(self, keys: Iterable[str | bytes], leis: Iterable[str] = ()) -> None:
         keys = [key for key in keys if key and key not in self.parties]
         self.parties |= await fetch_parties(self.client, keys, leis)
+        self._looked_up.update(keys)
         if not keys:
             return
         new, old = await fetch_names(self.client, (), keys), self._names
@@ -389,9 +400,10 @@ class PartialMarket(Market):
         self._accounts = {**self._names.accounts, **self._accounts}
 
     async def account(self, column: str, name: str) -> bytes:
-        is_known = self._is_complete or name in self.bad_names or name in self._accounts
-        if not (is_known or await self._find_account(name)):
-            planned, self._is_complete = self._accounts, True
-            await super()._load_parties()  # The error suggests the nearest name.
-            self._accounts |= planned
+        if not (name in self._accounts or name in self.bad_names or name in self._looked_up):
+            await self.look_up([name])
         return await super().account(column, name)
+
+    async def _similar_names(self, name: str) -> Iterable[str]:
+        await self._similar.look_up_similar(self.client, [name])
+        return self._similar.accounts | self._accounts

@@ -11,6 +11,7 @@ from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from itertools import islice
+from math import inf
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,6 +19,7 @@ import trio
 
 from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import Client, ConnectionLost, TimedOut
+from p2pledger.client.api.party_cache import PARTIES_PER_NAME, estimate_party_count
 from p2pledger.engine.rpc.arguments import copy_signature
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
@@ -121,15 +123,18 @@ async def import_market(
 
 
 async def _load_market(remote: RemoteNetwork, client: Client, staging: Staging) -> Market:
-    """Load the standing data. A small import reads only the parties that it names."""
+    """Load the standing data. Only a large import that names many of the ledger's parties reads them all."""
+    is_small = sum(staging.counts(table)[State.NEW] for table in TABLES) <= _MAX_SMALL_ROWS
+    max_names = inf if is_small else await estimate_party_count(client) // PARTIES_PER_NAME
     names, leis = set[str](), set[str]()
     for table, columns in TABLES.items():
-        for row in islice(staging.rows(table, State.NEW), _MAX_SMALL_ROWS):
+        for row in staging.rows(table, State.NEW):
+            if len(names) > max_names:
+                break
             cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
             names.update(cells[name] for name in _PARTY_COLUMNS[table])
             leis.add(cells.get("lei", ""))
-    is_small = sum(staging.counts(table)[State.NEW] for table in TABLES) <= _MAX_SMALL_ROWS
-    market = (PartialMarket if is_small else Market)(remote, client)
+    market = (Market if len(names) > max_names else PartialMarket)(remote, client)
     market.on_unknown = staging.note_unknown
     await market.load()
     await market.look_up(names, leis)

@@ -51,8 +51,8 @@ def _require_same(column: str, given: object, present: object) -> None:
 class Standing:
     def __init__(self, market: Market, staging: Staging) -> None:
         self._market, self._staging = market, staging
-        self._skeletons = {market.skeleton(line.name): line.name for line in market.parties.values()}
-        self._leis = {line.lei: line.name for line in market.parties.values() if line.lei}
+        self._skeletons: dict[str, str] = {}
+        self._leis: dict[str, str] = {}
         self._keys: list[KeyFile] = []
         self._openings: list[Job] = []
         self._registrations: list[Job] = []
@@ -60,6 +60,9 @@ class Standing:
 
     async def check(self) -> None:
         staging, bad_names = self._staging, self._market.bad_names
+        known = self._market.parties.values()
+        self._skeletons = {self._market.skeleton(line.name): line.name for line in known}
+        self._leis = {line.lei: line.name for line in known if line.lei}
         await staging.check("parties", self._check_party)
         bad_names.update(row.data[0] for row in staging.rows("parties", State.UNREADABLE, State.FAILED))
         await staging.check("instruments", self._check_instrument)

@@ -7,6 +7,7 @@ later run can verify them and resume.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial, reduce
 from hashlib import sha256
@@ -36,7 +37,7 @@ from p2pledger.primitives.names import AssetKind, asset_id, asset_text, is_valid
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.cap_table import CapTable
 from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.market import Market, PartialMarket
 from p2pledger.services.importing.run import exclusive
 from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
 from p2pledger.services.importing.staging import Progress, Row, Staging, State
@@ -106,7 +107,7 @@ async def import_package(
             async with remote.connect(node=node) as client:
 
                 async def run(rules_version: int) -> Report:
-                    market = Market(remote, client)
+                    market = PartialMarket(remote, client)
                     await market.load()
                     with Staging() as staging:
                         sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
@@ -244,6 +245,7 @@ class _Run:
         if self._register not in market.keepers:
             what = f"there is no register {register}" if register else "no register keeper's key is available here"
             raise InvalidInput(what, hint=f"Give --register {' or '.join(market.keepers)}", code="usage")
+        await self._look_up_parties(outline)
         self._company = await self._party(issuer, company or issuer.text("legal_name"), "--company NAME", bool(company))
         self._standing.company, taken = self._company, {market.skeleton(self._company)}
         account = market.find_party(self._company)
@@ -276,6 +278,16 @@ class _Run:
                 name = market.assets[asset].name if asset in market.assets else clipped(item.text("name"), 64)
                 self._add("instruments", item, isin, self._register, name, self._company, decimals, "")
         await self._standing.check()
+
+    async def _look_up_parties(self, outline: Plan) -> None:
+        """Look up all issuers, and each name that the company or a stakeholder may get."""
+        names = [self._choices.company or self._package.issuer.text("legal_name"), *self._choices.parties.values()]
+        stakeholders = self._package.by_id("stakeholders")
+        for identifier in outline.holders:
+            with suppress(InvalidInput):  # Staging reports it.
+                name = stakeholders[identifier].part("name").text("legal_name")
+                names += [name, f"{name} ({identifier})"]
+        await self._market.look_up([*names, *{each.issuer for each in self._market.assets.values()}])
 
     def _check_namesake(self, item: Item, name: str, option: str, companies: Sequence[str]) -> None:
         """Report the use of an existing party.

@@ -10,10 +10,11 @@ import trio
 
 from p2pledger import Cluster
 from p2pledger.client.access.remote import RemoteNetwork
-from p2pledger.client.api.party_cache import fetch_names
+from p2pledger.client.api.party_cache import PartyCache, fetch_names
 from p2pledger.client.api.queries import Queries
 from p2pledger.cluster.readers import decision
 from p2pledger.cluster.risks import change_risks
+from p2pledger.market.overview import views as node_views
 from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import SetParameter
@@ -135,9 +136,32 @@ async def test_calls_and_commands_read_only_their_own_parties(tmp_path, views, p
         with pytest.raises(InvalidInput, match=f"Did you mean {fund}"):
             await ledger.trading_orders(fund + "x")
         assert f"Did you mean {fund}" in await run("book", "orders", fund + "x", code=2)
-        views.clear()
+        with pytest.raises(InvalidInput, match=f"Did you mean {fund}"):
+            await send_transfer(ledger, fund + "x", 5)
+        assert f"Did you mean {fund}" in await run("tx", "transfer", "broker-1", fund + "x", BOND, 1, code=2)
+        assert fund in (await fetch_names(ledger.client, [fund + "x"])).accounts
+        assert (views["directory"], views["nearest_party"]) == (0, 5)
         await trio.to_thread.run_sync(RemoteNetwork(cluster.directory, hides_lookups=True).consortium.account, fund)
         assert views["directory"]
+
+
+@pytest.mark.slow
+async def test_long_lists_old_nodes_and_many_names(tmp_path, views, monkeypatch):
+    async with Cluster(["CSDC"], seed=7, directory=tmp_path / "net", index=False, processes=False) as cluster:
+        ledger, fund = await cluster.ledger(), await add_investors(cluster)
+        smith, today = await register(ledger, "Smith, Jones"), time.strftime("%F", time.gmtime())
+        legs = "; ".join([f"broker-1,Smith, Jones,{BOND},1"] * 12)
+        side = await ledger.operation("instruct", by="broker-1", trade_day=today, settle_day=today, legs=legs)
+        assert [leg.taker.hex() for leg in side.legs] == [smith] * 12
+        assert not views["directory"]
+
+        for limit, downloads in (200, 0), (1_500, 1):
+            await PartyCache(cluster.genesis).load_if_few(ledger.client, limit)
+            assert views["directory"] == downloads
+
+        monkeypatch.setattr(node_views, "VIEWS", {x: y for x, y in node_views.VIEWS.items() if x != "nearest_party"})
+        with pytest.raises(InvalidInput, match=f"Did you mean {fund}"):
+            await send_transfer(ledger, fund + "x", 5)
 
 
 @pytest.mark.slow
@@ -181,6 +205,10 @@ async def test_services_read_only_their_own_parties(tmp_path, views, p2pledger):
         trade = f"{header}T-1,{time.strftime('%F,%F', time.gmtime())},broker-1,{{}},{BOND},1,0,{CASH}"
         await imported("trades", trade.format(fund))
         assert f"the buyer {fund}" in await imported("trades", trade.format("broker-2"))
+        assert f"Did you mean {fund}" in await imported("trades", trade.format(fund + "x"))
+        assert f"Did you mean {fund}" in await imported(
+            "holdings", "party,instrument,quantity\n" + f"{fund}x,{BOND},1\n" * 1_001
+        )
 
         remote, fee = RemoteNetwork(cluster.directory), [SetParameter("least_fee", 1)]
         [risk] = await change_risks(remote, ledger.client, fee, await remote.fetch_names(ledger.client))

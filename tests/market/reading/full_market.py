@@ -173,6 +173,7 @@ def market():
     values = {
         **dict.fromkeys(("party", "subject", "member", "who", "owner"), ALICE),
         **{f"{name}()": {"first_day": 0, "last_day": 99_999} for name in ("firm_trades", "booked_trade_lists")},
+        "nearest_party()": {"name": "alise"},
         "published_values()": {"publisher": ALICE, "name": ""},
         "reader": account("regulator"), "account": POOL,
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,

@@ -56,7 +56,7 @@ SINGLE = {
     "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
     "the network's or a market's settings": "capacity cash_tolerances default_calendar fail_rules money_supply "
     "netting readers retirement rulebook",
-    "at most ten matches": "contracts_named identifiers sub_accounts",
+    "at most ten matches": "contracts_named identifiers nearest_party sub_accounts",
     "the operations in the question": "booking_warnings explain present_terms shortages signers",
     "the accounts or instructions in the question": "own_references rivals venue_standing",
 }

@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import Asset, Party, Table, holding_key
+from p2pledger.engine.ledger.tables import Asset, Table, holding_key
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
@@ -21,6 +21,7 @@ from p2pledger.market.history.marks import BOOKKEEPING, IN_TABLE, OF_INSTRUCTION
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import contracts_named, instructions_named, is_contract_named
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.similar_names import candidate_parties
 from p2pledger.oversight.reports.names import find_assets, find_party
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.successors import successors_of
@@ -148,7 +149,7 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
     found = [each for each in dict.fromkeys(found) if each.marks[0] not in within]
     if not found:
         assets = [asset_text(asset) for asset, _ in books.rows(Asset)]
-        known = [*assets, *(each.partition("@")[0] for each in assets), *(row.name for _, row in books.rows(Party))]
+        known = [*assets, *(each.partition("@")[0] for each in assets), *candidate_parties(books, text)]
         rows = islice(books.rows(InstructionRow), _MAX_SUGGESTED) if kind in ("", "instruction") else ()
         references = {row.name for key, row in rows if concerns(read, key, row)}
         hint = suggest_closest(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or a reference"

@@ -17,7 +17,7 @@ from p2pledger.client.api.client import Client, ConnectionLost
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.names import fetch_node_names, rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
-from p2pledger.client.api.party_cache import PartyCache, fetch_names
+from p2pledger.client.api.party_cache import PARTIES_PER_LOOKUP, PartyCache, estimate_party_count, fetch_names
 from p2pledger.client.api.signing import keys_for
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Table
@@ -39,8 +39,8 @@ from p2pledger.services.fix.gateway.fields import ISIN, Cause, Refusal, isin_of,
 from p2pledger.services.fix.message import Fields, Reject, Value
 from p2pledger.services.fix.tags import Tag
 
-_MAX_LOOKUPS: Final = 8
-"""A round with more unknown names reads all parties once, so that wrong names cannot hold up other sessions."""
+_MANY_LOOKUPS: Final = 8
+"""A round with more unknown names reads all parties if that is cheaper, lest wrong names hold up other sessions."""
 _CACHE_S: Final = 5.0
 _OF_BOOKS: Final = tags(
     "ExDestination SecurityExchange MarketID Symbol SecurityID SecurityIDSource Currency SettlCurrency"
@@ -79,6 +79,9 @@ class Market:
         self._round_s = trio.current_time()
         self._looked_up: set[str] = set()
         """The names that this round has looked up."""
+        self._has_all_names = False
+        self._extra_lookups = 0
+        """The lookups beyond each round's ``_MANY_LOOKUPS``, since all parties were last read."""
         self._cleared_s = -inf
         self._books: dict[tuple[bytes, str, str], list[BookLine]] = {}
         self._described: dict[tuple[object, ...], BookLine] = {}
@@ -136,16 +139,19 @@ class Market:
         Other cached answers are dropped if they are some seconds old.
         """
         self._round_s, self._looked_up = trio.current_time(), set()
+        self._has_all_names = False
         if self._round_s > self._cleared_s + _CACHE_S:
             self._books, self._calendars, self._cleared_s = {}, None, self._round_s
             self._described, self._found, self._rules_version = {}, {}, 0
 
     async def _fresh_names(self, text: str = "") -> Names:
         """Read the assets again, and look up one party's name."""
-        if text not in self._looked_up and len(self._looked_up) <= _MAX_LOOKUPS:
-            if len(self._looked_up) == _MAX_LOOKUPS:
+        if text not in self._looked_up and not self._has_all_names:
+            if len(self._looked_up) >= _MANY_LOOKUPS and await self._is_download_cheaper():
                 self._names = await fetch_all_names(self.client)
+                self._has_all_names, self._extra_lookups = True, 0
             else:
+                self._extra_lookups += len(self._looked_up) >= _MANY_LOOKUPS
                 new, old = await _fetch_some_names(self.client, [], [text]), self._names
                 found = set(new.accounts.values()) - {each.account for each in self.client.genesis.members}
                 accounts = {name: account for name, account in old.accounts.items() if account not in found}
@@ -156,6 +162,9 @@ class Market:
             self._called |= {account: name for name, account in self._names.accounts.items()}
             self._described, self._found, self._rules_version = {}, {}, 0
         return self._names
+
+    async def _is_download_cheaper(self) -> bool:
+        return await estimate_party_count(self.client) <= PARTIES_PER_LOOKUP * (_MANY_LOOKUPS + self._extra_lookups)
 
     async def names_of_assets(self, fresh: bool) -> Names:
         """Return the asset names for a stream of executions.
