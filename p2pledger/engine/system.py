@@ -419,8 +419,22 @@ def lower_priority(niceness: int) -> None:
     # Linux may share processors among sessions first, and each node has its own. Niceness then counts only within a
     # session (sched(7), autogroup). One that others are in, such as a terminal's, is left as it is.
     if os.getsid(0) == os.getpid():
-        with suppress(OSError):
-            Path("/proc/self/autogroup").write_text(str(niceness), encoding="ascii")
+        set_session_niceness(niceness)
+
+
+def set_session_niceness(niceness: int) -> bool:
+    """Give the process its own session with this niceness, where Linux shares processors among sessions.
+
+    Unlike that of a thread, it can return to 0. Return whether it was set: Linux allows ten changes a second in all.
+    """
+    try:
+        with Path("/proc/self/autogroup").open("r+", encoding="ascii") as file:
+            if os.getsid(0) != os.getpid():
+                os.setsid()
+            file.write(str(niceness))
+    except OSError:
+        return False
+    return True
 
 
 @contextmanager

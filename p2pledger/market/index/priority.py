@@ -3,6 +3,9 @@
 An unprivileged thread cannot regain priority. But on Linux each thread has its own, and inherits that of its creator.
 So one thread is started before the priority is lowered, and indexes the blocks under load. Queries never run in it.
 Other systems lower the whole process.
+
+Linux may also share processors among sessions first. A late index therefore leaves its node's session: the two would
+otherwise split one share, and the node would fall behind the other validators.
 """
 
 from __future__ import annotations
@@ -13,6 +16,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from math import inf
 from typing import Final, TypeVar
+
+from p2pledger.engine import system
 
 _T = TypeVar("_T")
 _NICENESS: Final = 10
@@ -33,6 +38,7 @@ class Priority:
         self._normal.submit(lambda: None).result()  # Starts the thread.
         os.nice(_NICENESS)
         self._normal_until_s = -inf
+        self._is_session_normal = False
         self.is_late = False
         """Whether the last round took so long that the next should follow at once."""
 
@@ -40,6 +46,8 @@ class Priority:
         """Run one round, and block until it ends."""
         begun_s = self._clock()
         is_normal = begun_s < self._normal_until_s
+        if is_normal != self._is_session_normal and system.set_session_niceness(0 if is_normal else _NICENESS):
+            self._is_session_normal = is_normal
         result = self._normal.submit(index_blocks).result() if is_normal else index_blocks()
         spent_s = self._clock() - begun_s
         self.is_late = spent_s >= _LATE_S
