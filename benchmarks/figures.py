@@ -25,6 +25,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from functools import cache, partial
+from itertools import takewhile
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -52,7 +53,7 @@ OURS, PEER = "p2pledger", "CometBFT"
 RATES: Final = (100, 500)
 MISSING: Final = "not measured"
 _MAX_RUNS: Final = 5
-"""The limit on the runs of one bisection."""
+"""The limit on the long runs of one search."""
 _RESOLUTION: Final = 1.1
 """A search ends when the lowest rate that failed is at most this multiple of the highest that held."""
 CORE_ROWS: Final = {
@@ -156,27 +157,32 @@ def hold(runner: Runner, plan: Values, seconds: float, rate: int) -> Values | No
     return None if why else {"rate": run["committed_per_s"], "p50": p50, "p99": p99}
 
 
-def bisect_rate(holds: Callable[[int], object], good: int, bad: int) -> int:
-    """Return the highest rate found to hold below ``bad``. While ``good`` is 0, the rate drops by a quarter."""
+def search_rate(holds: Callable[[int], object], rate: int) -> int:
+    """Return the highest rate found to hold, or 0. It steps from ``rate`` until the verdict turns, and then bisects."""
+    good = bad = 0
     for _ in range(_MAX_RUNS):
-        rate = round_rate((good + bad) / 2 if good else 0.75 * bad)
-        if bad <= _RESOLUTION * good or rate <= good:
-            break
         good, bad = (rate, bad) if holds(rate) else (good, rate)
+        if not good:
+            rate = round_rate(bad * 3 / 4)
+        elif not bad:
+            rate = round_rate(good * 4 / 3)
+        elif bad > _RESOLUTION * good:
+            rate = round_rate((good + bad) / 2)
+        else:
+            break
     return good
 
 
 def sustained(name: str, runner: Runner, rates: Sequence[int], size: Size, plan: Values) -> Values:
     """The highest rate found to hold for ``hold_s``, and its latency.
 
-    Short runs rise until one falls behind, and long runs bisect below that one. They decide alone, since a node slows
-    down as its state grows. A short run that fails is repeated once, or a single stall would cap the result.
+    Short runs rise until one falls behind, and long runs search from the last good one in either direction: one stall
+    can fail a short run, and a node slows down as its state grows.
     """
-    probe = partial(hold, runner, plan, size.probe_s)
-    ceiling = next((rate for rate in rates if not (probe(rate) or probe(rate))), rates[-1])
+    start = max(takewhile(partial(hold, runner, plan, size.probe_s), rates), default=rates[0])
     long_run = cache(partial(hold, runner, plan, size.hold_s))
-    if not (rate := bisect_rate(long_run, 0, ceiling)):
-        raise P2PLedgerError(f"not even a quarter of {ceiling:,} transactions a second was sustained")
+    if not (rate := search_rate(long_run, start)):
+        raise P2PLedgerError(f"not even a third of {start:,} transactions a second was sustained")
     return {f"{name} {figure}": value for figure, value in long_run(rate).items()}
 
 

@@ -85,16 +85,16 @@ def test_a_sustained_rate_comes_from_a_long_run_that_kept_up(figures):
 
     arguments = "a", runner, [800, 1_600, 3_200, 6_400], figures.Size(), {"warmup_s": 0}
     assert figures.sustained(*arguments) == pytest.approx({"a rate": 1_500, "a p50": 150, "a p99": 150}, rel=0.01)
-    assert tried[:4] == [(800, 15), (1_600, 15), (3_200, 15), (3_200, 15)]
-    assert tried[4:] == [(2_400, 300), (1_800, 300), (1_300, 300), (1_500, 300), (1_600, 300)]
+    assert tried[:3] == [(800, 15), (1_600, 15), (3_200, 15)]
+    assert tried[3:] == [(1_600, 300), (1_200, 300), (1_400, 300), (1_500, 300)]
     capacity[300] = 100
     with pytest.raises(P2PLedgerError, match="not even"):
         figures.sustained(*arguments)
 
 
-@pytest.mark.parametrize("capacity", range(1_200, 2_200, 130))
+@pytest.mark.parametrize("capacity", range(850, 2_600, 170))
 def test_the_search_ends_within_a_tenth_of_the_capacity(figures, capacity):
-    assert capacity / 1.1 <= figures.bisect_rate(lambda rate: rate <= capacity, 0, 2_200) <= capacity
+    assert capacity / 1.1 <= figures.search_rate(lambda rate: rate <= capacity, 1_500) <= capacity
 
 
 def test_throughput_is_the_best_rate_up_to_the_first_overload(figures):
