@@ -21,11 +21,14 @@ from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import account_of_key, opened_account_id
 from p2pledger.primitives.policies import Policy
+from p2pledger.services.fix.gateway import market as fix_market
+from p2pledger.services.fix.gateway.config import load_config
+from p2pledger.services.fix.gateway.fields import Refusal
 from p2pledger.services.fix.tags import Tag
 from p2pledger.services.iso20022.example import example
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.client.api.market_calls import BOND, CASH, local_cluster, register, send_transfer, transfer_call
-from tests.services.fix.gateway.market import VENUE, Site, opening, session
+from tests.services.fix.gateway.market import VENUE, Site, opening, session, write_config
 
 
 @pytest.fixture
@@ -224,3 +227,19 @@ async def test_services_read_only_their_own_parties(tmp_path, views, p2pledger):
             fill = await one.report("A", "F", "2", 1, 0)
         assert fund in [party[Tag.PartyID] for party in fill.values[Tag.NoPartyIDs]]
         assert not views["directory"]
+
+
+@pytest.mark.slow
+async def test_a_gateway_reads_all_parties_only_after_as_costly_lookups(tmp_path, views, monkeypatch):
+    monkeypatch.setattr(fix_market, "PARTIES_PER_LOOKUP", 15)
+    async with Cluster([VENUE], seed=7, directory=tmp_path / "net", index=False, processes=False) as cluster:
+        ledger, fund = await cluster.ledger(), await add_investors(cluster)
+        tenant = Site(cluster.directory, tmp_path, ledger).tenant(VENUE, session("ONE", ["broker-1"]))
+        [config] = load_config(write_config(tmp_path, cluster.directory, tenant)).tenants
+        market = await fix_market.Market.open(ledger.client, config, cluster.consortium.keypair(VENUE))
+        for numbers, downloads in (range(12), 0), (range(12, 200), 1):
+            for number in numbers:
+                with pytest.raises(Refusal):
+                    await market.any_account(f"Nobody {number}")
+            assert await market.any_account(fund)
+            assert views["directory"] == downloads
