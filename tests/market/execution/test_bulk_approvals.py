@@ -86,7 +86,7 @@ def results(world, *transactions):
     assert scanned.movements(outcome.codes) == batch.movements(outcome.codes)
     in_core = history_of(block, before, outcome, [batch])
     in_python = history_of(block, before, execute_block_in_python(before, [batch], **where), [batch])
-    for name in "tables", "entries", "causes":
+    for name in "tables", "entries", "causes", "marks":
         assert getattr(in_core, name) == getattr(in_python, name)
     return [f"{'python' if at in outcome.told else 'core'} {x.reason.title}" for at, x in enumerate(outcome.receipts())]
 

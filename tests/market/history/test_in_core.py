@@ -86,8 +86,8 @@ def test_everyday_business_is_not_left_to_python(compared, business, monkeypatch
     options = Namespace(count=120, block=50, write=2, no_index=False)
     assert business.measure(business.KINDS[name], options)["index us"] > 0
     assert [rest.instructions for rest in compared.rests] == [[]] * len(compared.rests)
-    # Net payments move once for each position, and the attempts of fails run in Python.
-    assert any(rest.report for rest in compared.rests) == (name in ("netted", "fail"))
+    # Net payments move once for each position. The attempts of fails, and a request's last step, run in Python.
+    assert any(rest.report for rest in compared.rests) == (name in ("netted", "fail", "four-eyes"))
 
 
 @pytest.mark.slow
