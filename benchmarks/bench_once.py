@@ -27,12 +27,13 @@ def funded_chain() -> Chain:
     return chain
 
 
-def payment(chain: Chain, key: str) -> bytes:
-    data = chain.signed(Transfer(BANK, PAYEE, CASH, 1), "icbc")
+def payment(chain: Chain, key: str, reference: str) -> bytes:
+    data = chain.signed(Transfer(BANK, PAYEE, CASH, 1, reference), "icbc")
     if not key:
         return data
     signed = SignedTransaction.decode(data)
-    return replace(signed.transaction, once=Once(key_digest(key), bytes(16), bytes(16))).signed(dict(signed.signatures))
+    once = Once(key_digest(key), bytes(16), bytes(16), earliest_ms=START_MS, latest_ms=START_MS)
+    return replace(signed.transaction, once=once).signed(dict(signed.signatures))
 
 
 def main() -> None:
@@ -41,11 +42,16 @@ def main() -> None:
     parser.add_argument("--transactions", type=int, default=5_000, help="in each block")
     options = parser.parse_args()
     plain, keyed, count = funded_chain(), funded_chain(), options.transactions
-    cases = ("no key", plain, Reason.OK), ("new key", keyed, Reason.OK), ("repeat", keyed, Reason.ALREADY_DONE)
+    cases = (
+        ("reference", funded_chain(), Reason.OK),
+        ("no key", plain, Reason.OK),
+        ("new key", keyed, Reason.OK),
+        ("repeat", keyed, Reason.ALREADY_DONE),
+    )
     for name, chain, reason in cases:
-        times_s = []
+        times_s, reference = [], "INV-2026-000017" if name == "reference" else ""
         for block in range(options.blocks):
-            sent = [payment(chain, f"{block} {at}" if chain is keyed else "") for at in range(count)]
+            sent = [payment(chain, f"{block} {at}" if chain is keyed else "", reference) for at in range(count)]
             outcome, taken_s = chain.block(chain.header.time_ms + 1, sent, may_fail=True)
             assert {receipt.code for receipt in outcome.receipts()} == {reason}
             assert not outcome.told, "a transaction has left the bulk path"
@@ -56,9 +62,9 @@ def main() -> None:
     with keyed.version.branch() as branch:  # Skip the blocks of two periods.
         branch.put(KeyPeriod.table, KeyPeriod.key(), KeyPeriod(3, START_MS, 0).encode())
         keyed.version = branch.commit()
-    before = keyed.version.count(UsedKey.table)
     _, taken_s = keyed.block(START_MS + 2 * DAY_MS)
-    print(f"expiry: {before - keyed.version.count(UsedKey.table):,} of {len(rows):,} keys in {taken_s * 1e3:.1f} ms")
+    left = keyed.version.scan(UsedKey.table, UsedKey.prefix(), limit=len(rows))
+    print(f"expiry: {len(rows) - len(left):,} of {len(rows):,} keys in {taken_s * 1e3:.1f} ms")
 
 
 if __name__ == "__main__":

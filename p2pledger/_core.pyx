@@ -49,6 +49,7 @@ from p2pledger._reference.values import SCAN_SIZE_MAX as _SCAN_SIZE_MAX
 from p2pledger._reference.values import UINT64_MAX as _UINT64_MAX
 from p2pledger._reference.values import VALUE_SIZE_MAX as _VALUE_SIZE_MAX
 from p2pledger._reference.values import BranchInUse, Limits, MalformedBytes, PlainMovement, Proof, StateReleased, Verdict
+from p2pledger._reference.values import with_reference as _with_reference
 from p2pledger._reference.values import StateUnreadable as _StateUnreadable
 
 # The parts share one namespace, with the imports above.

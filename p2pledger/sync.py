@@ -354,13 +354,18 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
     ) -> Stream[p2pledger.client.api.events.Event]:
         """Like ``p2pledger.Ledger.events``, as an iterator that blocks until the next event."""
-        return Stream(self.portal, self.inner.events(account, asset=asset, after=after, until=until))
+        return self._open_stream(self.inner.events(account, asset=asset, after=after, until=until))
 
     def executions(
         self, account: str, *, after: str | int = "", until: str | int | None = None
     ) -> Stream[p2pledger.client.api.executions.Execution]:
         """Like ``p2pledger.Ledger.executions``, as an iterator that blocks until the next execution."""
-        return Stream(self.portal, self.inner.executions(account, after=after, until=until))
+        return self._open_stream(self.inner.executions(account, after=after, until=until))
+
+    def _open_stream(self, inner: p2pledger.client.api.events.Stream[Any]) -> Stream[Any]:
+        if inner.start:
+            self.run_trio(inner.start.pin)
+        return Stream(self.portal, inner)
 
 
 connect = _opens(connecting.connect, lambda: Ledger)

@@ -4,6 +4,7 @@ import json
 import os
 import random
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -138,3 +139,9 @@ def test_workers_that_start_during_an_outage_ask_for_a_repeat(server, tmp_path):
             assert request(port, 1, 5) == (200, paid)
             for terms in (1, 6), (2, "1,5"), (2, 5, ""), (2, 5, "nobody"), (2, 5, "broker-2/nobody"):
                 assert request(port, *terms)[0] == 422, terms
+
+
+def test_the_examples_own_tests_pass_in_a_folder_of_their_own(tmp_path):
+    folder = shutil.copytree(FOLDER, tmp_path / "service")
+    done = subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=folder, capture_output=True, text=True)
+    assert "3 passed" in done.stdout, done.stdout

@@ -51,7 +51,7 @@ app = FastAPI(lifespan=lifespan)
 @app.put("/payments/{invoice}")
 async def pay(invoice: str, payment: Payment, request: Request) -> JSONResponse:
     ledger: aio.Ledger = await request.state.connection.ledger()
-    outcome = await ledger.transfer(PAYER, payment.payee, MONEY, payment.amount, once=invoice)
+    outcome = await ledger.transfer(PAYER, payment.payee, MONEY, payment.amount, reference=invoice, once=invoice)
     outcome.check()
     return JSONResponse({"transaction": outcome.id.hex(), "height": outcome.height}, 200 if outcome.is_repeat else 201)
 

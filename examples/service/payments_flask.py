@@ -22,7 +22,7 @@ ledger = sync.connect(DIRECTORY, member=PAYER, strict_once=True)  # Each forked 
 def pay(invoice: str) -> ResponseReturnValue:
     match request.get_json():
         case {"payee": str(payee), "amount": str(amount)}:
-            outcome = ledger.transfer(PAYER, payee, MONEY, amount, once=invoice)
+            outcome = ledger.transfer(PAYER, payee, MONEY, amount, reference=invoice, once=invoice)
         case _:
             return {"detail": "payee and amount must be strings"}, 422
     outcome.check()

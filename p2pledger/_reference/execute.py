@@ -3,7 +3,7 @@
 from bisect import bisect_left
 
 from p2pledger._reference.messagepack import Reader, encode_uint
-from p2pledger._reference.scan import ONCE_HEAD_BYTES, Row, bulk_operations
+from p2pledger._reference.scan import ONCE_HEAD_BYTES, Row, bulk_operations, signing_times
 from p2pledger._reference.tree import Tables
 from p2pledger._reference.values import UINT64_MAX, WHOLE_TRANSACTION, MalformedBytes
 
@@ -219,7 +219,7 @@ def is_flagging(tables: Tables) -> bool:
 def meets_flags(tables: Tables, data: bytes, row: Row) -> bool:
     """Return whether a plain transaction's payer, or an account or asset that it names, is flagged or unreadable."""
     named = [(TABLE_ACCOUNTS, row.fee_payer, 3)]
-    for _, account, other, asset, _ in bulk_operations(data, row):
+    for _, account, other, asset, *_ in bulk_operations(data, row):
         named += [(TABLE_ACCOUNTS, account, 3), (TABLE_ACCOUNTS, other, 3), (TABLE_ASSETS, asset, 8)]
     try:
         for table, key, fields in named:
@@ -233,12 +233,15 @@ def meets_flags(tables: Tables, data: bytes, row: Row) -> bool:
 def _used_key_row(tables: Tables, row: Row, height: int, time_ms: int | None) -> tuple[bytes, bytes]:
     """Return the row that records an idempotency key. A used key is Undecided, since its refusal names a rule."""
     width = len(FLAGGING_KEY)
-    if time_ms is None or len(row.once) > ONCE_HEAD_BYTES or tables.widths[TABLE_SHARED] != width:
+    times = signing_times(row.once)
+    has_objects = len(row.once) > ONCE_HEAD_BYTES + 8 * len(times)
+    if time_ms is None or has_objects or tables.widths[TABLE_SHARED] != width:
         raise Undecided
     current = 0
     if value := tables.get(TABLE_SHARED, KEY_PERIOD_KEY):
         reader = Reader(value, 0, len(value))
-        reader.versioned(4)
+        reader.array()
+        reader.uint()  # Both versions of the row begin with the period.
         current = reader.uint()
     for period in max(current - 1, 0), current:
         prefix = bytes((USED_KEY_KIND,)) + period.to_bytes(4, "big") + row.once[:16] + row.fee_payer
@@ -246,7 +249,10 @@ def _used_key_row(tables: Tables, row: Row, height: int, time_ms: int | None) ->
             raise Undecided
     digests = [bytes((0xC4, len(each))) + each for each in (row.once[32:48], row.id, row.public_keys[:16])]
     numbers = map(encode_uint, (height, time_ms, row.operation_count))
-    return (prefix + row.once[16:32]).ljust(width, b"\0"), b"".join([b"\x98\x01", *digests, *numbers, b"\xc4\x00"])
+    fields = b"".join([*digests, *numbers, b"\xc4\x00"])
+    if times:
+        return (prefix + row.once[16:48])[:width], b"\x99\x02" + fields + encode_uint(times[1])
+    return (prefix + row.once[16:32]).ljust(width, b"\0"), b"\x98\x01" + fields
 
 
 def execute_transaction(
@@ -274,7 +280,7 @@ def execute_transaction(
     if due > row.max_fee:
         return REASON_FEE_TOO_LOW, WHOLE_TRANSACTION, 0
     signers = [row.public_keys[at : at + 32] for at in range(0, len(row.public_keys), 32)]
-    operations = bulk_operations(data, row)
+    operations = [each[:5] for each in bulk_operations(data, row)]
     try:
         _check_authority(tables, row.fee_payer, signers, WHOLE_TRANSACTION)
         used_key = _used_key_row(tables, row, height, time_ms) if row.once else None

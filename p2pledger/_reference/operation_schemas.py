@@ -15,6 +15,13 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 16, 16),
             ("number", 0, 18446744073709551615),
         )),
+        (8, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 18446744073709551615),
+            ("text", 0, 64),
+        )),
     ),
     2: (  # lock
         (1, 0, (

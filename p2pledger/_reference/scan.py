@@ -10,7 +10,15 @@ from p2pledger._reference.hashing import sha256
 from p2pledger._reference.merkle import merkle_root
 from p2pledger._reference.messagepack import Reader, encode_array_head, encode_uint
 from p2pledger._reference.operation_schemas import SCHEMAS, Shape
-from p2pledger._reference.values import SCAN_SIZE_MAX, UINT64_MAX, Buffer, Limits, MalformedBytes, PlainMovement
+from p2pledger._reference.values import (
+    SCAN_SIZE_MAX,
+    UINT64_MAX,
+    Buffer,
+    Limits,
+    MalformedBytes,
+    PlainMovement,
+    with_reference,
+)
 
 TRANSACTION_TAG = b"p2pl.tx1"
 TRANSACTION_SIGNATURE_TAG = b"p2pl.ts1"
@@ -41,6 +49,9 @@ AFFIRM = 52
 CROSS = 74
 ONCE_HEAD_BYTES = 49
 ONCE_RULES = 7
+ONCE_DATED = 2
+ONCE_TIMES_BYTES = 16
+DATED_ONCE_RULES = 8
 BULK = PLAIN | ALONE | {34, 50, 52, PLACE_OFFER, CROSS}
 
 
@@ -74,22 +85,22 @@ class Row:
         return self.plain and self.operation_count <= SIMPLE_OPERATIONS
 
 
-def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, bytes, int]]:
-    """Decode the operations of a bulk-path transaction, each as (code, account, other, asset, amount).
+def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, bytes, int, str]]:
+    """Decode the operations of a bulk-path transaction, each as (code, account, other, asset, amount, reference).
 
     ``other`` is the receiver, the controller, the offer or the register, depending on the code.
 
     An operation that moves nothing has only its code.
     """
     reader = Reader(data, row.operations_at, row.end)
-    operations: list[tuple[int, bytes, bytes, bytes, int]] = []
+    operations: list[tuple[int, bytes, bytes, bytes, int, str]] = []
     for _ in range(row.operation_count):
         count = reader.array() - 1
         number = reader.uint()
         if number in DEALINGS:
             for shape in SCHEMAS[number][-1][2][:count]:
                 reader.field(shape)
-            operations.append((number, b"", b"", b"", 0))
+            operations.append((number, b"", b"", b"", 0, ""))
             continue
         account = reader.binary(32)
         if number == PLACE_OFFER:
@@ -102,7 +113,8 @@ def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, byte
             other, asset, amount = reader.binary(32), reader.binary(16), reader.uint()
         else:
             asset, amount, other = reader.binary(16), reader.uint(), reader.binary(32)
-        operations.append((number, account, other, asset, amount))
+        reference = reader.text().decode() if number == 1 and count == 5 else ""
+        operations.append((number, account, other, asset, amount, reference))
     return operations
 
 
@@ -253,10 +265,10 @@ class Columns:
         """
         found, (first, last) = as_codes(codes, self.count), as_range(start, end, self.count)
         return [
-            PlainMovement(i, at, code, *sides, amount)
+            with_reference(PlainMovement(i, at, code, *sides, amount), text)
             for i in range(first, last)
             if self._rows[i].bulk and found[4 * i : 4 * i + 4] == bytes(4)
-            for at, (code, account, other, asset, amount) in enumerate(bulk_operations(self.data, self._rows[i]))
+            for at, (code, account, other, asset, amount, text) in enumerate(bulk_operations(self.data, self._rows[i]))
             for sides in _sides(code, account, other, asset)
         ]
 
@@ -305,10 +317,19 @@ def _read_fields(reader: Reader, shapes: tuple[Shape, ...], added: int, start: i
         raise MalformedBytes("bad_form", start)
 
 
+def signing_times(once: bytes) -> tuple[int, ...]:
+    """Return the earliest and the latest signing time of a dated idempotency key, and nothing for any other."""
+    return struct.unpack_from(">QQ", once, ONCE_HEAD_BYTES) if once and once[ONCE_HEAD_BYTES - 1] & ONCE_DATED else ()
+
+
 def _read_once(reader: Reader, operation_count: int) -> bytes:
-    start, sizes = reader.position, (ONCE_HEAD_BYTES, ONCE_HEAD_BYTES + 32 * operation_count)
-    once = reader.binary(*sizes)
-    if len(once) not in sizes or once[ONCE_HEAD_BYTES - 1] > 1:
+    start = reader.position
+    once = reader.binary(ONCE_HEAD_BYTES, ONCE_HEAD_BYTES + ONCE_TIMES_BYTES + 32 * operation_count)
+    flags = once[ONCE_HEAD_BYTES - 1]
+    objects_at = ONCE_HEAD_BYTES + (ONCE_TIMES_BYTES if flags & ONCE_DATED else 0)
+    if len(once) - objects_at not in (0, 32 * operation_count) or flags > 3:
+        raise MalformedBytes("bad_form", start)
+    if (times := signing_times(once)) and not 0 < times[0] <= times[1]:
         raise MalformedBytes("bad_form", start)
     return once
 
@@ -354,12 +375,14 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         signatures.append(reader.binary(64))
     if reader.position - start > limits.max_transaction_bytes:
         raise MalformedBytes("too_large", start)
-    # The bulk path reads an operation's first schema only, but both schemas of instruct, affirm and take_offer.
+    # The bulk path reads an operation's first schema only, but both of transfer, instruct, affirm and take_offer.
     codes = [
-        code if has_first_schema or code in (INSTRUCT, AFFIRM, TAKE_OFFER) else 0 for code, _, has_first_schema in found
+        code if has_first_schema or code in (1, INSTRUCT, AFFIRM, TAKE_OFFER) else 0
+        for code, _, has_first_schema in found
     ]
     is_entry = [code for code in codes if code != 1] == [APPEND_ENTRY]  # One entry, and any transfers.
     is_approved_step = codes[0] == EXECUTE_APPROVED and {*codes[1:]} <= {1, INSTRUCT, AFFIRM}
+    once_rules = DATED_ONCE_RULES if signing_times(once) else ONCE_RULES * has_once
     return Row(
         start=start,
         end=reader.position,
@@ -376,7 +399,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         or is_approved_step
         or all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
         or all(number in TOGETHER for number in codes),
-        rules_version=max(ONCE_RULES * has_once, *(rules_version for _, rules_version, _ in found)),
+        rules_version=max(once_rules, *(rules_version for _, rules_version, _ in found)),
         once=once,
         public_keys=b"".join(public_keys),
         signatures=b"".join(signatures),

@@ -109,6 +109,21 @@ class PlainMovement(NamedTuple):
     amount: int
 
 
+class ReferencedMovement(PlainMovement):
+    """The movement of a transfer with a reference. It still unpacks into the fields of ``PlainMovement``."""
+
+    reference: str
+
+
+def with_reference(movement: PlainMovement, reference: str) -> PlainMovement:
+    """Return the movement with its transfer's reference, if there is one."""
+    if not reference:
+        return movement
+    referenced = ReferencedMovement(*movement)
+    referenced.reference = reference
+    return referenced
+
+
 class Proof(NamedTuple):
     """A state proof: inclusion if `leaf` holds the key, absence otherwise.
 

@@ -663,6 +663,7 @@ class Cluster:
         async with connection as client:
             refuse_submissions_to_observer(client, self.directory, node)
             follow_rotations(client, self.directory / "keys")
+            client.signing_clock.ahead_ms = lambda: self.ahead_ms
             self._clients.add(client)
             try:
                 yield client

@@ -105,8 +105,9 @@ struct p2l_row {
     uint32_t rules_version; /* the first that knows all of its operations */
 };
 
-/* An idempotency key begins with three digests of 16 bytes and the flag `strict` (primitives/chain/idempotency.py). */
-enum { P2L_ONCE_HEAD = 49 };
+/* An idempotency key begins with three digests of 16 bytes and its flags. A dated one goes on with two times
+ * (primitives/chain/idempotency.py). */
+enum { P2L_ONCE_HEAD = 49, P2L_ONCE_TIMES = 16, P2L_ONCE_STRICT = 1, P2L_ONCE_DATED = 2 };
 
 /* A simple transaction (primitives/chain/work.py) has at most so many operations. They are all plain or, `with_groups`, all of
  * one group. The group of transfers and at most one channel entry counts only `with_entries`. */
@@ -268,6 +269,7 @@ struct p2l_movement {
     uint32_t operation;
     uint64_t code, amount;
     const uint8_t *asset, *source, *target, *controller; /* controller: NULL of a transfer or a crossing */
+    struct p2l_span payment_reference;                   /* of a transfer, or empty */
 };
 struct p2l_movements {
     const struct p2l_columns *columns;

@@ -217,7 +217,8 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
         row->approved = number == EXECUTE_APPROVED;
     else
         row->approved &= number == INSTRUCT || number == AFFIRM || number == TRANSFER;
-    if (schema != SCHEMAS[number] && number != TAKE_OFFER && number != INSTRUCT && number != AFFIRM) /* the core reads no other later schema */
+    /* The core reads no other later schema. */
+    if (schema != SCHEMAS[number] && number != TRANSFER && number != TAKE_OFFER && number != INSTRUCT && number != AFFIRM)
         row->plain = row->bulk = row->groups = row->approved = *only_dealings = 0;
     if (number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
         number == CANCEL_TRADING_ORDER)
@@ -241,16 +242,22 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
 
 static int read_once(struct p2l_reader *reader, struct p2l_row *row)
 {
-    const size_t start = reader->position, with_objects = P2L_ONCE_HEAD + 32 * (size_t)row->operation_count;
+    const size_t start = reader->position, objects = 32 * (size_t)row->operation_count;
     const uint8_t *bytes;
-    size_t size;
-    if (!p2l_read_binary(reader, P2L_ONCE_HEAD, with_objects, &bytes))
+    if (!p2l_read_binary(reader, P2L_ONCE_HEAD, P2L_ONCE_HEAD + P2L_ONCE_TIMES + objects, &bytes))
         return 0;
     row->once_at = (uint32_t)(bytes - reader->data);
-    size = reader->position - row->once_at;
-    if (row->rules_version < GATE_IDEMPOTENCY_KEYS)
-        row->rules_version = GATE_IDEMPOTENCY_KEYS;
-    return ((size == P2L_ONCE_HEAD || size == with_objects) && bytes[P2L_ONCE_HEAD - 1] <= 1) || p2l_refuse(reader, P2L_BAD_FORM, start);
+    const uint8_t flags = bytes[P2L_ONCE_HEAD - 1], *times = bytes + P2L_ONCE_HEAD;
+    const int is_dated = flags & P2L_ONCE_DATED;
+    const size_t size = reader->position - row->once_at, head = is_dated ? P2L_ONCE_HEAD + P2L_ONCE_TIMES : P2L_ONCE_HEAD;
+    const uint32_t rules_version = is_dated ? GATE_KEYS_EXPIRE : GATE_IDEMPOTENCY_KEYS;
+    if ((size != head && size != head + objects) || flags > (P2L_ONCE_STRICT | P2L_ONCE_DATED))
+        return p2l_refuse(reader, P2L_BAD_FORM, start);
+    if (is_dated && (p2l_load64(times) == 0 || p2l_load64(times) > p2l_load64(times + 8)))
+        return p2l_refuse(reader, P2L_BAD_FORM, start);
+    if (row->rules_version < rules_version)
+        row->rules_version = rules_version;
+    return 1;
 }
 
 /* Room for one more item of `size` bytes, doubling; never more than the scanned bytes justify. */

@@ -53,6 +53,7 @@ PLUMBING = {
     "end_node_session_soon",
     "open_secondary",
     "start_task",
+    "start_task_soon",
     "unregister_stream",
 }
 NOT_WRAPPED = {

@@ -29,7 +29,7 @@ from p2pledger.market.execution.surcharges import FREE_REFUSALS, FREE_TRADING_RE
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.channels.rows import ChannelRow
 from p2pledger.market.features.exchange import order_rules, rows, uncrossing
-from p2pledger.market.features.idempotency.rules import MAX_COMPARED, KeyPeriod, UsedKey
+from p2pledger.market.features.idempotency.rules import MAX_COMPARED, MAX_COMPARED_WITH_EXPIRY, KeyPeriod, UsedKey
 from p2pledger.market.features.links.indexes import CROSSINGS
 from p2pledger.market.features.netting import cycles
 from p2pledger.market.features.netting.defaults import DefaultRow
@@ -64,7 +64,8 @@ from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS, Parameters
+from p2pledger.primitives.chain.transactions import MAX_REFERENCE_BYTES
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK, MAX_EFFORT
 from p2pledger.primitives.market import channels, trading
@@ -260,8 +261,16 @@ def header() -> str:
         ("The kind of the rows of ended offers", {"ENDED_OFFER": EndedOffer.kind}),
         (
             "Idempotency keys",
-            {"USED_KEY": UsedKey.kind, "KEY_PERIOD": KeyPeriod.kind, "USED_KEYS_COMPARED": MAX_COMPARED},
+            {
+                "USED_KEY": UsedKey.kind,
+                "KEY_PERIOD": KeyPeriod.kind,
+                "USED_KEYS_COMPARED": MAX_COMPARED,
+                "USED_KEYS_COMPARED_WITH_EXPIRY": MAX_COMPARED_WITH_EXPIRY,
+                "IDEMPOTENCY_DAYS": 1 + [field.name for field in fields(Parameters)].index("idempotency_days"),
+                "DEFAULT_IDEMPOTENCY_DAYS": DEFAULT_IDEMPOTENCY_DAYS,
+            },
         ),
+        ("The longest reference of a transfer", {"MAX_PAYMENT_REFERENCE": MAX_REFERENCE_BYTES}),
         ("Roles of parties", {f"ROLE_{number.name}": int(number) for number in RoleNumber}),
         ("What allocations and crossings read. ALLOCATE_ROLES has a bit for each role", custody),
         ("Regulatory orders", freezes),

@@ -134,7 +134,8 @@ REFUSED_FORMS: dict[str, tuple[Any, str]] = {
     "operation 0": (one([0, A]), "unknown_operation"),
     "operation 256": (one([256, A]), "unknown_operation"),  # codes have one byte
     "empty operation": (one([]), "bad_form"),
-    "transfer with a field more": (one([*TRANSFER, 1]), "bad_form"),
+    "transfer with a field more": (one([*TRANSFER, "INV-1", 1]), "bad_form"),
+    "transfer with an empty reference": (one([*TRANSFER, ""]), "bad_form"),
     "transfer with a field less": (one(TRANSFER[:-1]), "bad_form"),
     "transfer from 31 bytes": (one([1, A[:31], B, GOLD, 5]), "bad_form"),
     "asset of 17 bytes": (one([1, A, B, GOLD + b"x", 5]), "bad_form"),

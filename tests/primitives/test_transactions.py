@@ -196,7 +196,7 @@ def test_every_operation_starts_with_its_code() -> None:
     for example in samples.OPERATIONS:
         assert OPERATIONS[example.code] is type(example)
         assert example.values()[0] == example.code
-        assert len(example.values()) == 1 + len(example.form)
+        assert len(example.complete(example.values())) == 1 + len(example.form)
 
 
 def test_the_two_legs_of_a_trade() -> None:

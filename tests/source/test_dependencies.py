@@ -43,10 +43,11 @@ def undeclared(found: dict[str, list[str]], extras: Iterable[str]) -> dict[str, 
 @pytest.mark.slow
 def test_the_package_and_its_examples_import_only_declared_packages():
     assert undeclared(importers("p2pledger", "examples"), EXTRAS.keys() - {"test", "dev"}) == {
-        "pytest": ["p2pledger/pytest_plugin.py"],  # Only pytest loads it.
+        "pytest": ["p2pledger/pytest_plugin.py", "examples/service/test_service.py"],  # Only pytest loads them.
         "fastapi": ["examples/service/payments_fastapi.py"],  # The guide says to install these.
         "pydantic": ["examples/service/payments_fastapi.py"],
-        "flask": ["examples/service/payments_flask.py"],
+        "flask": ["examples/service/payments_flask.py", "examples/service/test_service.py"],
+        "receipts": ["examples/service/test_service.py"],
         "pymerkle": ["p2pledger/lab/bench/core.py"],  # A benchmark compares with it if it is installed.
     }
 

@@ -197,7 +197,12 @@ async def with_key(
         raise InvalidInput("--once needs rules version 7", hint="See 'p2pledger docs upgrading'", code="not_in_force")
     call, limits = (once, request, content or digest_of(transaction.operations)), client.genesis.parameters
     return attach_key(
-        transaction, *call, is_strict=True, signers=limits.max_signatures, max_bytes=limits.max_transaction_bytes
+        transaction,
+        *call,
+        is_strict=True,
+        signers=limits.max_signatures,
+        max_bytes=limits.max_transaction_bytes,
+        times_ms=await client.signing_clock.signing_times(),
     )
 
 
@@ -209,8 +214,17 @@ async def find_repeated(client: Client, remote: RemoteNetwork, once: str, reques
         return None
     keys = [each.public_key for each in remote.consortium.member_keys.values()]
     account = remote.names.find_account(by) if by else None
-    first = await find_first_of_call(client, once, request, account or b"", keys)
-    return Ending.of_repeat(first) if first else None
+    at_ms, _ = await client.signing_clock.signing_times()
+    first = await find_first_of_call(client, once, request, account or b"", keys, at_ms)
+    return _report_repeat(client, first) if first else None
+
+
+def _report_repeat(client: Client, first: Outcome) -> Ending:
+    from p2pledger.client.api.idempotency import describe_old_repeat
+
+    if warning := describe_old_repeat("--once", first, client.signing_clock.now_ms()):
+        say(f"warning: {warning}")
+    return Ending.of_repeat(first)
 
 
 async def finish(
@@ -242,7 +256,7 @@ async def ended(
             if transaction.once and found.code:
                 sent = [(data, found)]
                 if firsts := await read_with_retry([client], lambda: find_first_of_refused(client, sent), timeout_s):
-                    return Ending.of_repeat(firsts[found.id])
+                    return _report_repeat(client, firsts[found.id])
     except P2PLedgerError as error:
         # Whoever does not know how it ended must at least know what to look for.
         error.where = ", ".join(filter(None, (f"transaction {transaction.id.hex()}", error.where)))

@@ -35,6 +35,9 @@ def transfer(
     sending: _Paying,
     confidential: ConfidentialOption = False,
     once: KeyOption = "",
+    reference: Annotated[
+        str, typer.Option(help="A text of up to 64 bytes for the receiver, such as an invoice number.")
+    ] = "",
 ) -> None:
     """Transfer units of an asset. It is signed with the sender's key from the cluster's directory.
 
@@ -44,6 +47,7 @@ def transfer(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.chain.transactions import Transfer
     from p2pledger.primitives.names import asset_id
+    from p2pledger.primitives.notation.values import Names, parse_scalar
 
     remote = RemoteNetwork(sending.directory, hides_lookups=confidential)
     if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft or sending.for_approval):
@@ -55,13 +59,16 @@ def transfer(
             sending.node,
             once,
             sending.as_json,
-            lambda ledger, once: ledger.transfer(*arguments, once=once, timeout_s=sending.timeout, confidential=True),
+            lambda ledger, once: ledger.transfer(
+                *arguments, reference=reference, once=once, timeout_s=sending.timeout, confidential=True
+            ),
         )
         return
     giver, receiver, named = remote.consortium.account(source), remote.consortium.account(target), asset_id(asset)
+    text = parse_scalar(Transfer.form[-1], reference, Names())
 
     def operations(decimals: dict[bytes, int]) -> Sequence[Operation]:
-        return [Transfer(giver, receiver, named, parse_amount(amount, decimals[named], asset))]
+        return [Transfer(giver, receiver, named, parse_amount(amount, decimals[named], asset), text)]
 
     replace(sending, once=once).send(remote, [source], [named], operations)
 
@@ -206,7 +213,8 @@ def find(
 
     async def run() -> list[Outcome]:
         async with remote.connect(reader, common.node) as client:
-            return await find_outcomes(client, account, key)
+            at_ms, _ = await client.signing_clock.signing_times()
+            return await find_outcomes(client, account, key, at_ms)
 
     found = trio.run(run)
     if common.as_json:
@@ -214,7 +222,7 @@ def find(
         emit("p2pledger.tx_find/1", {"outcomes": lines})
     else:
         texts = [f"final at height {x.height}  {x.id.hex()}" + (x.made and f"\nmade  {x.made}") for x in found]
-        print("\n".join(texts) or "unknown: it may be pending, refused, never sent, or older than a day")
+        print("\n".join(texts) or "unknown: it may be pending, refused, never sent, or expired")
     if not found:
         raise SystemExit(1)
 

@@ -17,7 +17,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.added_nodes import added_nodes
 from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory, suggest_name
 from p2pledger.client.access.control import running_state
-from p2pledger.client.access.directory import ClusterState, NodeState, describe_node_faults, is_institution
+from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, describe_node_faults, is_institution
 from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
@@ -52,6 +52,9 @@ class RemoteNetwork:
 
     def __init__(self, directory: Path, *, hides_lookups: bool = False) -> None:
         self.directory, self._hides_lookups = directory, hides_lookups
+        self._ahead: tuple[object, int] = None, 0
+        """The identity of the last cluster.json that was read, and its clock offset."""
+        self._state_path = directory / STATE_FILE
         self._chosen_node = ""
         """The node that the last session asked for. Lookups of names go there too."""
         self.consortium = replace(
@@ -109,8 +112,16 @@ class RemoteNetwork:
 
     def ahead_ms(self) -> int:
         """Return how far a development cluster's clocks are ahead of the machine's."""
-        state = None if self.institution else ClusterState.load(self.directory)
-        return state.ahead_ms if state else 0
+        if self.institution:
+            return 0
+        try:
+            file = self._state_path.stat()
+        except OSError:
+            return 0
+        if (identity := (file.st_ino, file.st_mtime_ns, file.st_size)) != self._ahead[0]:  # Each keyed call asks.
+            state = ClusterState.load(self.directory)
+            self._ahead = identity, state.ahead_ms if state else 0
+        return self._ahead[1]
 
     async def keypairs(self, client: Client, members: Iterable[str]) -> list[Keypair]:
         """Return the local keys of these parties without duplicates, reading their policies through ``client``."""
@@ -184,6 +195,7 @@ class RemoteNetwork:
                     refusal.hint = f"{member} is not a member, and the network is closed. Ask as its custodian"
                     raise
             client.trusted_header = load_trusted_header(self.directory, client.genesis)
+            client.signing_clock.ahead_ms = self.ahead_ms
             self._chosen_node = node
             follow_rotations(client, self.directory / "keys")
             yield client

@@ -156,6 +156,11 @@ class Line:
     cause_id: str = ""
     business_counterparty: str = ""
 
+    @property
+    def payment_reference(self) -> str:
+        """The reference that the sender of a transfer gave, or an empty text."""
+        return self.cause_detail if self.what == "transfer" else ""
+
 
 class AccountStatement:
     """A statement, from ``account_statement``. ``spans`` has its block ranges, usually one for all registers.

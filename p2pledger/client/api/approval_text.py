@@ -125,6 +125,8 @@ class StepDescriber:
         if isinstance(operation, Instruct):
             name = f"{name} {escape_invisible(operation.own_reference)}".strip()
             omitted |= _implied_fields(operation)
+        if isinstance(operation, Transfer) and operation.reference:
+            terms.append(f"reference {escape_invisible(repr(operation.reference))}")
         if found := self._terms(operation):
             legs = ", ".join(_leg_text(leg, names) for leg in found.legs)
             name = f"{name} {escape_invisible(found.own_reference or found.reference)}".strip()

@@ -59,7 +59,8 @@ class BulkCalls(LedgerBase):
                 )
                 intent.item = at
                 self.client.require_unused_key(once, intent.digest, intent.request)
-                first = firsts.setdefault(once, intent) if once and not self.client.has_signed(once) else intent
+                intent.earlier = intent.earlier or await self.client.check_finished_key(intent)
+                first = firsts.setdefault(once, intent) if once and not self.client.find_signed(once) else intent
                 if first.digest != intent.digest and first.request != intent.request:
                     raise idempotency_conflict_error(once)
             except InvalidInput as error:
@@ -72,7 +73,7 @@ class BulkCalls(LedgerBase):
                 try:
                     name, fields, once = unpacked[at] = _unpack_item(given[at])
                     plain = self._normalise_operations([(name, fields)])
-                    if is_eligible(plain) and not (once and self.client.has_signed(once)):
+                    if is_eligible(plain) and not (once and self.client.find_signed(once)):
                         calls[at] = plain
                 except InvalidInput:  # It is raised again below, unless an earlier item fails.
                     break

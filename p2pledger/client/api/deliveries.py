@@ -30,7 +30,14 @@ from typing import Final
 import trio
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.client.api.idempotency import are_keys_enforced, attach_key, find_first_of_refused
+from p2pledger.client.api.clocks import SigningClock
+from p2pledger.client.api.idempotency import (
+    are_keys_enforced,
+    attach_key,
+    find_first_of_refused,
+    is_use_live,
+    warn_of_old_repeat,
+)
 from p2pledger.client.api.outbox import Outbox, OutboxEntry, digest_of
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.submissions import Submission, Submissions, split_into_messages
@@ -40,7 +47,7 @@ from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.arguments import checks_arguments, require_keypairs, require_valid_operations
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
-from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
+from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S, read_with_retry
 from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
 from p2pledger.engine.rpc.staleness import IgnoreStaleness, allow_stale_while_preparing
 from p2pledger.primitives.chain.genesis import Genesis
@@ -120,6 +127,15 @@ class TransactionIntent:
     ledger_digests: tuple[bytes, bytes] | None = None
     """The request and the content by which the ledger knows the call, if not ``request`` and ``digest``."""
     is_repeat: bool = False
+    earlier: OutboxEntry | None = None
+    """The transaction whose outcome this call shares, which may leave the outbox before the call is executed."""
+
+    def is_repeat_on_ledger(self, kept: OutboxEntry) -> bool:
+        """Return whether the ledger takes this call and an earlier one with its key for the same."""
+        if kept.once is None or kept.payer != self.payer:
+            return False
+        request, content = self.ledger_digests or (self.request, self.digest)
+        return request.startswith(kept.once.request) or content.startswith(kept.once.content)
 
     def set_outcome(self, outcome: Outcome | None) -> None:
         self.outcome = replace(outcome, is_repeat=True) if outcome and self.is_repeat else outcome
@@ -140,6 +156,7 @@ class ReliableSubmitter(Submissions):
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self._outbox = Outbox()
+        self.signing_clock = SigningClock(self)
         self._claimed_idempotency_keys: dict[str, trio.Event] = {}
         """The idempotency keys of the running calls. Another call with such a key waits for the event."""
         self._sent_once: set[bytes] = set()
@@ -227,6 +244,7 @@ class ReliableSubmitter(Submissions):
     async def roll_back(self, height: int) -> None:
         await super().roll_back(height)
         self._outcome_search.reset()
+        self.signing_clock.reset()
         self._are_keys_enforced = False
         await self._outbox.roll_back(height, height + self._validity_blocks)
 
@@ -342,8 +360,11 @@ class ReliableSubmitter(Submissions):
                 for at, kept in signed.items():
                     intents[at].set_outcome(intents[at].outcome or kept.outcome)
                     self._sent_once.discard(kept.id)
+                for intent in intents if keys else ():
+                    if intent.outcome and intent.outcome.is_repeat:
+                        warn_of_old_repeat(intent.once, intent.outcome, self.signing_clock.now_ms())
         for at, intent in enumerate(intents):
-            if at not in signed and self.has_signed(intent.once) and (named := self._outbox.find_by_key(intent.once)):
+            if at not in signed and (named := self.find_signed(intent.once) or intent.earlier):
                 self.require_unused_key(intent.once, intent.digest, intent.request)
                 signed[at], intent.is_repeat = named, True  # Another call has signed it.
                 intent.set_outcome(named.outcome)
@@ -377,13 +398,16 @@ class ReliableSubmitter(Submissions):
         new: list[OutboxEntry] = []
         fee: int | None = None
         is_enforced: bool | None = None
+        times_ms = 0, 0
         for at, intent in enumerate(intents):
             once = intent.once
             if intent.outcome is not None and not intent.operations:  # The ledger had its first outcome.
                 continue
             self.require_unused_key(once, intent.digest, intent.request)
-            is_repeat = self.has_signed(once) or not intent.operations  # It shares the outcome, even an expiry.
-            if kept := named.get(once) or (self._outbox.find_by_key(once) if is_repeat else None):
+            kept = named.get(once) or self.find_signed(once) or intent.earlier
+            if once and not kept:
+                kept = await self.check_finished_key(intent)
+            if kept:
                 if not kept.is_of_call(intent.digest, intent.request):
                     raise idempotency_conflict_error(once)
                 found[at], intent.is_repeat = kept, True
@@ -402,16 +426,26 @@ class ReliableSubmitter(Submissions):
                     await self.reconnect()
             if once and is_enforced is None:
                 is_enforced = await self._check_key_enforcement()
+                if is_enforced:
+                    times_ms = await read_with_retry([self], self.signing_clock.signing_times, inf)
             operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
             if once and is_enforced:
                 call = once, *(intent.ledger_digests or (intent.request, intent.digest))
                 limit = self._genesis.parameters.max_transaction_bytes
-                body = attach_key(body, *call, is_strict=self._is_once_strict, signers=len(keypairs), max_bytes=limit)
+                body = attach_key(
+                    body,
+                    *call,
+                    is_strict=self._is_once_strict,
+                    signers=len(keypairs),
+                    max_bytes=limit,
+                    times_ms=self._keep_first_time(intent, *times_ms),
+                )
             identifier, data = await _sign_body(body, keypairs)
             found[at] = OutboxEntry.from_decoded(identifier, data, operations, once, intent.digest)
             found[at].request, found[at].is_enforced = intent.request, body.once is not None
+            found[at].once, found[at].payer = body.once, intent.payer
             new.append(found[at])
             if once:
                 named[once] = found[at]
@@ -424,8 +458,51 @@ class ReliableSubmitter(Submissions):
             self._sent_once.add(kept.id)
         track((kept, intents[at].item) for at, kept in found.items())
 
+    def _keep_first_time(self, intent: TransactionIntent, earliest_ms: int, latest_ms: int) -> tuple[int, int]:
+        """Return a call's signing times. If its last transaction expired unexecuted, it is as old as that one."""
+        for kept in self._calls_with_key(intent.once):
+            has_expired = kept.outcome is not None and kept.outcome.code == Reason.EXPIRED
+            if has_expired and kept.once and kept.is_of_call(intent.digest, intent.request):
+                earliest_ms = min(earliest_ms, kept.once.earliest_ms or 1)
+        return earliest_ms, latest_ms
+
+    def _calls_with_key(self, once: str) -> Sequence[OutboxEntry]:
+        kept = self._outbox.find_by_key(once)
+        return [kept] if kept else self._outbox.find_finished(once)
+
+    async def check_finished_key(self, intent: TransactionIntent) -> OutboxEntry | None:
+        """Compare a call with this connection's finished ones, for the mistakes that the ledger would execute.
+
+        Raise InvalidInput ``name_reused`` if the payer has used the key for other arguments. Return the first
+        transaction if the call is the same but the ledger cannot tell, as with another payer.
+        """
+        for kept in self._outbox.find_finished(intent.once):
+            is_same_call, is_same_payer = kept.is_of_call(intent.digest, intent.request), kept.payer == intent.payer
+            if not (is_same_call or is_same_payer) or intent.is_repeat_on_ledger(kept):
+                continue
+            if not is_same_call and kept.outcome and kept.outcome.open_until > self.seen_height:  # It may yet execute.
+                raise idempotency_conflict_error(intent.once)
+            if not is_same_call and self._is_once_strict and intent.item is None:  # The ledger's refusal raises it.
+                continue
+            if await read_with_retry([self], partial(self._is_key_in_use, kept)):
+                if is_same_call:
+                    return kept
+                raise idempotency_conflict_error(intent.once)
+        return None
+
+    async def _is_key_in_use(self, kept: OutboxEntry) -> bool:
+        if not (kept.once and kept.outcome and kept.outcome.ok):
+            return False
+        at_ms, _ = await self.signing_clock.signing_times()
+        return await is_use_live(self, kept.payer, kept.once, kept.outcome.id, at_ms)
+
+    def find_signed(self, once: str) -> OutboxEntry | None:
+        """Return the transaction by which this connection answers a repeat itself, without signing it again."""
+        kept = self._outbox.find_by_key(once)
+        return kept if kept and kept.may_have_settled else None
+
     def require_unused_key(self, once: str, digest: bytes, request: bytes = b"") -> None:
-        """Raise InvalidInput ``name_reused`` if this idempotency key was signed for other operations."""
+        """Raise InvalidInput ``name_reused`` if the outbox has this idempotency key for other operations."""
         kept = self._outbox.find_by_key(once) if once else None
         if kept is None or kept.is_of_call(digest, request):
             return
@@ -437,10 +514,7 @@ class ReliableSubmitter(Submissions):
 
         With ``request``, it must also have been signed for a call with this digest.
         """
-        kept = self._outbox.find_by_key(once) if once else None
-        if kept is None or kept.has_left_key_unused or request not in (b"", kept.request):
-            return False
-        return kept.outcome is None or kept.outcome.reason is not Reason.EXPIRED
+        return any(kept.may_have_settled and request in (b"", kept.request) for kept in self._calls_with_key(once))
 
     @checks_arguments
     async def submit_and_wait(self, transactions: Sequence[bytes], *, timeout_s: float = 60.0) -> list[Outcome]:

@@ -29,6 +29,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.stream_start import StreamStart
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed
 from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
@@ -137,6 +138,11 @@ class Moved(Event):
     cause_id: str = ""
     business_counterparty: str = ""
 
+    @property
+    def payment_reference(self) -> str:
+        """The reference that the sender of a transfer gave, or an empty text. It is also the ``cause_detail``."""
+        return self.cause_detail if (self.operation, self.cause) == ("transfer", "owner") else ""
+
 
 @dataclass(frozen=True, slots=True)
 class Changed(Event):
@@ -200,7 +206,8 @@ class Stream(Generic[_EventT]):
         self._until = until
         self._fetch_names, self._look_up = names, look_up
         self._account, self._asset = account, asset
-        self._from_now = after == "now"
+        self.start = StreamStart(client) if after == "now" else None
+        """The opening of a stream from ``now``, until its first read."""
         self._position = Position() if after in ("", "now") else parse_cursor(after)
         self._has_names = False
         """Whether an index was ever found. If so, the stream waits for it to return."""
@@ -230,12 +237,10 @@ class Stream(Generic[_EventT]):
         asset = parse_scalar(AssetName("asset"), self._asset, names) if self._asset else b""
         while True:
             try:
-                if self._from_now or self._until == "now":
-                    await self._client.reconnect()  # Only the height needs the client's own session.
-                if self._from_now:
-                    height = await self._client.final_height()
-                    self._position, self._from_now = Position(height, b"", WHOLE_BLOCK), False
+                if self.start:
+                    self._position, self.start = Position(await self.start.height(), b"", WHOLE_BLOCK), None
                 if self._until == "now":
+                    await self._client.reconnect()  # Only the height needs the client's own session.
                     self._until = await self._client.final_height()
                 answer = await self._request_page(account, asset)
                 events = [event for block in answer.blocks for event in await self._events_of(account, block, answer)]
@@ -460,6 +465,7 @@ class EventCalls(LedgerBase):
 
         ``after`` is the ``cursor`` of the last processed event, a height, ``now``, or "" for the first block. ``until``
         is the last height, ``now``, or None for no end. ``asset`` (``CNY@ICBC``) selects the movements of one asset.
+        For ``after``, ``now`` is the time of this call. For ``until``, it is that of the first read.
         """
         return Events(self.client, self._stream_names(account), account, asset, after, until, look_up=self._first_names)
 

@@ -8,6 +8,7 @@ Workers of different releases must recognise each other's calls, so the digests 
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import sha256
 from typing import Any, Final
@@ -26,10 +27,12 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.conversions import convert_buffer
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.text.amounts import number_text
+from p2pledger.primitives.text.dates import DAY_MS, time_text
 
 _LAG_PAUSE_S: Final = 0.05
 _SIGNATURE_BYTES: Final = 105
@@ -68,10 +71,18 @@ def content_digest(operations: Sequence[Operation], written: Iterable[Mapping[st
 
 
 def attach_key(
-    body: Transaction, key: str, request: bytes, content: bytes, *, is_strict: bool, signers: int, max_bytes: int
+    body: Transaction,
+    key: str,
+    request: bytes,
+    content: bytes,
+    *,
+    is_strict: bool,
+    signers: int,
+    max_bytes: int,
+    times_ms: tuple[int, int] = (0, 0),
 ) -> Transaction:
     """Return the transaction with an idempotency key, and with the identifiers of its new records if they fit."""
-    once = Once(key_digest(key), (request or content)[:DIGEST_BYTES], content[:DIGEST_BYTES], is_strict)
+    once = Once(key_digest(key), (request or content)[:DIGEST_BYTES], content[:DIGEST_BYTES], is_strict, b"", *times_ms)
     if any(created := [*map(created_record_id, body.operations)]):
         objects = b"".join([bytes.fromhex(each) or bytes(32) for each in created])
         whole = replace(body, once=replace(once, objects=objects))
@@ -88,20 +99,38 @@ async def are_keys_enforced(client: SharedReads) -> bool | None:
     return None if uses is None else uses.is_enforced
 
 
-async def find_outcomes(client: SharedReads, account: bytes, key: str) -> list[Outcome]:
-    """Return the recent successes of an account with an idempotency key, the earliest first."""
-    [(_, uses)] = await _read_uses(client, [_query(account, Once(key_digest(key), b"", b""))])
+async def find_outcomes(client: SharedReads, account: bytes, key: str, at_ms: int = 0) -> list[Outcome]:
+    """Return an account's successes with an idempotency key that have not expired at ``at_ms``, the earliest first."""
+    [(_, uses)] = await _read_uses(client, [_query(account, Once(key_digest(key), b"", b"", earliest_ms=at_ms))])
     return [_to_outcome(line, is_repeat=False) for line in uses.lines] if uses else []
 
 
 async def find_first_of_call(
-    client: SharedReads, key: str, request: bytes, account: bytes, public_keys: Collection[bytes]
+    client: SharedReads, key: str, request: bytes, account: bytes, public_keys: Collection[bytes], at_ms: int = 0
 ) -> Outcome | None:
     """Return the first outcome of a call that cannot be built. ``account`` is its fee payer, or empty if unknown."""
-    query = _query(account or bytes(32), Once(key_digest(key), request[:DIGEST_BYTES], b""))
+    query = _query(account or bytes(32), Once(key_digest(key), request[:DIGEST_BYTES], b"", earliest_ms=at_ms))
     with allow_stale():  # The state is at least as new as the one in which the call has failed.
         [(_, uses)] = await _read_uses(client, [query])
     return _own_outcome(uses, account, public_keys)
+
+
+async def is_use_live(client: SharedReads, account: bytes, once: Once, transaction: bytes, at_ms: int) -> bool:
+    """Return whether the ledger has a transaction's use of a key, and it has not expired at ``at_ms``."""
+    [(_, uses)] = await _read_uses(client, [_query(account, replace(once, earliest_ms=at_ms), transaction)])
+    return uses is None or any(line.transaction == transaction for line in uses.lines)
+
+
+def describe_old_repeat(key: str, first: Outcome, now_ms: int) -> str:
+    """Return the warning for a repeat that is older than a day, or "". It may be a new payment under a reused key."""
+    if not (first.ok and 0 < first.time_ms < now_ms - DAY_MS):
+        return ""
+    return f"nothing new was done: {key} repeats a call of {time_text(first.time_ms)}. Give each payment its own key"
+
+
+def warn_of_old_repeat(key: str, first: Outcome, now_ms: int) -> None:
+    if warning := describe_old_repeat(f"once={key!r}", first, now_ms):
+        logging.getLogger("p2pledger").warning("%s", warning)
 
 
 async def find_first_of_refused(client: SharedReads, refused: Sequence[tuple[bytes, Outcome]]) -> dict[bytes, Outcome]:
@@ -111,6 +140,8 @@ async def find_first_of_refused(client: SharedReads, refused: Sequence[tuple[byt
         signed = SignedTransaction.decode(data, limit_bytes=len(data))
         if once := signed.transaction.once:
             named = bytes.fromhex(outcome.rule) if is_full_id(outcome.rule) else b""
+            if outcome.code == Reason.ALREADY_DONE:  # The block's time may have kept the use alive.
+                once = replace(once, earliest_ms=0)
             queries.append(_query(signed.transaction.fee_payer, once, named))
             transactions.append(signed)
     min_height = max([outcome.height for _, outcome in refused], default=0)
@@ -126,7 +157,10 @@ async def find_first_of_refused(client: SharedReads, refused: Sequence[tuple[byt
 
 
 def _query(account: bytes, once: Once, transaction: bytes = b"") -> ReadRequest:
-    return "view", ("key_uses", (account, once.key, once.request, once.content, transaction))
+    arguments = account, once.key, once.request, once.content, transaction
+    if once.earliest_ms:
+        return "view", ("live_key_uses", (once.earliest_ms, *arguments))
+    return "view", ("key_uses", arguments)
 
 
 async def _read_uses(client: SharedReads, queries: Sequence[ReadRequest]) -> list[tuple[int, KeyUses | None]]:

@@ -87,6 +87,8 @@ class LedgerBase:
     ) -> None:
         self._open_wallet = open_wallet
         self._clock_offset_ms = ahead_ms or (lambda: 0)
+        if ahead_ms:
+            client.signing_clock.ahead_ms = ahead_ms
         self.client = client
         self._resolver = Resolver(client, keypairs, key_files)
         self._fast_path = FastPath(client, self._resolver)
@@ -118,20 +120,26 @@ class LedgerBase:
         asset: str,
         amount: str | int | Decimal,
         *,
+        reference: str = "",
         once: str = "",
         timeout_s: float = 60.0,
         confidential: bool = False,
     ) -> Outcome:
         """Transfer an amount of an asset (``CNY@ICBC``) from one account to another.
 
+        ``reference`` is a text of up to 64 bytes that the target sees, and needs rules version 8.
         ``confidential`` pays from the source's notes, to a ticket that the target has lodged.
         """
+        if confidential and reference:
+            raise InvalidInput("a confidential transfer cannot carry a reference", code="usage")
         if confidential:
             wallet, (named, units) = await self._wallet_for(source), await self._amount_to_units(asset, amount)
             return await wallet.transfer(
                 await self._resolve_party(target), named, units, once=once, timeout_s=timeout_s
             )
         given = {"source": source, "target": target, "asset": asset, "amount": amount}
+        if reference:
+            given["reference"] = reference
         return await self._execute([("transfer", given)], once, timeout_s)
 
     @checks_arguments
@@ -245,10 +253,11 @@ class LedgerBase:
         operations = list(operations or ())
         plain: PlainCall = () if prepared else self._normalise_operations(operations)
         request = _digest_as_written(operations) if once else b""
-        if once and self.client.has_signed(once, request):
-            return TransactionIntent((), bytes(32), (), once, b"", request)
+        earlier = self.client.find_signed(once) if once else None
+        if earlier and earlier.request == request:
+            return TransactionIntent((), bytes(32), (), once, b"", request, earlier=earlier)
         if prepared is None:
-            prepare = partial(self._prepare_plain, plain, once, known_keys, guesses)
+            prepare = partial(self._prepare_plain, plain, earlier is not None, known_keys, guesses)
             try:
                 prepared = await read_with_retry([self.client], prepare, timeout_s)
             except InvalidInput:
@@ -259,8 +268,8 @@ class LedgerBase:
         for note in prepared.notes:
             self._log_units_warning(note)
         digest = digest_of(prepared.operations) if once else b""
-        if not prepared.signers or (once and self.client.has_signed(once)):
-            return TransactionIntent((), bytes(32), (), once, digest, request)
+        if earlier:
+            return TransactionIntent((), bytes(32), (), once, digest, request, earlier=earlier)
         made, payer = prepared.operations, prepared.signers[0]
         intent = TransactionIntent(made, payer, prepared.keypairs, once, digest, request, fee_age_s=prepared.fee_age_s)
         if once:
@@ -275,7 +284,8 @@ class LedgerBase:
             account = b""
             with suppress(InvalidInput):
                 account = await self._resolve_party(by) if by and isinstance(by, str) else b""
-            return await find_first_of_call(self.client, once, request, account, self._resolver.keypairs)
+            at_ms, _ = await self.client.signing_clock.signing_times()
+            return await find_first_of_call(self.client, once, request, account, self._resolver.keypairs, at_ms)
 
         return await self._read_with_retry(find, timeout_s) if once else None
 
@@ -286,12 +296,13 @@ class LedgerBase:
         None means unknown, never unpaid: the transaction may be pending, or its key may have expired.
         """
         account = await self._resolve_party(who)
-        return next(iter(await self._read_with_retry(partial(find_outcomes, self.client, account, once))), None)
+        at_ms, _ = await self._read_with_retry(self.client.signing_clock.signing_times)
+        return next(iter(await self._read_with_retry(partial(find_outcomes, self.client, account, once, at_ms))), None)
 
     async def _prepare_plain(
         self,
         plain: PlainCall,
-        once: str,
+        is_signed: bool,
         known_keys: dict[bytes, list[Keypair]] | None,
         guesses: list[ReadRequest] | None,
     ) -> PreparedCall:
@@ -299,16 +310,16 @@ class LedgerBase:
             if is_eligible(plain) and (prepared := await self._fast_path.prepare(plain)):
                 return prepared
             guesses += FEE_QUERY, *self._resolver.predict_key_queries(_account_texts(plain, first_only=True))
-        return await self._prepare_alone(plain, once, known_keys)
+        return await self._prepare_alone(plain, is_signed, known_keys)
 
     async def _prepare_alone(
-        self, plain: PlainCall, once: str, known_keys: dict[bytes, list[Keypair]] | None
+        self, plain: PlainCall, is_signed: bool, known_keys: dict[bytes, list[Keypair]] | None
     ) -> PreparedCall:
         """Prepare a call on the general path, which reads every notation and explains every error."""
 
         async def prepare(names: Names) -> PreparedCall:
             made = [await self._build_operation(name, fields, names) for name, fields in plain]
-            if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
+            if is_signed:  # What it refers to may be gone since: nobody can say who signs it now.
                 return PreparedCall(made, [])
             await confirm_upgrades(self.client, made)
             await warn_of_rivals(self.client, made)

@@ -4,6 +4,9 @@ Transactions are stored before they are sent: in memory, and optionally in a fil
 give a transaction a *name* (an idempotency key) such as `T-17`. Repeating the name returns the transaction that was
 signed under it, or its outcome.
 
+Without a file, a key that the ledger enforces is kept only while its transaction is pending. It then joins a bounded
+table of *finished* calls, which only tells the client what to ask the ledger.
+
 The file is a sequence of entries, each its length in 4 bytes (big-endian) and the canonical bytes of
 
     [1, name or "", request, signed transaction]                                      it is going to be sent
@@ -33,6 +36,8 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.outcomes import Outcome, created_record_id
 from p2pledger.engine import system
 from p2pledger.engine.forking import after_fork
+from p2pledger.primitives.bounded_map import BoundedMap
+from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
@@ -50,6 +55,8 @@ _FIELD_COUNTS: Final = {4: 4, 3: 3, 6: 6}
 """Maps the length of a file entry to its expected number of fields. Any other entry must be an outcome, with 8."""
 _HEADER_BYTES: Final = 4
 _ENTRY_LIMIT_BYTES: Final = 1_048_576
+MAX_FINISHED_KEYS: Final = 4_096
+_MAX_PAYERS_OF_KEY: Final = 8
 _outcome_fields: Final = attrgetter("id", "height", "time_ms", "code", "operation", "rule", "open_until")
 
 
@@ -78,6 +85,9 @@ class OutboxEntry:
     """False only if this client has signed the transaction and never submitted it."""
     is_enforced: bool = False
     """Whether the transaction carries its idempotency key, so that the ledger refuses a repeat."""
+    once: Once | None = None
+    """That key, as the transaction carries it."""
+    payer: bytes = b""
 
     @property
     def has_left_key_unused(self) -> bool:
@@ -85,6 +95,11 @@ class OutboxEntry:
         return (
             self.is_enforced and self.outcome is not None and self.outcome.code not in (Reason.OK, Reason.ALREADY_DONE)
         )
+
+    @property
+    def may_have_settled(self) -> bool:
+        """Whether a repeat of the call shares this transaction's outcome."""
+        return not self.has_left_key_unused and (self.outcome is None or self.outcome.reason is not Reason.EXPIRED)
 
     def is_of_call(self, digest: bytes, request: bytes) -> bool:
         """Return whether the transaction was signed for these operations, or for this request."""
@@ -98,6 +113,7 @@ class OutboxEntry:
         digest = digest_of(operations) if name else b""
         entry = cls.from_decoded(known.id, signed, operations, name, digest)
         entry.is_enforced = bool(name and known.transaction.once)
+        entry.once, entry.payer = known.transaction.once, known.transaction.fee_payer
         return entry
 
     @classmethod
@@ -136,6 +152,7 @@ class Outbox:
     def __init__(self, path: Path | None = None) -> None:
         self._by_id: dict[bytes, OutboxEntry] = {}
         self._by_idempotency_key: dict[str, OutboxEntry] = {}
+        self._finished: BoundedMap[str, list[OutboxEntry]] = BoundedMap(limit=MAX_FINISHED_KEYS)
         self._path = path
         self._end_offset = 0
         """The size of the file in bytes."""
@@ -226,6 +243,10 @@ class Outbox:
         kept = self._by_id.pop(identifier or outcome.id, None)
         if kept is not None:
             kept.outcome, kept.signed = kept.add_created_ids(outcome), b""
+            if kept.is_enforced and not self.has_file and self.find_by_key(kept.name) is kept:
+                del self._by_idempotency_key[kept.name]
+                others = [each for each in self.find_finished(kept.name) if each.payer != kept.payer]
+                self._finished.put_newest(kept.name, [*others, kept][-_MAX_PAYERS_OF_KEY:])
 
     @property
     def transactions(self) -> Mapping[bytes, bytes]:
@@ -235,6 +256,10 @@ class Outbox:
     def find_by_key(self, name: str) -> OutboxEntry | None:
         """Return the transaction with this idempotency key."""
         return self._by_idempotency_key.get(name)
+
+    def find_finished(self, name: str) -> Sequence[OutboxEntry]:
+        """Return each payer's last finished call with this key. The ledger may no longer have them."""
+        return self._finished.get(name, ())
 
     def is_enforced(self, identifier: bytes) -> bool:
         """Return whether a pending transaction carries the idempotency key of its call."""
@@ -300,6 +325,8 @@ class Outbox:
         self._by_idempotency_key = {
             name: kept for name, kept in self._by_idempotency_key.items() if survives_rollback(kept)
         }
+        for calls in self._finished.values():
+            calls[:] = filter(survives_rollback, calls)
         self._by_id = {kept.id: kept for kept in self._by_idempotency_key.values() if kept.outcome is None}
 
     async def _write(self, entries: list[tuple[Value, ...]], *, durable: bool) -> None:

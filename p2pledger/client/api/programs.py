@@ -14,7 +14,7 @@ from p2pledger.client.api import program_calls, program_history
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.idempotency import request_digest
+from p2pledger.client.api.idempotency import request_digest, warn_of_old_repeat
 from p2pledger.client.api.ledger_base import (
     LedgerBase,
     build_ledger_draft,
@@ -96,10 +96,11 @@ class ProgramCalls(LedgerBase):
         request = request_digest([("call_program", written)]) if once else b""
         prepare = partial(self._prepare_call, who, program, function, arguments, allow, gas)
         try:
-            prepared = await prepare(self.client.has_signed(once))
+            prepared = await prepare(self.client.find_signed(once) is not None)
         except InvalidInput:
             if not (first := await self._find_first(once, request, who, timeout_s)):
                 raise
+            warn_of_old_repeat(once, first, self.client.signing_clock.now_ms())
             with suppress(InvalidInput):  # The first call may have finished the program, which may have retired since.
                 return await self._with_run(await prepare(True), first, None)
             return ProgramOutcome(**asdict(first), events=None, is_result_omitted=True)

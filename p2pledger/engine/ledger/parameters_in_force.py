@@ -27,7 +27,13 @@ from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.engine.ledger.gas import GAS_PER_MS, MIN_BLOCK_GAS
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import ParameterRow, Table, parameter_key
-from p2pledger.primitives.chain.parameters import MAX_BLOCK_BATCHES, MAX_RETENTION_DAYS, Parameters
+from p2pledger.primitives.chain.parameters import (
+    DEFAULT_IDEMPOTENCY_DAYS,
+    MAX_BLOCK_BATCHES,
+    MAX_IDEMPOTENCY_DAYS,
+    MAX_RETENTION_DAYS,
+    Parameters,
+)
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.chain.work import MIN_BLOCK_WORK, SCHEDULED_TASK_WORK
 from p2pledger.primitives.reasons import Reason
@@ -98,6 +104,7 @@ _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
         "duplicate_window_days": (0, MAX_RETENTION_DAYS),
         "voted_powers": (0, 1),
         "accredited_issuers": (0, 1),
+        "idempotency_days": (1, MAX_IDEMPOTENCY_DAYS),
         "program_gas": (0, _MAX_VALUE),
     }
 )
@@ -180,7 +187,11 @@ def require_safe_changes(books: Books, context: BlockContext, changes: Mapping[s
     for name, value in sorted(changes.items()):
         if why := _change_refusal_reason(name, value, context):
             raise Refused(Reason.BAD_PARAMETER, why)
-    parameters, terms = _split_parameters_and_terms({**parameters_by_name(books), **changes})
+    present = parameters_by_name(books)
+    promised_days = present.get("idempotency_days") or DEFAULT_IDEMPOTENCY_DAYS
+    if changes.get("idempotency_days", promised_days) < promised_days:
+        raise Refused(Reason.BAD_PARAMETER, f"idempotency_days below {promised_days} would free keys early")
+    parameters, terms = _split_parameters_and_terms({**present, **changes})
     for names, holds, why in _constraints(parameters, terms, context.spec):
         if not holds and not changes.keys().isdisjoint(names):
             raise Refused(Reason.BAD_PARAMETER, why)

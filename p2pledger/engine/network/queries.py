@@ -165,6 +165,12 @@ def answer_check(query: Query, node: Node, reader: bytes, session: str) -> Answe
     return answer_or_refuse(query, lambda: _dispatch_query(node, query, session_access(node, reader, session)))
 
 
+def answer_clock(query: Query, node: Node, now_ms: int) -> Answer:
+    """Return the node's reading of ledger time. The last block's time can be weeks old on an idle network."""
+    time_ms = node.clock.time_ms(node.chain.root, now_ms)
+    return Answer(query.request, "", answers.ClockAnswer(node.final_height, time_ms, node.next_rules_version).values())
+
+
 def _dispatch_query(node: Node, query: Query, reader: Access) -> answers.Reply | answers.ForksAnswer:
     if query.kind in node.application.query_kinds:
         work, _ = node.application.prepare(query, node, reader)

@@ -311,6 +311,11 @@ class Connection:
         self._nursery.start_soon(run)
         return True
 
+    def start_task_soon(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Like ``start_task``, from any thread."""
+        with suppress(trio.RunFinishedError):
+            self._loop.run_sync_soon(self.start_task, work)
+
     def end_node_session(self) -> None:
         """End the session. ``reconnect`` opens a new one."""
         self._session.end("closed", "the client hangs up")

@@ -173,7 +173,7 @@ def _execute(
         if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
             forget_ended_offers(branch, place, limit or _MAX_FORGOTTEN)
         if place.has(Gate.IDEMPOTENCY_KEYS):
-            forget_keys(branch, place, limit or _MAX_FORGOTTEN)
+            forget_keys(branch, place, limit or _MAX_FORGOTTEN, has_transactions=any(each.count for each in batches))
         if place.has(Gate.FIRMS_MATCH):
             forget_trade_keys(branch, limit or _MAX_FORGOTTEN)
         if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
@@ -379,7 +379,7 @@ def _execute_one(
     # No block includes an operation before its rules are in force, so only a simulation gets here.
     if any(operation.min_rules_version() > place.rules_version for operation in transaction.operations):
         return refused(Reason.NOT_IN_FORCE)
-    if (once := transaction.once) and not place.has(Gate.IDEMPOTENCY_KEYS):
+    if (once := transaction.once) and not place.has(Gate.KEYS_EXPIRE if once.latest_ms else Gate.IDEMPOTENCY_KEYS):
         return refused(Reason.NOT_IN_FORCE)
 
     # Rule 1: validity.
@@ -488,7 +488,7 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
             require_customer_business(books, place, payer, None, signed.transaction.operations)
     except Refused as refusal:
         return _refusal_at(WHOLE_TRANSACTION, refusal, place)
-    if (once := signed.transaction.once) and (repeat := check_key(books.state, payer, once)):
+    if (once := signed.transaction.once) and (repeat := check_key(books.state, place, payer, once)):
         return repeat[0], WHOLE_TRANSACTION, repeat[1]
     for index, operation in enumerate(signed.transaction.operations):
         try:

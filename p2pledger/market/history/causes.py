@@ -63,6 +63,7 @@ def causes_of(
     explainer = _Explainer(ExecutedBlock(before, after, _own_reference, _original, height, executions))
     for _, group in groupby(report, itemgetter(0)):
         items = [item for _, item in group]
+        # A transfer with a reference has a subclass, and takes the general path.
         legs = [_LEG(item) for item in items if type(item) is core.PlainMovement and item.code == Transfer.code]
         if len(legs) == len(items):
             explainer.add_transfers(tuple(legs))

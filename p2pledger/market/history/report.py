@@ -134,7 +134,8 @@ def movement_of(plain: core.PlainMovement) -> Movement:
     elif plain.code == Cross.code:
         cause = Cause.DEPARTURE if plain.source else Cause.ARRIVAL
     source, target = plain.source or None, plain.target or None
-    return Movement(plain.asset, source, source_spot, target, target_spot, plain.amount, cause, plain.code)
+    units = plain.asset, source, source_spot, target, target_spot, plain.amount
+    return Movement(*units, cause, plain.code, payment_reference=getattr(plain, "reference", ""))
 
 
 def changed_rows(before: core.Version, after: core.Version, *, without: Container[int] = ()) -> Iterator[ChangedRow]:

@@ -86,6 +86,7 @@ class Movement:
     delivery of the assets that have replaced the units of an earlier claim (``conditions/holders.py``). ``is_backed``
     means that this claim stems from units which had really changed hands, such as a repo's collateral.
     ``is_for_customer`` marks units that become a customer's share of the target, so that no order catches them there.
+    ``payment_reference`` is a transfer's text for its receiver.
     """
 
     asset: bytes
@@ -101,6 +102,7 @@ class Movement:
     is_outturn: bool = field(default=False, compare=False, repr=False)
     is_backed: bool = field(default=False, compare=False, repr=False)
     is_for_customer: bool = field(default=False, compare=False, repr=False)
+    payment_reference: str = field(default="", repr=False)
 
     @property
     def spot(self) -> Spot:

@@ -184,6 +184,7 @@ cdef extern from "p2l.h" nogil:
         const uint8_t *source
         const uint8_t *target
         const uint8_t *controller
+        p2l_span payment_reference
     struct p2l_movements:
         const p2l_columns *columns
         const uint8_t *codes

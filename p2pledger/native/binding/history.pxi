@@ -49,6 +49,7 @@ cdef extern from "history/events.h" nogil:
         uint8_t asset[16]
         uint8_t reference[32]
         uint64_t amount
+        p2l_span payment_reference
         int is_done
     struct p2l_touch:
         pass
@@ -340,11 +341,12 @@ def expand_page(bytes page not None):
 cdef object left_movement(const p2l_move *move):
     if move.reported != NULL:
         return copied(move.reported, P2L_MOVED)
-    return PlainMovement(
+    movement = PlainMovement(
         move.number - 1, 0, move.operation, copied(move.asset, 16),
         b"" if move.source == NULL else copied(move.source, 32), b"" if move.target == NULL else copied(move.target, 32),
         copied(move.reference, 32 * move.has_reference), move.amount
     )
+    return add_reference(movement, move.payment_reference)
 
 
 def block_events(

@@ -177,15 +177,18 @@ cdef class Columns:
         walk.codes = pointer(found)
         walk.next, walk.end = as_range(start, end, self.native.count)
         while p2l_movements_next(&walk, &one):
-            movements.append(
-                PlainMovement(
-                    one.transaction, one.operation, one.code, copied(one.asset, 16),
-                    zero if one.source == NULL else copied(one.source, 32),
-                    zero if one.target == NULL else copied(one.target, 32),
-                    zero if one.controller == NULL else copied(one.controller, 32), one.amount
-                )
+            movement = PlainMovement(
+                one.transaction, one.operation, one.code, copied(one.asset, 16),
+                zero if one.source == NULL else copied(one.source, 32),
+                zero if one.target == NULL else copied(one.target, 32),
+                zero if one.controller == NULL else copied(one.controller, 32), one.amount
             )
+            movements.append(add_reference(movement, one.payment_reference))
         return movements
+
+
+cdef object add_reference(movement, p2l_span reference):
+    return _with_reference(movement, copied(reference.data, reference.size).decode()) if reference.size else movement
 
 
 cdef Columns columns_over(bytes data):

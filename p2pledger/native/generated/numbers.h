@@ -115,6 +115,7 @@ enum {
     GATE_CLAIMS_FOLLOW_OWNERS = 8,
     GATE_PRICES_KEEP_THEIR_DATE = 8,
     GATE_PORTING_ENDS_OFFERS = 8,
+    GATE_KEYS_EXPIRE = 8,
     GATE_DEALS_BOOKED_ONCE = 8,
     GATE_LATE_SIDES = 8,
     GATE_REPO_CHANGES_SHARE_VALUATION = 8,
@@ -394,6 +395,14 @@ enum {
     USED_KEY = 160,
     KEY_PERIOD = 161,
     USED_KEYS_COMPARED = 8,
+    USED_KEYS_COMPARED_WITH_EXPIRY = 64,
+    IDEMPOTENCY_DAYS = 34,
+    DEFAULT_IDEMPOTENCY_DAYS = 5,
+};
+
+/* The longest reference of a transfer. */
+enum {
+    MAX_PAYMENT_REFERENCE = 64,
 };
 
 /* Roles of parties. */

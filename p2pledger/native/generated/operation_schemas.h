@@ -10,7 +10,14 @@ static const struct field FIELDS_1_0[] = {
     {FIELD_BYTES, 0, 16, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
 };
-static const struct schema SCHEMAS_1[] = {{FIELDS_1_0, 1, 4, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_1_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 64},
+};
+static const struct schema SCHEMAS_1[] = {{FIELDS_1_0, 1, 4, 0}, {FIELDS_1_1, 8, 5, 1}, {NULL, 0, 0, 0}};
 
 /* lock */
 static const struct field FIELDS_2_0[] = {

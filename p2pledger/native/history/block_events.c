@@ -21,7 +21,8 @@ size_t p2l_moves_of_columns(const struct p2l_columns *columns, const uint8_t *co
         struct p2l_move *move = &moves[count];
         *move = (struct p2l_move){.number = (uint32_t)((size_t)first + one.transaction + 1), .sequence = (uint32_t)count,
                                   .source = one.source, .target = one.target, .operation = (uint8_t)one.code,
-                                  .has_reference = one.controller != NULL, .amount = one.amount};
+                                  .has_reference = one.controller != NULL, .amount = one.amount,
+                                  .payment_reference = one.payment_reference};
         memcpy(move->asset, one.asset, 16);
         if (one.controller != NULL)
             memcpy(move->reference, one.controller, 32);

@@ -19,6 +19,7 @@ struct p2l_move {
     uint8_t operation, left, came, has_reference; /* `left` and `came` are buckets */
     uint8_t asset[16], reference[32];
     uint64_t amount;
+    struct p2l_span payment_reference;
     int is_done; /* it has its event */
 };
 /* Both append to `moves` and return the new count. `first` transactions precede these; it is negative for scheduled tasks. */

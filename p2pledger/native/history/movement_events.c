@@ -107,6 +107,20 @@ static int classify(struct deal *deal, const struct p2l_state *state, const uint
 
 /* Transfers ----------------------------------------------------------------------------------------------------- */
 
+static void add_transfer_cause(struct p2l_event *event, const char *cause, struct p2l_span payment_reference)
+{
+    if (payment_reference.size == 0) {
+        p2l_event_text(event, p2l_word(cause));
+        return;
+    }
+    p2l_event_byte(event, 0x95);
+    p2l_event_text(event, p2l_word(cause));
+    p2l_event_text(event, p2l_word(""));
+    p2l_event_text(event, payment_reference);
+    p2l_event_bytes(event, NULL, 0); /* no subject */
+    p2l_event_byte(event, 0xc0);     /* the counterparty is the other account */
+}
+
 /* The moves of one transaction. Its transfers are explained together, or all are left. */
 static void add_transfers(struct p2l_events *events, struct p2l_move *moves, size_t count)
 {
@@ -125,8 +139,8 @@ static void add_transfers(struct p2l_events *events, struct p2l_move *moves, siz
         return;
     for (int i = 0; i < deal.count; i++) {
         p2l_move_begin(&event, transfers[i]);
-        p2l_event_text(&event, p2l_word(deal.causes[i][0]));
-        p2l_event_text(&event, p2l_word(deal.causes[i][1]));
+        add_transfer_cause(&event, deal.causes[i][0], transfers[i]->payment_reference);
+        add_transfer_cause(&event, deal.causes[i][1], transfers[i]->payment_reference);
         p2l_move_end(events, &event, transfers[i]);
     }
 }

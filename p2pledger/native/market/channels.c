@@ -84,7 +84,7 @@ static uint8_t *write_id(uint8_t *out, const uint8_t id[32])
     return out + 32;
 }
 
-/* Hashes the list of a transaction's transfers, each without its code. */
+/* Hashes the list of a transaction's transfers, each without its code and its reference. */
 static void hash_transfers(struct p2l_sha256 *hash, const uint8_t *data, const struct p2l_row *row)
 {
     const uint32_t count = row->operation_count - 1;
@@ -94,8 +94,11 @@ static void hash_transfers(struct p2l_sha256 *hash, const uint8_t *data, const s
     p2l_sha256_update(hash, head, count < 16 ? 1 : 3);
     for (uint32_t left = count; left > 0 && read_encoded(&reader, &operation);)
         if (operation.data[1] == TRANSFER) {
+            struct p2l_reader fields = {operation.data, 2, operation.size, 0, 0};
+            for (int i = 0; i < 4; i++)
+                p2l_skip_value(&fields, 1);
             p2l_sha256_update(hash, "\x94", 1);
-            p2l_sha256_update(hash, operation.data + 2, operation.size - 2);
+            p2l_sha256_update(hash, operation.data + 2, fields.position - 2);
             left--;
         }
 }

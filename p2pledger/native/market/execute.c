@@ -56,6 +56,7 @@ struct operation {
 
 /* What an operation says beside. */
 union terms {
+    struct p2l_span payment_reference;
     struct p2l_offer offer;
     struct p2l_instruct instruct;
     struct p2l_affirm affirm;
@@ -114,6 +115,16 @@ struct execution {
 static int is_trading(const struct operation *operation)
 {
     return operation->number == ENTER_TRADING_ORDER || operation->number == CANCEL_TRADING_ORDER;
+}
+
+/* The last field of a transfer, which has it only if its array has six items. */
+static int read_payment_reference(struct p2l_reader *reader, uint64_t count, struct p2l_span *reference)
+{
+    reference->data = reader->data + reader->position;
+    if (count == 6 && !p2l_read_text(reader, 1, MAX_PAYMENT_REFERENCE, &reference->data))
+        return 0;
+    reference->size = (size_t)(reader->data + reader->position - reference->data);
+    return 1;
 }
 
 /* The scan has checked these bytes; a read that fails can only mean that they are not the scanned ones. */
@@ -197,7 +208,7 @@ static int next_operation(struct p2l_reader *reader, struct operation *operation
         return 0;
     if (operation->number == TRANSFER)
         return p2l_read_bytes(reader, 32, &operation->other) && p2l_read_bytes(reader, 16, &operation->asset) &&
-               p2l_read_uint(reader, &operation->amount);
+               p2l_read_uint(reader, &operation->amount) && read_payment_reference(reader, count, &terms->payment_reference);
     return p2l_read_bytes(reader, 16, &operation->asset) && p2l_read_uint(reader, &operation->amount) &&
            p2l_read_bytes(reader, 32, &operation->other);
 }
@@ -1113,6 +1124,7 @@ int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement
             movement->source = operation.account;
             movement->target = operation.number == TRANSFER ? operation.other : operation.account;
             movement->controller = operation.number == TRANSFER ? NULL : operation.other;
+            movement->payment_reference = operation.number == TRANSFER ? terms.payment_reference : (struct p2l_span){NULL, 0};
             if (operation.number == PLACE_OFFER) {
                 p2l_offer_id(&terms.offer, walk->made);
                 movement->controller = walk->made;

@@ -8,44 +8,140 @@
 
 enum { DIGEST = 16, ROW_KEY = 81, PREFIX = 1 + 4 + DIGEST + 32 };
 enum { OBJECTS_MAX = 32 * 256 }; /* a transaction with more is for Python */
+enum { MS_PER_DAY = 86400000 };
 
-/* Writes the key of a transaction's row in the current period, and returns that period. */
-static uint32_t row_key(const struct p2l_state *state, const uint8_t *data, const struct p2l_row *row, uint8_t key[ROW_KEY])
+/* The fields of KeyPeriod that transactions read. */
+struct period {
+    uint64_t number, jump_height, jump_ms;
+};
+
+/* A search for the use that a call repeats, as find_first in features/idempotency/rules.py. */
+struct search {
+    const struct p2l_state *state;
+    struct period period;
+    int has_expiry;
+    uint64_t live_from_ms; /* uses that began to age earlier have expired */
+    const uint8_t *first;  /* the identifier of the best match so far, in `id`; or NULL */
+    uint8_t id[32];
+    uint64_t first_height;
+    int is_unreadable;
+};
+
+struct page {
+    size_t count, live;
+};
+
+/* Python has decoded this row at the start of the block. */
+static struct period read_period(const struct p2l_state *state)
+{
+    const uint8_t key[ROW_KEY] = {KEY_PERIOD};
+    uint64_t count = 0, fields[7] = {0};
+    struct p2l_span value;
+    if (p2l_state_get(state, SHARED, key, &value)) {
+        struct p2l_reader reader = p2l_reader_over(value);
+        p2l_read_array(&reader, &count);
+        for (size_t i = 0; i < count && i < 7; i++)
+            p2l_read_uint(&reader, &fields[i]);
+    }
+    return (struct period){.number = fields[1], .jump_height = fields[5], .jump_ms = fields[6]};
+}
+
+static uint64_t read_lifetime_ms(const struct p2l_state *state)
+{
+    const uint8_t key[2] = {0, IDEMPOTENCY_DAYS};
+    struct p2l_span value;
+    uint64_t days = 0;
+    if (p2l_state_width(state, PARAMETERS) == sizeof key && p2l_state_get(state, PARAMETERS, key, &value)) {
+        struct p2l_reader reader = p2l_reader_over(value);
+        if (p2l_read_versioned(&reader, 2))
+            p2l_read_uint(&reader, &days);
+    }
+    return (days != 0 ? days : DEFAULT_IDEMPOTENCY_DAYS) * MS_PER_DAY;
+}
+
+static int is_dated(const uint8_t *once)
+{
+    return once[P2L_ONCE_HEAD - 1] & P2L_ONCE_DATED;
+}
+
+/* Writes the key of a transaction's row. In a dated one, the start of the content follows the request. */
+static void row_key(const struct p2l_state *state, const uint8_t *data, const struct p2l_row *row, uint64_t period,
+                    uint8_t key[ROW_KEY])
 {
     int is_frozen;
+    const uint8_t *once = data + row->once_at;
     const uint8_t *payer = data + row->fee_payer_at, *broker = p2l_sub_account_broker(state, payer, &is_frozen);
-    struct p2l_span value;
-    uint64_t period = 0;
     memset(key, 0, ROW_KEY);
-    key[0] = KEY_PERIOD;
-    if (p2l_state_get(state, SHARED, key, &value)) { /* Python has decoded this row at the start of the block. */
-        struct p2l_reader reader = p2l_reader_over(value);
-        if (p2l_read_versioned(&reader, 4))
-            p2l_read_uint(&reader, &period);
-    }
     key[0] = USED_KEY;
     p2l_store32(key + 1, (uint32_t)period);
-    memcpy(key + 5, data + row->once_at, DIGEST);
+    memcpy(key + 5, once, DIGEST);
     memcpy(key + 5 + DIGEST, broker != NULL ? broker : payer, 32);
-    memcpy(key + PREFIX, data + row->once_at + DIGEST, DIGEST);
-    return (uint32_t)period;
+    memcpy(key + PREFIX, once + DIGEST, is_dated(once) ? ROW_KEY - PREFIX : DIGEST);
 }
 
-static size_t objects_size(const struct p2l_row *row)
+static struct p2l_span objects_of(const uint8_t *data, const struct p2l_row *row)
 {
-    return row->body_end - row->once_at - P2L_ONCE_HEAD;
+    const size_t at = (size_t)row->once_at + P2L_ONCE_HEAD + (is_dated(data + row->once_at) ? P2L_ONCE_TIMES : 0);
+    return (struct p2l_span){data + at, row->body_end - at};
 }
 
-/* Refuses with the identifier of a row's transaction, unless `content` is given and differs from the row's. */
-static int refuse_repeat(struct p2l_span value, const uint8_t *content, struct p2l_rule *rule)
+/* Returns whether a use is live. It then matches, unless `content` is given and differs from its own. */
+static int compare_use(struct search *search, struct p2l_span value, const uint8_t *content)
 {
     struct p2l_reader reader = p2l_reader_over(value);
-    const uint8_t *stored, *id;
+    const uint8_t *stored, *id, *skipped;
+    uint64_t count, version, height, time_ms, second_ms = 0;
+    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) || version > 2 || count != 7 + version ||
+        !p2l_read_bytes(&reader, DIGEST, &stored) || !p2l_read_bytes(&reader, 32, &id) ||
+        !p2l_read_bytes(&reader, DIGEST, &skipped) || !p2l_read_uint(&reader, &height) || !p2l_read_uint(&reader, &time_ms) ||
+        !p2l_read_uint(&reader, &count) || !p2l_read_binary(&reader, 0, value.size, &skipped) ||
+        (version == 2 && !p2l_read_uint(&reader, &second_ms))) {
+        search->is_unreadable = 1;
+        return 0;
+    }
+    if (second_ms == 0 && height < search->period.jump_height)
+        second_ms = search->period.jump_ms;
+    if (time_ms < search->live_from_ms && second_ms < search->live_from_ms)
+        return 0;
+    const int is_better = search->first == NULL || (search->has_expiry && height > search->first_height);
+    if (is_better && (content == NULL || memcmp(stored, content, DIGEST) == 0)) {
+        search->first = memcpy(search->id, id, 32);
+        search->first_height = height;
+    }
+    return 1;
+}
+
+static struct page compare_page(struct search *search, const uint8_t *prefix, size_t size, const uint8_t *content)
+{
+    const size_t limit = search->has_expiry ? USED_KEYS_COMPARED_WITH_EXPIRY : USED_KEYS_COMPARED;
+    struct page page = {0, 0};
+    struct p2l_cursor cursor;
+    struct p2l_span found, value;
+    p2l_cursor_open(&cursor, search->state, SHARED, prefix, size, NULL);
+    for (; page.count < limit && p2l_cursor_next(&cursor, &found, &value); page.count++)
+        page.live += (size_t)compare_use(search, value, content);
+    return page;
+}
+
+static int has_uses(const struct p2l_state *state, const uint8_t prefix[PREFIX])
+{
+    struct p2l_cursor cursor;
+    struct p2l_span found, value;
+    p2l_cursor_open(&cursor, state, SHARED, prefix, PREFIX, NULL);
+    return p2l_cursor_next(&cursor, &found, &value);
+}
+
+static uint64_t live_from_ms(const struct p2l_state *state, const uint8_t *once, const struct p2l_place *place)
+{
+    const uint64_t earliest_ms = is_dated(once) ? p2l_load64(once + P2L_ONCE_HEAD) : 0;
+    const uint64_t at_ms = earliest_ms < place->time_ms ? earliest_ms : place->time_ms;
+    const uint64_t lifetime_ms = read_lifetime_ms(state);
+    return at_ms < lifetime_ms ? 0 : at_ms - lifetime_ms + 1;
+}
+
+static int refuse_repeat(const uint8_t id[32], struct p2l_rule *rule)
+{
     char digits[65] = {0};
-    if (!p2l_read_versioned(&reader, 8) || !p2l_read_bytes(&reader, DIGEST, &stored) || !p2l_read_bytes(&reader, 32, &id))
-        return P2L_UNDECIDED;
-    if (content != NULL && memcmp(stored, content, DIGEST) != 0)
-        return P2L_REASON_OK;
     for (size_t i = 0; i < 64; i++)
         digits[i] = "0123456789abcdef"[i % 2 ? id[i / 2] & 15 : id[i / 2] >> 4];
     return p2l_rule_begin(rule, P2L_REASON_ALREADY_DONE, digits);
@@ -56,26 +152,29 @@ int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *colu
 {
     const struct p2l_row *row = &columns->rows[index];
     const uint8_t *once = columns->data + row->once_at;
-    int is_used = 0;
-    if (!place->judges_rules || p2l_state_width(state, SHARED) != ROW_KEY || objects_size(row) > OBJECTS_MAX)
+    const int is_strict = once[P2L_ONCE_HEAD - 1] & P2L_ONCE_STRICT;
+    int is_reused = 0;
+    if (!place->judges_rules || p2l_state_width(state, SHARED) != ROW_KEY || objects_of(columns->data, row).size > OBJECTS_MAX)
         return P2L_UNDECIDED;
     p2l_rule_clear(rule);
+    struct search search = {.state = state, .period = read_period(state), .has_expiry = place->rules_version >= GATE_KEYS_EXPIRE};
     uint8_t key[ROW_KEY];
-    const uint32_t period = row_key(state, columns->data, row, key);
-    for (unsigned age = period > 0 ? 2 : 1; age-- > 0;) {
-        struct p2l_cursor cursor;
-        struct p2l_span found, value, exact;
-        p2l_store32(key + 1, period - age);
-        p2l_cursor_open(&cursor, state, SHARED, key, PREFIX, NULL);
-        for (size_t i = 0; i < USED_KEYS_COMPARED && p2l_cursor_next(&cursor, &found, &value); i++) {
-            const int reason = i == 0 && p2l_state_get(state, SHARED, key, &exact) ? refuse_repeat(exact, NULL, rule)
-                                                                                   : refuse_repeat(value, once + 2 * DIGEST, rule);
-            if (reason != P2L_REASON_OK)
-                return reason;
-            is_used = 1;
-        }
+    row_key(state, columns->data, row, search.period.number, key);
+    for (unsigned age = search.period.number > 0 ? 2 : 1; age-- > 0;) {
+        p2l_store32(key + 1, (uint32_t)search.period.number - age);
+        if (!has_uses(state, key))
+            continue;
+        search.live_from_ms = live_from_ms(state, once, place);
+        const struct page same_request = compare_page(&search, key, PREFIX + DIGEST, NULL);
+        const struct page page = compare_page(&search, key, PREFIX, once + 2 * DIGEST);
+        is_reused |= is_strict && (page.live > 0 || page.count == USED_KEYS_COMPARED_WITH_EXPIRY);
+        is_reused |= same_request.count == USED_KEYS_COMPARED_WITH_EXPIRY;
     }
-    return is_used && once[P2L_ONCE_HEAD - 1] ? p2l_rule_begin(rule, P2L_REASON_KEY_REUSED, "") : P2L_REASON_OK;
+    if (search.is_unreadable)
+        return P2L_UNDECIDED;
+    if (search.first != NULL)
+        return refuse_repeat(search.first, rule);
+    return is_reused ? p2l_rule_begin(rule, P2L_REASON_KEY_REUSED, "") : P2L_REASON_OK;
 }
 
 static uint8_t *write_binary(uint8_t *out, const uint8_t *bytes, size_t size)
@@ -92,16 +191,19 @@ int p2l_once_use(struct p2l_state *state, const struct p2l_columns *columns, siz
 {
     const struct p2l_row *row = &columns->rows[index];
     const uint8_t *once = columns->data + row->once_at;
-    uint8_t key[ROW_KEY], value[2 + 2 * (2 + DIGEST) + 34 + 3 * 9 + 3 + OBJECTS_MAX], *out = value;
-    *out++ = 0x98;
-    *out++ = 1;
+    const struct p2l_span objects = objects_of(columns->data, row);
+    uint8_t key[ROW_KEY], value[2 + 2 * (2 + DIGEST) + 34 + 4 * 9 + 3 + OBJECTS_MAX], *out = value;
+    *out++ = is_dated(once) ? 0x99 : 0x98;
+    *out++ = is_dated(once) ? 2 : 1;
     out = write_binary(out, once + 2 * DIGEST, DIGEST);
     out = write_binary(out, columns->ids + 32 * index, 32);
     out = write_binary(out, columns->public_keys + 32 * (size_t)row->first_signature, DIGEST);
     out += p2l_write_uint(out, place->height);
     out += p2l_write_uint(out, place->time_ms);
     out += p2l_write_uint(out, row->operation_count);
-    out = write_binary(out, once + P2L_ONCE_HEAD, objects_size(row));
-    row_key(state, columns->data, row, key);
+    out = write_binary(out, objects.data, objects.size);
+    if (is_dated(once))
+        out += p2l_write_uint(out, p2l_load64(once + P2L_ONCE_HEAD + 8));
+    row_key(state, columns->data, row, read_period(state).number, key);
     return p2l_state_put(state, SHARED, key, value, (size_t)(out - value));
 }

@@ -124,7 +124,7 @@ _MEANINGS: Final = {
         "cause_id": "the corporate action, contract or other object that caused the debt or movement",
         "business_cause": "why the units moved, in business terms, such as trade_purchase or coupon",
         "own_reference": "the reference that this account's side gave",
-        "cause_detail": "the instrument and record date, the netting cycle or the like",
+        "cause_detail": "a transfer's reference, the instrument and record date, the netting cycle or the like",
         "trade_id": "the identifier of the instruction, of the transaction, or of a trade in an order book",
         "method": "instruction, transfer, offer, book, sale or allotment",
         "venue": "the venue that instructed the trade, or runs the order book",

@@ -154,6 +154,7 @@ class Genesis:
             ("retention_days", Gate.RETENTION),
             ("voted_powers", Gate.VOTED_POWERS),
             ("accredited_issuers", Gate.ACCREDITED_ISSUERS),
+            ("idempotency_days", Gate.KEYS_EXPIRE),
         ):
             if getattr(self.parameters, name) and not gate.applies(self.rules):
                 raise BadConfiguration(f"{name} needs rules version {gate.since}, not {self.rules}")

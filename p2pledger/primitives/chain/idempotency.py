@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from struct import Struct
 from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
@@ -10,6 +11,9 @@ from p2pledger.primitives.hashing import IDEMPOTENCY_TAG, tagged_hash
 
 DIGEST_BYTES: Final = 16
 _HEAD_BYTES: Final = 3 * DIGEST_BYTES + 1
+_STRICT: Final = 1
+_DATED: Final = 2
+_TIMES: Final = Struct(">QQ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,16 +34,28 @@ class Once:
     """Whether to refuse the transaction if another call has used the key."""
     objects: bytes = b""
     """Empty, or for each operation the identifier that it creates, or 32 zeros. The ledger stores them unchecked."""
+    earliest_ms: int = 0
+    """A Unix time at or before the signing. Uses that had expired by then do not count. It needs rules version 8."""
+    latest_ms: int = 0
+    """A Unix time at or after the signing, before which this use does not start to age. Give both times or neither."""
 
     def encode(self) -> bytes:
-        return self.key + self.request + self.content + bytes((self.is_strict,)) + self.objects
+        times = _TIMES.pack(self.earliest_ms, self.latest_ms) if self.earliest_ms or self.latest_ms else b""
+        flags = _STRICT * self.is_strict | _DATED * bool(times)
+        return self.key + self.request + self.content + bytes((flags,)) + times + self.objects
 
     @classmethod
     def decode(cls, data: bytes, operation_count: int) -> Once:
         """Decode the last field of a transaction's body. Raises PeerFault if it is malformed."""
-        if len(data) not in (_HEAD_BYTES, _HEAD_BYTES + 32 * operation_count) or data[48] > 1:
+        flags = data[_HEAD_BYTES - 1] if len(data) >= _HEAD_BYTES else 0
+        objects_at = _HEAD_BYTES + (_TIMES.size if flags & _DATED else 0)
+        if len(data) - objects_at not in (0, 32 * operation_count) or flags > _STRICT | _DATED:
             raise PeerFault("the idempotency key of a transaction is not valid", code="malformed")
-        return cls(data[:16], data[16:32], data[32:48], bool(data[48]), data[_HEAD_BYTES:])
+        earliest_ms, latest_ms = _TIMES.unpack_from(data, _HEAD_BYTES) if flags & _DATED else (0, 0)
+        if flags & _DATED and not 0 < earliest_ms <= latest_ms:
+            raise PeerFault("the signing times of a transaction are not valid", code="malformed")
+        digests = data[:16], data[16:32], data[32:48]
+        return cls(*digests, bool(flags & _STRICT), data[objects_at:], earliest_ms, latest_ms)
 
 
 def key_digest(key: str) -> bytes:

@@ -35,13 +35,15 @@ FORK_HORIZON: Final = 8_192
 value.
 """
 RETENTION_PARAMETERS: Final = ("retention_days", "duplicate_window_days")
-OPTIONAL_GROUPS: Final = (RETENTION_PARAMETERS, ("voted_powers",), ("accredited_issuers",))
+OPTIONAL_GROUPS: Final = (RETENTION_PARAMETERS, ("voted_powers",), ("accredited_issuers",), ("idempotency_days",))
 """The groups of parameters at the end of the list. An encoded genesis omits trailing groups that are all zero, so that
 earlier networks keep their identifiers.
 """
 OPTIONAL_NAMES: Final = tuple(name for group in OPTIONAL_GROUPS for name in group)
 MAX_RETENTION_DAYS: Final = 3_660
 DEFAULT_WINDOW_DAYS: Final = 30
+DEFAULT_IDEMPOTENCY_DAYS: Final = 5
+MAX_IDEMPOTENCY_DAYS: Final = 366
 ZERO_ALLOWED_PARAMETERS: Final = frozenset({"least_fee", "block_reward", "halving_blocks", *OPTIONAL_NAMES})
 MAX_BLOCK_BATCHES: Final = 1_900
 """The maximum number of batch digests in a block that can be decoded (``blocks.py``)."""
@@ -83,6 +85,7 @@ _BOUNDS: Final = (
     ("duplicate_window_days", MAX_RETENTION_DAYS, "every identifier in the window takes memory"),
     ("voted_powers", 1, "1 is on, and 0 is off"),
     ("accredited_issuers", 1, "1 is on, and 0 is off"),
+    ("idempotency_days", MAX_IDEMPOTENCY_DAYS, "every key of the period stays in the state"),
 )
 """The upper bounds of parameters, as (name, maximum, explanation)."""
 
@@ -166,6 +169,8 @@ class Parameters:
     """
     accredited_issuers: Annotated[int, since(5)] = 0
     """1 = a security can be issued only after it has reference data, which requires an accredited issuer."""
+    idempotency_days: Annotated[int, since(8)] = 0
+    """Calendar days for which an idempotency key refuses repeats; 0 = 5. A vote can only raise it."""
 
     def check(self) -> None:
         """Raise BadConfiguration if the limits are inconsistent."""

@@ -33,6 +33,7 @@ from p2pledger.primitives.schema.forms import (
     Record,
     limit_raised,
     operation_name,
+    since,
     trusted_decoder_of,
     values_of,
     within,
@@ -73,6 +74,7 @@ __all__ = [
 
 _MAX_OPERATION_CODE: Final = 255
 """The highest operation code. Object identifiers and the table of work charges give a code one byte."""
+MAX_REFERENCE_BYTES: Final = 64
 _MAX_VALIDATORS: Final = 1_024
 _MAX_STATEMENT_BYTES: Final = 1_024
 
@@ -96,6 +98,8 @@ class Transfer(Operation):
     """The account that receives the units."""
     asset: AssetName
     amount: Amount
+    reference: Annotated[str, within(0, MAX_REFERENCE_BYTES), since(8)] = ""
+    """A text for the receiver, such as an invoice number. It appears in both accounts' events and statements."""
 
     def one_way_deliverer(self) -> bytes | None:
         return self.source

@@ -51,7 +51,8 @@ MAX_BATCHED_QUERIES: Final = 256
 """The maximum number of queries that one ``several`` query may bundle."""
 PRIORITY_READS_QUERY: Final = "priority_reads"
 """Another name for ``several``. Only a node that can answer it beside the session's long query knows this name."""
-SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order", "key_uses")
+CLOCK_QUERY: Final = "clock"
+SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order", "key_uses", "live_key_uses")
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 
 _Name: TypeAlias = Annotated[str, within(0, 64)]
@@ -118,6 +119,15 @@ class CurrentAnswer(Reply):
 
     height: int
     takes_submissions: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ClockAnswer(Reply):
+    """A node's final height, and the time and the rules version that it would give to a block now."""
+
+    height: int
+    time_ms: int
+    rules_version: int
 
 
 @dataclass(frozen=True, slots=True)

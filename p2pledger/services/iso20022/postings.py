@@ -25,6 +25,7 @@ from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.views import InstructionStatement, LegLine
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.typed_times import read_day
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.answering import Answers
@@ -235,7 +236,7 @@ class _Block:
             "SttlmDt/Dt/Dt": told and day_text(told.line.settle_day),
             "DlvrgSttlmPties": side(bytes.fromhex(moved.source), asset, to) if moved.source else None,
             "RcvgSttlmPties": side(bytes.fromhex(moved.target), asset, to) if moved.target else None,
-            "TxAddtlDtls": ": ".join(filter(None, (cause.replace("_", " "), moved.cause_detail))),
+            "TxAddtlDtls": ": ".join(filter(None, (cause.replace("_", " "), escape_invisible(moved.cause_detail)))),
         }
         return posting
 
@@ -287,7 +288,8 @@ def _trade_of(moved: Moved) -> str:
 
 def _business(moved: Moved) -> _Business:
     """Return a key shared by all movements of one trade or other business event; empty if there is none."""
-    if subject := _trade_of(moved) or moved.cause_id or moved.cause_detail:
+    detail = "" if moved.payment_reference else moved.cause_detail  # The legs of a trade may differ in it.
+    if subject := _trade_of(moved) or moved.cause_id or detail:
         return moved.transaction, subject
     return moved.transaction or moved.reference
 

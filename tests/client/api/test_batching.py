@@ -28,7 +28,7 @@ async def test_a_call_with_known_names_makes_one_read_and_one_submission():
     async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         alice = await register(ledger, "Alice")
-        (await trade(ledger)).check()
+        (await trade(ledger, once="T-0")).check()  # It reads the node's clock too.
         (await send_transfer(ledger, alice)).check()
         offer = {"gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1, "expires_ms": "1h"}
         for call in (
@@ -42,8 +42,8 @@ async def test_a_call_with_known_names_makes_one_read_and_one_submission():
                 (await call).check()
             assert requests == {"several": 1, "submit": 1}
         with requests_of(ledger) as requests:
-            (await trade(ledger, once="T-1")).check()
-        assert not requests
+            assert (await trade(ledger, once="T-1")).is_repeat
+        assert requests == {"several": 1, "submit": 1, "key_uses": 1}, "the ledger decides, and has the first outcome"
 
 
 @pytest.mark.slow
@@ -115,7 +115,7 @@ async def test_a_refusal_a_cancellation_or_a_timeout_concerns_one_call():
 async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
     async with local_cluster(processes=True) as cluster:
         ledger = await cluster.ledger()
-        (await send_transfer(ledger)).check()
+        (await send_transfer(ledger, once="T-0")).check()
         before = await bonds(ledger, "broker-2")
 
         async def impatient():

@@ -22,7 +22,14 @@ from p2pledger.services.relay.relayer import Relayer
 from tests.client.styles import close, first, in_each_style, listed, result, using
 from tests.engine.server.small_node import BANK, BANK_KEY, CASH, genesis_of, signed
 
-INTERNAL = {"check_loop", "end_node_session_soon", "open_secondary", "start_task", "unregister_stream"}
+INTERNAL = {
+    "check_loop",
+    "end_node_session_soon",
+    "open_secondary",
+    "start_task",
+    "start_task_soon",
+    "unregister_stream",
+}
 INTERNAL |= {"beside", "forget", "hang_up_soon"}  # Their released names.
 ONLY_IN_TRIO = {
     "Client": INTERNAL,

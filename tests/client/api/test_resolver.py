@@ -214,7 +214,7 @@ async def test_an_old_height_or_a_higher_fee_fails_no_call(monkeypatch):
         ledger, other = await cluster.ledger(), await cluster.ledger()
         before = await bonds(ledger, "broker-2")
         for once in ("", "T-1"):
-            height = (await send_transfer(ledger)).check().height
+            height = (await send_transfer(ledger, once=once and "T-0")).check().height
             while (await send_transfer(other, "broker-3")).check().height < height + 15:
                 pass
             with requests_of(ledger) as requests:

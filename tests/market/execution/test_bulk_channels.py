@@ -157,3 +157,7 @@ def test_random_entries_end_alike_in_the_core_and_in_python(rules_version, block
     refuser = "python" if block_work and rules_version == 7 else "core"  # Python counts surcharges.
     assert seen["core", "ok"] > 100
     assert all(seen[refuser, reason] for reason in ("unknown_channel", "identifier_used", "insufficient_free"))
+
+
+def test_both_paths_hash_a_payment_with_a_reference_alike():
+    assert results(market(OPEN), [replace(PAY, reference="INV-1"), entry(), PAY]) == [("core", "ok")]

@@ -263,6 +263,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "penalties": (ALICE, b""),
         "obligations": (ALICE, b""),
         "negotiations": (ALICE, b""),
+        "live_key_uses": (1, ALICE, bytes(16), b"", b"", b""),
         "key_uses": (ALICE, bytes(16), b"", b"", b""),
         "channels": (ALICE,),  # test_channels.py asks as a member and as a stranger
         "subscriptions": (b"", ALICE, b""),

@@ -47,7 +47,7 @@ SINGLE = {
     "program_read program_receipt program_simulation program_trace",
     "one trade, the trades in the question, or at most 64 links": "cross_trade trade_votes ledger_links",
     "one vote with its count": "vote",
-    "at most 32 uses of a key": "key_uses",
+    "at most 128 uses of a key": "key_uses live_key_uses",
     "at most 64 channels": "channels",
     "one pool or note": "note pool",
     "one period, and entries from a number on (rscoin/test_rules.py)": "rscoin rscoin_entries rscoin_monies",

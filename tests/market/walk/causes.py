@@ -8,6 +8,7 @@ from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.features.exchange.rows import FinishedOrder, OpenOrder
 from p2pledger.market.history.causes import causes_of
 from p2pledger.market.history.report import movements, told
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import AssetKind
 
@@ -50,11 +51,25 @@ def check_executions(before, outcome, columns, header, changed):
     return executions
 
 
+def references_sent(outcome, columns) -> Counter:
+    """Return the references of the successful transfers, for each of their two accounts."""
+    sent = (batch.transaction(at) for batch in columns for at in range(batch.count))
+    return Counter(
+        (account, each.amount, each.reference)
+        for data, receipt in zip(sent, outcome.receipts(), strict=True)
+        if receipt.succeeded
+        for each in SignedTransaction.decode(data, limit_bytes=len(data)).transaction.operations
+        if isinstance(each, Transfer) and each.reference
+        for account in (each.source, each.target)
+    )
+
+
 def check_causes(before, outcome, columns, header, changed) -> Counter[str]:
     """Return how often each cause occurred."""
     executions = check_executions(before, outcome, columns, header, changed)
     stored = causes_of(before, outcome.version, told(outcome, columns), header.height, executions)
     books, moved, seen = Books(outcome.version), Counter(), Counter()
+    references = Counter()
     for movement in (each.movement for each in movements(outcome, columns)):
         is_money = books.asset(movement.asset).kind is AssetKind.MONEY
         for account in {movement.source, movement.target} - {None}:
@@ -71,6 +86,9 @@ def check_causes(before, outcome, columns, header, changed) -> Counter[str]:
                 )
             moved[movement.asset + account] += change
             seen[cause] += 1
+            if movement.operation == Transfer.code and not isinstance(found, str):
+                references[account, movement.amount, found[2]] += 1
+    assert references == references_sent(outcome, columns)
     assert not any(stored.values()), "a cause without a movement"
     for row in changed:
         if row.table is Table.HOLDINGS:

@@ -490,7 +490,9 @@ class Room:
     def transfer(self) -> Operation:
         asset, source, free = self.holding(everybody=self.one_in(3))
         target = self.other(source) if not self.one_in(4) else self.pick((self.loose(), account("dealer")))
-        return tx.Transfer(source, target, asset, self.amount(free))
+        amount = self.amount(free)
+        reference = ("", f"INV-{amount}", "", "\u00e9" * 32)[amount % 4]
+        return tx.Transfer(source, target, asset, amount, reference * (not self.stage.earlier_rules))
 
     def lock(self) -> Operation:
         asset, owner, free = self.holding()

@@ -13,7 +13,8 @@ def test_each_call_takes_effect_once_within_its_period():
     for step in range(40):
         walker.fill()
         if step % 8 == 7:
-            walker.pause(1)
+            walker.pause(3)
     walker.finish()
+    assert walker.renewals
     assert walker.tally.refused["already_done"]
     assert walker.tally.refused["key_reused"]

@@ -50,7 +50,7 @@ def test_a_transaction_in_words(web: Web, trade: Any) -> None:
     found = web.get(f"transactions/{trade.id.hex()}")
     assert (found["code"], found["block"]["height"]) == ("ok", trade.height)
     delivery, payment = (line["fields"] for line in found["transaction"]["operations"])
-    assert delivery == {"source": "broker-1", "target": "broker-2", "asset": CND, "amount": "50"}
+    assert delivery == {"source": "broker-1", "target": "broker-2", "asset": CND, "amount": "50", "reference": ""}
     assert payment["amount"] == "5,012.50"
 
 

@@ -2114,6 +2114,7 @@ class Operations(Generic[_T]):
         target: str | bytes,
         asset: str | bytes,
         amount: _Number,
+        reference: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Transfers free units to another account. Signed by ``source``."""

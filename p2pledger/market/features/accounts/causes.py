@@ -25,7 +25,8 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
     if block.memo.get("siblings") is not block.siblings:
         legs = tuple(delivery_of(each) for each in block.siblings if each.operation == Transfer.code)
         block.memo.update(siblings=block.siblings, transfers=block.causes_of(legs))
-    return Explanation(block.memo["transfers"][delivery_of(movement)][account != movement.source])
+    cause = block.memo["transfers"][delivery_of(movement)][account != movement.source]
+    return Explanation(cause, detail=movement.payment_reference)
 
 
 CAUSES: Final = MovementCauses(explain)

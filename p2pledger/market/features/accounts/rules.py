@@ -53,8 +53,8 @@ class TransferRule:
         require_amount(operation.amount)
         if operation.source == operation.target:
             raise Refused(Reason.SAME_ACCOUNT)
-        asset, source, target, amount = operation.asset, operation.source, operation.target, operation.amount
-        move(books, place, Movement(asset, source, FREE_SPOT, target, FREE_SPOT, amount, Cause.OWNER, operation.code))
+        units = operation.asset, operation.source, FREE_SPOT, operation.target, FREE_SPOT, operation.amount
+        move(books, place, Movement(*units, Cause.OWNER, operation.code, payment_reference=operation.reference))
 
 
 class LockRule:

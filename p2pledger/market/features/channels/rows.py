@@ -48,7 +48,9 @@ def record_of(
 
     ``operations`` are those of its transaction.
     """
-    transfers = [each.values()[1:] for each in operations if isinstance(each, Transfer)]
+    transfers = [
+        (each.source, each.target, each.asset, each.amount) for each in operations if isinstance(each, Transfer)
+    ]
     return encode((1, height, time_ms, transaction, entry.by, entry.header, entry.data, transfers))
 
 

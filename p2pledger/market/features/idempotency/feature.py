@@ -6,19 +6,23 @@ from typing import Final
 
 from p2pledger.market.feature import Feature, NotApplicable, View
 from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedKey
-from p2pledger.market.features.idempotency.views import key_uses
+from p2pledger.market.features.idempotency.views import key_uses, live_key_uses
 from p2pledger.market.reading.readers import Tells
-from p2pledger.primitives.schema.fields import Account, Blob
+from p2pledger.primitives.schema.fields import Account, Blob, TimeMs
 
 _NO_UNITS: Final = NotApplicable("a key moves no units")
 _CALL: Final = Blob("request", 0, 16), Blob("content", 0, 16), Blob("transaction", 0, 32)
+_LOOKUP: Final = Account("account"), Blob("key", 0, 16), *_CALL
 
 IDEMPOTENCY: Final = Feature(
     name="idempotency",
     rows=(UsedKey, KeyPeriod),
     rules={},
     scheduled_tasks={},
-    views=(View("key_uses", key_uses, (Account("account"), Blob("key", 0, 16), *_CALL), Tells.OWN),),
+    views=(
+        View("key_uses", key_uses, _LOOKUP, Tells.OWN),
+        View("live_key_uses", live_key_uses, (TimeMs("time_ms"), *_LOOKUP), Tells.OWN),
+    ),
     indexes=(),
     invariants=(),
     encumbrancers=_NO_UNITS,

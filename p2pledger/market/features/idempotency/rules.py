@@ -3,9 +3,14 @@
 A key belongs to the fee payer, who must sign, so nobody can use up another's key. A sub-account shares its broker's
 keys, since a client may name either as the payer of the same call.
 
-A key counts in the *period* of its use and in the next. A period lasts 24 hours and then ``replay_window`` blocks.
+A use is kept in its *period* and in the next. A period lasts a key's *lifetime* and then ``replay_window`` blocks.
 Transactions expire by height, so time alone would let a repeat outlast its key on a quiet network. Unlike retired
 identifiers, keys hold an outcome and expire without retention, so each has a row, and the rows sort by period.
+
+From rules version 8 on, a *dated* transaction states when it was signed, and skips the uses whose lifetime had ended by
+then. Their rows stay for all other transactions. No single clock may free a key, and a leader can backdate its block on
+an idle network. So a use ages from its block's time or from a second one, whichever is later: the signer's if it is
+dated, and else that of the next block, if that reveals a jump.
 
 A repeat pays no fee, but is recorded in REPLAY. Otherwise anybody could submit it again once the key has expired.
 
@@ -14,16 +19,21 @@ The cores do the same (``native/market/idempotency.c`` and ``_reference/execute.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once
+from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.dates import DAY_MS
 
 if TYPE_CHECKING:
@@ -31,6 +41,11 @@ if TYPE_CHECKING:
 
 MAX_COMPARED: Final = 8
 """How many of a period's calls with one key are compared by content. Any number are compared by request."""
+MAX_COMPARED_WITH_EXPIRY: Final = 64
+"""The same from rules version 8 on, when the expired uses of a recurring key take some of the places."""
+CONTENT_SUFFIX_BYTES: Final = 12
+"""How much of its content ends the key of a dated use, so that it does not overwrite another expired call."""
+_MIN_JUMP_MS: Final = 600_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +62,8 @@ class UsedKey(PartRow):
     time_ms: int
     operation_count: int
     objects: bytes
+    signed_ms: Annotated[int, since(8)] = 0
+    """The ``latest_ms`` of a dated transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +76,21 @@ class KeyPeriod(PartRow):
     number: int
     start_ms: int
     aged_height: int
-    """The first block that came 24 hours or more after the start; 0 until then."""
+    """The first block that came a lifetime or more after the start; 0 until then."""
+    busy_ms: Annotated[int, since(8)] = 0
+    """The time of the last block if it had transactions, and else 0."""
+    jump_height: Annotated[int, since(8)] = 0
+    """The last block that came long after a block with transactions. At first, the block that added this field."""
+    jump_ms: Annotated[int, since(8)] = 0
+    """That block's time, before which no earlier undated use starts to age."""
+
+
+def lifetime_ms(books: Books, place: BlockContext) -> int:
+    """Return how long after a use every newly signed repeat is refused."""
+    if not place.has(Gate.KEYS_EXPIRE):
+        return DAY_MS
+    row = books.row(ParameterRow, KEYS["idempotency_days"])
+    return DAY_MS * (row.value if row and row.value else DEFAULT_IDEMPOTENCY_DAYS)
 
 
 def live_periods(books: Books) -> list[bytes]:
@@ -68,47 +99,76 @@ def live_periods(books: Books) -> list[bytes]:
     return [number.to_bytes(4) for number in ((row.number - 1, row.number) if row else (0,))]
 
 
-def uses_in(state: Readable, period: bytes, key: bytes, account: bytes) -> list[UsedKey]:
-    """Return up to ``MAX_COMPARED`` uses of an account's key in one period."""
-    rows = state.scan(Table.SHARED, UsedKey.prefix(period, key, account), None, MAX_COMPARED)
-    return [UsedKey.decode(value) for _, value in rows]
+def read_uses(books: Books, place: BlockContext, *prefix: bytes) -> list[UsedKey]:
+    """Return the first page of the uses with a period, a key, an owner and optionally a request."""
+    limit = MAX_COMPARED_WITH_EXPIRY if place.has(Gate.KEYS_EXPIRE) else MAX_COMPARED
+    return [UsedKey.decode(value) for _, value in books.state.scan(Table.SHARED, UsedKey.prefix(*prefix), None, limit)]
 
 
-def find_first(state: Readable, account: bytes, once: Once) -> UsedKey | None:
-    """Return the transaction that a call repeats, if there is one."""
-    for period in live_periods(Books(state)):
-        if value := state.get(Table.SHARED, UsedKey.key(period, once.key, account, once.request)):
-            return UsedKey.decode(value)
-        for row in uses_in(state, period, once.key, account):
-            if row.content == once.content:
-                return row
-    return None
+def drop_expired(books: Books, place: BlockContext, uses: list[UsedKey], at_ms: int) -> list[UsedKey]:
+    """Return the uses whose lifetime has not ended at a time. The time 0 keeps all."""
+    if not (uses and at_ms and place.has(Gate.KEYS_EXPIRE)):
+        return uses
+    period = books.row(KeyPeriod, KeyPeriod.key())
+    expired_ms = at_ms - lifetime_ms(books, place)
+
+    def start_ms(use: UsedKey) -> int:
+        jump_ms = period.jump_ms if period and use.height < period.jump_height else 0
+        return max(use.time_ms, use.signed_ms or jump_ms)
+
+    return [use for use in uses if start_ms(use) > expired_ms]
 
 
-def check_key(state: Readable, account: bytes, once: Once) -> tuple[Reason, str] | None:
+def find_first(books: Books, place: BlockContext, owner: bytes, once: Once, at_ms: int) -> tuple[UsedKey | None, bool]:
+    """Return the use that a call signed at ``at_ms`` repeats, if any, and whether other uses forbid the call."""
+    matches: list[UsedKey] = []
+    is_reused = False
+    for period in live_periods(books):
+        if not (page := read_uses(books, place, period, once.key, owner)):
+            continue
+        same_request = read_uses(books, place, period, once.key, owner, once.request)
+        live = drop_expired(books, place, page, at_ms)
+        matches += drop_expired(books, place, same_request, at_ms)
+        matches += [use for use in live if use.content == once.content]
+        # A full page may hide a live use.
+        is_reused |= once.is_strict and (bool(live) or len(page) == MAX_COMPARED_WITH_EXPIRY)
+        is_reused |= len(same_request) == MAX_COMPARED_WITH_EXPIRY
+    if place.has(Gate.KEYS_EXPIRE):
+        return max(matches, key=lambda use: use.height, default=None), is_reused
+    return next(iter(matches), None), is_reused
+
+
+def check_key(state: Readable, place: BlockContext, account: bytes, once: Once) -> tuple[Reason, str] | None:
     """Return the reason and the rule name with which a transaction's key refuses it, or None."""
-    account = signer_of(Books(state), account)
-    if first := find_first(state, account, once):
+    books = Books(state)
+    first, is_reused = find_first(books, place, signer_of(books, account), once, min(once.earliest_ms, place.time_ms))
+    if first:
         return Reason.ALREADY_DONE, first.transaction.hex()
-    if once.is_strict and any(uses_in(state, period, once.key, account) for period in live_periods(Books(state))):
-        return Reason.KEY_REUSED, ""
-    return None
+    return (Reason.KEY_REUSED, "") if is_reused else None
 
 
 def use_key(books: Books, place: BlockContext, signed: SignedTransaction, once: Once) -> None:
     """Record the key of a transaction that has succeeded."""
     body, signer = signed.transaction, signed.signers[0][:DIGEST_BYTES]
-    row = UsedKey(once.content, signed.id, signer, place.height, place.time_ms, len(body.operations), once.objects)
+    outcome = place.height, place.time_ms, len(body.operations), once.objects
+    row = UsedKey(once.content, signed.id, signer, *outcome, once.latest_ms)
     owner = signer_of(books, body.fee_payer)
-    books.put(UsedKey, UsedKey.key(live_periods(books)[-1], once.key, owner, once.request), row)
+    suffix = once.content[:CONTENT_SUFFIX_BYTES] if once.latest_ms else b""
+    books.put(UsedKey, UsedKey.key(live_periods(books)[-1], once.key, owner, once.request, suffix), row)
 
 
-def forget_keys(branch: core.Branch, place: BlockContext, limit: int) -> None:
+def forget_keys(branch: core.Branch, place: BlockContext, limit: int, *, has_transactions: bool = False) -> None:
     """Advance the period if it is over, and delete up to ``limit`` expired keys, the oldest first."""
     if not (oldest := branch.scan(Table.SHARED, UsedKey.prefix(), limit=1)):
         return
-    before = Books(branch).row(KeyPeriod, KeyPeriod.key())
-    if (period := _advance_period(before, place)) != before:
+    books = Books(branch)
+    before = books.row(KeyPeriod, KeyPeriod.key())
+    period = _advance_period(before, place, lifetime_ms(books, place))
+    if place.has(Gate.KEYS_EXPIRE):
+        if not period.jump_height or 0 < period.busy_ms <= place.time_ms - _MIN_JUMP_MS:
+            period = replace(period, jump_height=place.height, jump_ms=place.time_ms)
+        period = replace(period, busy_ms=place.time_ms if has_transactions else 0)
+    if period != before:
         branch.put(Table.SHARED, KeyPeriod.key(), period.encode())
     first_live = UsedKey.prefix((period.number - 1).to_bytes(4))
     while limit and oldest and oldest[0][0] < first_live:
@@ -118,11 +178,14 @@ def forget_keys(branch: core.Branch, place: BlockContext, limit: int) -> None:
         branch.delete(Table.SHARED, KeyPeriod.key())
 
 
-def _advance_period(period: KeyPeriod | None, place: BlockContext) -> KeyPeriod:
+def _advance_period(period: KeyPeriod | None, place: BlockContext, length_ms: int) -> KeyPeriod:
     if period is None:
         return KeyPeriod(1, place.time_ms, 0)
-    if not period.aged_height and place.time_ms >= period.start_ms + DAY_MS:
-        return KeyPeriod(period.number, period.start_ms, place.height)
-    if period.aged_height and place.height > period.aged_height + place.spec.parameters.replay_window:
-        return KeyPeriod(period.number + 1, place.time_ms, 0)
+    has_aged = place.time_ms >= period.start_ms + length_ms
+    if not period.aged_height:
+        return replace(period, aged_height=place.height) if has_aged else period
+    if not has_aged and place.has(Gate.KEYS_EXPIRE):  # The lifetime has grown.
+        return replace(period, aged_height=0)
+    if place.height > period.aged_height + place.spec.parameters.replay_window:
+        return replace(period, number=period.number + 1, start_ms=place.time_ms, aged_height=0)
     return period

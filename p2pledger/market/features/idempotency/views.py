@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.features.idempotency.rules import UsedKey, find_first, live_periods, uses_in
+from p2pledger.market.features.idempotency.rules import UsedKey, drop_expired, find_first, live_periods, read_uses
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once
 from p2pledger.primitives.chain.versions import Gate
@@ -23,17 +23,27 @@ def key_uses(read: Reading, fields: Fields) -> KeyUses:
     With ``request``, only the one that such a call repeats, or else those of other accounts with that request. Whoever
     names a ``transaction``, as the receipt of a repeat does, may read its line.
     """
+    return _find_uses(read, fields, 0)
+
+
+def live_key_uses(read: Reading, fields: Fields) -> KeyUses:
+    """Like ``key_uses``, without the uses that have expired for a transaction signed at ``time_ms``."""
+    return _find_uses(read, fields, fields.integer("time_ms"))
+
+
+def _find_uses(read: Reading, fields: Fields, at_ms: int) -> KeyUses:
     account, key = fields.binary("account", 32), fields.binary("key", most=DIGEST_BYTES).ljust(DIGEST_BYTES, b"\0")
     request, content = fields.binary("request", most=DIGEST_BYTES), fields.binary("content", most=DIGEST_BYTES)
     named = fields.binary("transaction", most=32)
+    request = request and request.ljust(DIGEST_BYTES, b"\0")
     owner = signer_of(read.books, account)
     if not request:
         read.scope.require("the idempotency keys of", [account])
-        found = [(owner, row) for each in live_periods(read.books) for row in uses_in(read.version, each, key, owner)]
-    elif first := find_first(read.version, owner, Once(key, request, content)):
+        found = [(owner, row) for each in live_periods(read.books) for row in _live_uses(read, at_ms, each, key, owner)]
+    elif first := find_first(read.books, read.place, owner, Once(key, request, content), at_ms)[0]:
         found = [(owner, first)]
     else:
-        found = list(_search_accounts(read, key, request))
+        found = list(_search_accounts(read, key, request, at_ms))
     lines = [
         _line(account if payer == owner else payer, row)
         for payer, row in found
@@ -42,16 +52,20 @@ def key_uses(read: Reading, fields: Fields) -> KeyUses:
     return KeyUses(read.place.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
 
 
-def _search_accounts(read: Reading, key: bytes, request: bytes) -> Iterator[tuple[bytes, UsedKey]]:
+def _live_uses(read: Reading, at_ms: int, *prefix: bytes) -> list[UsedKey]:
+    return drop_expired(read.books, read.place, read_uses(read.books, read.place, *prefix), at_ms)
+
+
+def _search_accounts(read: Reading, key: bytes, request: bytes, at_ms: int) -> Iterator[tuple[bytes, UsedKey]]:
     for period in live_periods(read.books):
         prefix, after = UsedKey.prefix(period, key), None
         for _ in range(_MAX_ACCOUNTS):
             if not (page := read.version.scan(UsedKey.table, prefix, after, 1)):
                 break
             account = page[0][0][len(prefix) :][:32]
-            after = UsedKey.key(period, key, account, b"\xff" * DIGEST_BYTES)
-            if row := read.books.row(UsedKey, UsedKey.key(period, key, account, request)):
-                yield account, row
+            after = UsedKey.prefix(period, key, account).ljust(len(page[0][0]), b"\xff")
+            if uses := _live_uses(read, at_ms, period, key, account, request):
+                yield account, max(uses, key=lambda use: use.height)
 
 
 def _line(account: bytes, row: UsedKey) -> KeyUse:

@@ -107,6 +107,7 @@ class WrappedClient:
         max_cached_outcomes = cast("Client", None).max_cached_outcomes
         node = cast("Client", None).node
         seen_height = cast("Client", None).seen_height
+        signing_clock = cast("Client", None).signing_clock
         submit_batch_size = cast("Client", None).submit_batch_size
         times_lost = cast("Client", None).times_lost
         times_restored = cast("Client", None).times_restored
@@ -127,6 +128,7 @@ class WrappedClient:
         max_cached_outcomes = forward("max_cached_outcomes")
         node = forward("node")
         seen_height = forward("seen_height")
+        signing_clock = forward("signing_clock")
         submit_batch_size = forward("submit_batch_size")
         times_lost = forward("times_lost")
         times_restored = forward("times_restored")
@@ -258,6 +260,8 @@ class WrappedClient:
     draft = awaited(Client.draft)
     transact = awaited(Client.transact)
     execute_intents = awaited(Client.execute_intents)
+    check_finished_key = awaited(Client.check_finished_key)
+    find_signed = awaited_plain(Client.find_signed)
     require_unused_key = awaited_plain(Client.require_unused_key)
     has_signed = awaited_plain(Client.has_signed)
     submit_and_wait = awaited(Client.submit_and_wait)

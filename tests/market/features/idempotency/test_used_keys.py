@@ -7,9 +7,16 @@ import pytest
 
 from p2pledger import _reference, core
 from p2pledger.engine.application import NotEntitled
+from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.market.execution.transition import execute_block, simulate
-from p2pledger.market.features.idempotency.rules import MAX_COMPARED, KeyPeriod, UsedKey, forget_keys
+from p2pledger.market.features.idempotency.rules import (
+    MAX_COMPARED,
+    MAX_COMPARED_WITH_EXPIRY,
+    KeyPeriod,
+    UsedKey,
+    forget_keys,
+)
 from p2pledger.market.overview import views
 from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.idempotency import Once, key_digest
@@ -37,6 +44,10 @@ def keyed(world, operations=PAY, signer="bob", payer=None, **changes):
     body = SignedTransaction.decode(world.signed(operations, signer, payer=payer)).transaction
     valid_until = world.height + world.spec.parameters.replay_window
     return replace(body, valid_until=valid_until, max_fee=100, once=replace(ONCE, **changes)).sign([key(signer)])
+
+
+def dated(world, at_ms, **changes):
+    return keyed(world, **{"earliest_ms": at_ms, "latest_ms": at_ms, **changes})
 
 
 def run(world, *transactions, at_ms=None):
@@ -70,8 +81,9 @@ def test_either_digest_makes_a_repeat_and_only_a_strict_key_refuses_other_calls(
     assert reasons == ["ok", "already_done", "already_done", "key_reused", "ok"]
 
 
-def test_any_number_of_calls_may_share_a_key():
-    world, digests = founded(), [bytes([number]) * 16 for number in range(MAX_COMPARED + 2)]
+@pytest.mark.parametrize(("version", "compared"), [(7, MAX_COMPARED), (8, MAX_COMPARED_WITH_EXPIRY)])
+def test_any_number_of_calls_may_share_a_key(version, compared):
+    world, digests = founded(rules_version=version), [bytes([number]) * 16 for number in range(compared + 2)]
     for reason in "ok", "already_done":
         assert set(run(world, *(keyed(world, request=each, content=each) for each in digests))) == {reason}
     assert run(world, *(keyed(world, content=each) for each in digests[-3:-1])) == ["already_done", "ok"]
@@ -93,21 +105,22 @@ def test_a_repeat_needs_no_fee_and_no_other_signer():
     assert run(world, *sent) == ["already_done", "already_done", "cannot_pay_fee"]
 
 
-@pytest.mark.quick_cases("6")
+@pytest.mark.quick_cases("7-1-6", "8-5-6")
 @pytest.mark.parametrize("earlier_blocks", range(0, 9, 2))
-def test_a_key_outlasts_every_transaction_that_is_signed_within_a_day(earlier_blocks):
-    world = founded()
+@pytest.mark.parametrize(("version", "days"), [(7, 1), (8, 5)])
+def test_a_key_outlasts_every_transaction_that_is_signed_within_its_lifetime(version, days, earlier_blocks):
+    world = founded(rules_version=version)
     world.spec = replace(world.spec, parameters=replace(world.spec.parameters, replay_window=4))
     write_parameter(world, "replay_window", 4)
     for number in range(earlier_blocks):
-        run(world, keyed(world, key=bytes([number]) * 16), at_ms=world.now_ms + DAY_MS)
+        run(world, keyed(world, key=bytes([number]) * 16), at_ms=world.now_ms + days * DAY_MS)
     assert run(world, keyed(world)) == ["ok"]
     for _ in range(12):
-        run(world, at_ms=world.now_ms + DAY_MS // 12)
-    reasons = [run(world, each, at_ms=world.now_ms + 3 * DAY_MS)[0] for each in [keyed(world) for _ in range(5)]]
+        run(world, at_ms=world.now_ms + days * DAY_MS // 12)
+    reasons = [run(world, each, at_ms=world.now_ms + 3 * days * DAY_MS)[0] for each in [keyed(world) for _ in range(5)]]
     assert reasons == ["already_done"] * 4 + ["expired"]
     for _ in range(10):
-        run(world, at_ms=world.now_ms + DAY_MS)
+        run(world, at_ms=world.now_ms + days * DAY_MS)
     assert not [*world.books.rows(UsedKey), *world.books.rows(KeyPeriod)]
     assert run(world, keyed(world)) == ["ok"]
 
@@ -171,7 +184,9 @@ def test_the_scanners_agree_on_the_form_the_version_and_the_work(implementation)
     early = simulate(world.version, data, height=world.height, time_ms=world.now_ms, spec=world.spec, rules_version=6)
     assert early.receipt.reason.title == "not_in_force"
     body, signatures = decode_trusted(data, what="transaction")
-    for field in 0, b"", bytes(48), bytes(48) + b"\2", bytes(50), bytes(113):
+    times = [replace(ONCE, earliest_ms=a, latest_ms=b).encode() for a, b in ((0, 1), (1, 0), (2, 1))]
+    assert implementation.scan_transactions([dated(world, 1)], network, LIMITS)[0].rules_version == 8
+    for field in *times, bytes(48) + b"\4", bytes(65), 0, b"", bytes(48), bytes(48) + b"\2", bytes(50), bytes(113):
         bad = encode([[*body[:7], field], signatures])
         assert implementation.scan_transactions([bad], network, LIMITS)[0].count == 0
         with pytest.raises(PeerFault):
@@ -184,3 +199,87 @@ def test_a_key_does_not_lower_the_version_that_an_operation_needs(implementation
     correction = CorrectInstruction(bytes(32), account("alice"), "", 1, 1, "", tuple(dvp()), account("bob"))
     columns, _ = implementation.scan_transactions([keyed(world, correction)], world.spec.network_id, LIMITS)
     assert columns.rules_version == 8
+
+
+def paid_once(*, is_dated=True, **options):
+    """Return a world with one use of the key, and its time. An empty block follows, as on a network."""
+    world = founded(**options)
+    run(world, keyed(world, key=bytes(16)))
+    used_ms = world.now_ms + 1_000
+    assert run(world, dated(world, used_ms) if is_dated else keyed(world), at_ms=used_ms) == ["ok"]
+    run(world)
+    return world, used_ms
+
+
+@pytest.mark.parametrize("is_dated", [False, True])
+def test_a_key_is_free_only_for_a_transaction_that_is_signed_after_its_expiry(is_dated):
+    world, used_ms = paid_once(is_dated=is_dated)
+    end_ms = used_ms + 5 * DAY_MS
+    assert run(world, dated(world, end_ms + DAY_MS), at_ms=end_ms - 1) == ["already_done"]
+    late = keyed(world), dated(world, end_ms - 1, latest_ms=end_ms + DAY_MS)
+    assert run(world, *late, at_ms=end_ms) == ["already_done"] * 2
+    outcome = world.outcome([dated(world, end_ms), dated(world, end_ms), keyed(world)])
+    assert dict(outcome.rules) == dict.fromkeys((1, 2), outcome.receipt(0).id.hex())
+    assert not outcome.told
+
+
+def test_a_renewal_keeps_the_expired_call_for_its_late_retries():
+    world, used_ms = paid_once()
+    now_ms = used_ms + 30 * DAY_MS
+    renewal = dated(world, now_ms, content=bytes(16), is_strict=True)
+    assert run(world, renewal, dated(world, used_ms, request=bytes(16)), at_ms=now_ms) == ["ok", "already_done"]
+
+
+@pytest.mark.parametrize("is_dated", [False, True])
+def test_a_backdated_block_does_not_age_its_keys(is_dated):
+    world, _ = paid_once()
+    true_ms, other = world.now_ms + 30 * DAY_MS, {"key": b"k" * 16}
+    assert run(world, dated(world, true_ms, **other) if is_dated else keyed(world, **other)) == ["ok"]
+    assert run(world, dated(world, true_ms, **other), at_ms=true_ms) == ["already_done"]
+    run(world)
+    assert run(world, dated(world, true_ms + 5 * DAY_MS, **other), at_ms=true_ms + 5 * DAY_MS) == ["ok"]
+
+
+def test_a_date_in_the_far_future_keeps_no_row():
+    world = founded()
+    write_parameter(world, "replay_window", 1)
+    world.spec = replace(world.spec, parameters=replace(world.spec.parameters, replay_window=1))
+    assert run(world, dated(world, 2**64 - 1), dated(world, 2**64 - 1)) == ["ok", "already_done"]
+    for _ in range(4):
+        run(world, at_ms=world.now_ms + 5 * DAY_MS)
+    assert not [*world.books.rows(UsedKey), *world.books.rows(KeyPeriod)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_expired_uses_never_hide_a_live_one(is_strict):
+    world, _ = paid_once()
+    reasons = []
+    for number in range(MAX_COMPARED_WITH_EXPIRY):
+        now_ms, digest = world.now_ms + 7 * DAY_MS, bytes([number]) * 16
+        terms = {"content": digest, "request": digest if is_strict else ONCE.request, "is_strict": is_strict}
+        reasons.append(run(world, *(dated(world, now_ms, **terms) for _ in range(2)), at_ms=now_ms))
+    assert reasons == [["ok", "already_done"]] * (MAX_COMPARED_WITH_EXPIRY - 1) + [["key_reused"] * 2]
+
+
+def test_a_vote_can_only_lengthen_the_lifetime():
+    world, used_ms = paid_once()
+    world.set_parameters(idempotency_days=9)
+    with pytest.raises(Refused, match="below 9"):
+        world.set_parameters(idempotency_days=8)
+    for days, reason in (8, "already_done"), (9, "ok"):
+        assert run(world, dated(world, used_ms + days * DAY_MS), at_ms=used_ms + days * DAY_MS) == [reason]
+
+
+def test_keys_of_version_7_age_from_the_upgrade():
+    world, used_ms = paid_once(is_dated=False, rules_version=7)
+    context = {"height": world.height, "time_ms": world.now_ms, "spec": world.spec, "rules_version": 7}
+    assert simulate(world.version, dated(world, used_ms), **context).receipt.reason.title == "not_in_force"
+    run(world, at_ms=used_ms + 2 * DAY_MS)
+    assert world.books.row(KeyPeriod, KeyPeriod.key()).aged_height
+    world.rules_version = 8
+    run(world, at_ms=used_ms + 3 * DAY_MS)
+    assert not world.books.row(KeyPeriod, KeyPeriod.key()).aged_height
+    for days, reason in (7, "already_done"), (8, "ok"):
+        assert run(world, dated(world, used_ms + days * DAY_MS), at_ms=used_ms + days * DAY_MS) == [reason]
+        run(world)

@@ -71,6 +71,8 @@ def arguments_of(name, own):
         "security": SHARE, "symbol": "", "accounts": (DAVE,), "trades": (), "label": "CS-1", "file": "code",
     }  # fmt: skip
     numbers = {"skip", "amount", "cycle", "removed", "number", "levels", "first", "day", "time_ms", "valid_until"}
+    if name == "live_key_uses":
+        return 1, DAVE, bytes(16), b"", b"", b""
     if name == "key_uses":
         return DAVE, bytes(16), b"", b"", b""
     known |= {"only": "", "instructions": (known["instruction"],)}

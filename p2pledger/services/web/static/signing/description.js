@@ -89,7 +89,7 @@ export class Description {
   step(step) {
     return this.decoded.get(step).map((operation) => {
       const { name, schema, fields, terms, problem } = operation;
-      const omitted = { transfer: Object.keys(fields), post_draft: ["operations"], set_hold: ["on"], affirm: ["legs", "separate"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
+      const omitted = { transfer: ["source", "target", "asset", "amount"], post_draft: ["operations"], set_hold: ["on"], affirm: ["legs", "separate"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
       const isCorrection = name === "correct_instruction";
       const dates = terms && !isCorrection ? [{ name: "trade_day", kind: "Day" }, { name: "settle_day", kind: "Day" }, { name: "calendar" }] : [];
       return h("div", { class: "totals" },

@@ -1,0 +1,88 @@
+"""Finds the height after which a stream from ``now`` begins.
+
+The node is asked as soon as the stream is opened. A blocking caller waits for the answer, which is then exact. An event
+loop cannot wait there, and may be busy or cut off while a payment becomes final. So the answer moves back to the last
+block that is dated before the opening, by the node's clock. After a slow answer it moves back further.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.clocks import read_node_clock
+from p2pledger.client.api.queries import Queries
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.errors import P2PLedgerError
+
+_PROMPT_MS: Final = 1_000
+_MARGIN_MS: Final = 60_000
+"""After an answer that was not prompt, how far a leader's clock may be behind the node's."""
+
+
+class StreamStart:
+    """The moment at which a stream was opened. Any thread may create it."""
+
+    def __init__(self, client: Queries) -> None:
+        self._client = client
+        self._opened_s, self._seen_height = time.monotonic(), client.seen_height
+        self._height: int | None = None
+        self._lock = trio.Lock()
+        client.start_task_soon(self._find_early)
+
+    async def pin(self) -> None:
+        """Take the present final height, for a caller that waits. Without a current node it gives up after a while."""
+        with trio.move_on_after(FAILOVER_TIMEOUT_S), suppress(P2PLedgerError):
+            async with self._lock:
+                self._height = await self._client.final_height()
+
+    async def height(self) -> int:
+        """Return the last height that the stream skips."""
+        async with self._lock:
+            if self._height is None:
+                await self._client.reconnect()
+                self._height = await self._find_height()
+            return self._height
+
+    async def _find_early(self) -> None:
+        with trio.move_on_after(FAILOVER_TIMEOUT_S), suppress(P2PLedgerError):  # The first read asks again, and raises.
+            await self.height()
+
+    async def _find_height(self) -> int:
+        asked_ms = self._elapsed_ms()
+        clock = await read_node_clock(self._client)
+        now_ms = clock.time_ms if clock else time.time_ns() // 1_000_000
+        node = self._client.node
+        height = await self._client.final_height()
+        if (elapsed_ms := self._elapsed_ms()) > _PROMPT_MS:
+            return await self._last_block_by(now_ms - elapsed_ms - _MARGIN_MS, height)
+        if clock and node == self._client.node:
+            height = clock.height
+        return await self._last_block_by(now_ms - asked_ms, height)
+
+    def _elapsed_ms(self) -> int:
+        return int(1_000 * (time.monotonic() - self._opened_s))
+
+    async def _last_block_by(self, time_ms: int, height: int) -> int:
+        """Bisect the blocks up to ``height`` that the client had not seen at the opening, trying the last one first."""
+        low, high, probe = self._seen_height, height, height
+        while low < high:
+            if await self._is_dated_after(probe, time_ms):
+                high = probe - 1
+            else:
+                low = probe
+            probe = (low + high + 1) // 2
+        return low
+
+    async def _is_dated_after(self, height: int, time_ms: int) -> bool:
+        try:
+            return Block.decode((await self._client.block(height)).block).header.time_ms > time_ms
+        except RequestFailed as refusal:
+            if refusal.code != "pruned":
+                raise
+        return False

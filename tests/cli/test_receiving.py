@@ -1,0 +1,86 @@
+"""A payee sees each payment that follows the opening of its stream, with the payer's reference."""
+
+import csv
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import trio
+
+from p2pledger import InvalidInput, Reason, Transfer, asset_id, connect, sync
+from p2pledger.client.api.account_statement import account_statement
+from p2pledger.primitives.names import genesis_account_id
+from tests.client.api.market_calls import CASH
+
+PAYMENT = "broker-1", "broker-2", CASH, 1
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with sync.Cluster(1, seed=7, processes=False, index=True) as running:
+        yield running
+
+
+@pytest.mark.slow
+def test_a_stream_from_now_begins_when_it_is_opened(cluster):
+    payer, payee = cluster.ledger("broker-1"), cluster.ledger("broker-2")
+    payer.transfer(*PAYMENT, reference="before").check()
+    events = payee.events("broker-2", after="now", until="now")
+    payer.transfer(*PAYMENT, reference="after").check()
+    assert [(each.payment_reference, each.own_reference) for each in events] == [("after", "")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_outage", [False, True])
+def test_a_blocked_event_loop_misses_no_payment(cluster, has_outage):
+    payer = cluster.ledger("broker-1")
+
+    def pay():
+        if has_outage:
+            cluster.kill(cluster.nodes[0])
+            cluster.restart(cluster.nodes[0])
+        for reference in "abc":
+            payer.transfer(*PAYMENT, reference=reference).check()
+
+    async def follow():
+        async with connect(cluster.directory, member="broker-2") as payee:
+            await payee.transfer(*PAYMENT, reference="before")
+            events = payee.events("broker-2", after="now", until="now")
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(pay).result()
+            return [each.payment_reference async for each in events]
+
+    assert trio.run(follow) == ["a", "b", "c"]
+
+
+@pytest.mark.slow
+def test_a_reference_stays_text_in_statements(cluster, p2pledger):
+    text, place = "=1+1\x1b[2J", ("-d", cluster.directory)
+    assert p2pledger("tx", "transfer", *PAYMENT, "--reference", "INV-7", *place).code == 0
+    ledger, unchecked = cluster.ledger(), [Transfer(*map(genesis_account_id, PAYMENT[:2]), asset_id(CASH), 1, text)]
+    ledger.client.transact(unchecked, *ledger.signing(unchecked)).check()
+    assert "=1+1\\x1b[2J" in p2pledger("statement", "broker-2", "--from", "2020-01-01", *place).data
+    rows = csv.DictReader(p2pledger("statement", "broker-2", "--from", "2020-01-01", "--csv", *place).data.splitlines())
+    assert any(row["cause_detail"].startswith("'=1+1") for row in rows)
+
+    async def read():
+        async with (
+            connect(cluster.directory) as ledger,
+            account_statement(ledger.client, genesis_account_id("broker-2"), "2020-01-01", asset=CASH) as statement,
+        ):
+            return [line.payment_reference for line in statement.lines()]
+
+    assert trio.run(read)[-2:] == ["INV-7", text]
+
+
+def test_a_reference_is_never_clipped_or_dropped(cluster, p2pledger):
+    for options in {"reference": "\u00e9" * 33}, {"reference": "x", "confidential": True}:
+        with pytest.raises(InvalidInput, match="reference"):
+            cluster.ledger().transfer(*PAYMENT, **options)
+    done = p2pledger("tx", "transfer", *PAYMENT, "--reference", "x" * 65, "-d", cluster.directory)
+    assert (done.code, "64 bytes" in done.talk) == (2, True), done
+
+
+@pytest.mark.slow
+def test_version_7_refuses_a_reference():
+    with sync.Cluster(1, seed=7, processes=False, index=False, rules=7) as cluster:
+        assert cluster.ledger().transfer(*PAYMENT, reference="x").reason is Reason.NOT_IN_FORCE
