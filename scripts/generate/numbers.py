@@ -51,6 +51,7 @@ from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
 from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.market.features.settlement.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
+from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     MAX_UNMATCHED_DAYS,
@@ -132,6 +133,9 @@ def header() -> str:
         "RETIRED_PAGE_COST": PAGE_COST,
         "RETIRED_MAX_CYCLES": MAX_CYCLES,
         "FAILS_PIECES": Pieces.kind,
+        "FAILS_QUEUED_TRADE": QueuedTrade.kind,
+        "FAILS_HOLDING_QUEUE": HoldingQueue.kind,
+        "HOLDING_QUEUE_FIELDS": len(HoldingQueue.form),
         "FAILS_PENALTY": Penalty.kind,
         "ACTIONS_MARKET_CLAIM": MarketClaim.kind,
         "ACTIONS_LATE_LEG": LateLeg.kind,

@@ -155,6 +155,12 @@ def member_of(books: Books, market: MarketRow, account: bytes) -> Member | None:
     return books.row(Member, Member.key(market.id, account)) if market.members else None
 
 
+def may_settle_gross(books: Books, market: MarketRow, accounts: set[bytes]) -> bool:
+    """Return whether a trade may settle gross. Those of the central counterparty or a defaulter wait for a cycle."""
+    members = (member_of(books, market, account) for account in accounts)
+    return market.central_counterparty not in accounts and not any(each and each.is_in_default for each in members)
+
+
 def operator_of(books: Books, market: MarketRow) -> bytes:
     """Return the market's operator: its central counterparty, else the calendar's owner.
 

@@ -87,9 +87,13 @@ class CutOff:
     hidden_ms: int = U64_MAX
     seen: dict[tuple[bytes, PublishedValue], None] = field(default_factory=dict)
     """The publishers and fresh values that were read, in order, for audit trails."""
+    shows_corrections: bool = False
+    """Whether a value that was published in time is read with its later corrections."""
 
     def apply(self, row: PublishedValue) -> PublishedValue | None:
         """Return a row as it was before the cut-off; None if it had not been published."""
+        if self.shows_corrections and row.superseded and row.superseded[0].published_ms < self.time_ms:
+            return row
         while row.published_ms >= self.time_ms:
             self.hidden_ms = min(self.hidden_ms, row.published_ms)
             if not row.superseded:

@@ -90,6 +90,7 @@ from p2pledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.market.features.orders.stop import require_open
 from p2pledger.market.features.programs.receipts import runs_in, stored
 from p2pledger.market.features.settlement.fails.reviews import schedule_retries
+from p2pledger.market.features.settlement.queue.waking import wake_queues
 from p2pledger.market.features.settlement.trade_keys import forget_trade_keys
 from p2pledger.market.features.validators.elastic import count_block
 from p2pledger.market.holdings.backlog import note_backdated
@@ -266,6 +267,7 @@ def _execute(
         block_work += gas.spent // GAS_PER_WORK if most_work else 0
         count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
         version = branch.commit()
+    version = wake_queues(parent, version, place)
     version, index_faults = update_indexes(CATALOGUE.indexes, parent, version, place, in_bulk=in_bulk)
     faults.found.extend(index_faults)
     ids = b"".join([columns.ids for columns in batches])

@@ -27,6 +27,7 @@ __all__ = ["Due", "DueItem", "DueKind", "due_key", "next_due_ms", "schedule", "u
 class DueKind(IntEnum):
     """The kinds of scheduled tasks. The numbers are stored in keys of DUE, and never change their meaning."""
 
+    SERVE_QUEUE = 0
     SETTLE = 1
     RECYCLE = 2
     OFFER_EXPIRY = 3
@@ -59,6 +60,10 @@ class DueKind(IntEnum):
     RETRY_FUNDED = 43
     WATCH_CUT_OFF = 44
     REINDEX_UNMATCHED = 45
+    RETRY_QUEUED = 46
+    REQUEUE_BLOCKED = 47
+    REQUEUE_ALL = 48
+    RESTATE_PENALTIES = 49
     INDEX_ROWS = 58
     COUNT_HOLDERS = 62
     MERGE_HOLDER = 63

@@ -213,7 +213,7 @@ int64_t p2l_calendar_opening_ms(const struct p2l_calendar *calendar, int64_t day
 }
 
 /* The last ms of a day that is in time. */
-static int64_t cut_off_ms(const struct p2l_calendar *calendar, int64_t day)
+int64_t p2l_calendar_cut_off_ms(const struct p2l_calendar *calendar, int64_t day)
 {
     const uint64_t *half = find_day(&calendar->half_days, day);
     uint64_t minute = half != NULL ? half[1] : calendar->cut_off_minute;
@@ -239,7 +239,7 @@ int p2l_calendar_settlement_day(const struct p2l_calendar *calendar, int64_t day
     *settles = day;
     if (!is_business_day(calendar, day))
         return 0;
-    if ((int64_t)time_ms <= cut_off_ms(calendar, day))
+    if ((int64_t)time_ms <= p2l_calendar_cut_off_ms(calendar, day))
         return 1;
     today = p2l_calendar_day_of(calendar, time_ms);
     *settles = p2l_calendar_business_day_from(calendar, (day > today ? day : today) + 1);
@@ -251,7 +251,7 @@ int64_t p2l_calendar_expiry_ms(const struct p2l_calendar *calendar, int64_t day)
     day = p2l_calendar_business_day_from(calendar, day);
     for (int i = 0; i < EXPIRY_BUSINESS_DAYS; i++)
         day = p2l_calendar_business_day_from(calendar, day + 1);
-    return cut_off_ms(calendar, day);
+    return p2l_calendar_cut_off_ms(calendar, day);
 }
 
 /* The first close of a cycle from a time on, on a business day or the next, if that is before `latest_ms`. */
@@ -276,7 +276,7 @@ int64_t p2l_calendar_gross_attempt_ms(const struct p2l_calendar *calendar, int64
     const int64_t now_ms = (int64_t)time_ms, today = p2l_calendar_day_of(calendar, time_ms);
     int64_t due_ms, left_ms;
     day = p2l_calendar_business_day_from(calendar, day > today ? day : today);
-    if (now_ms > cut_off_ms(calendar, day))
+    if (now_ms > p2l_calendar_cut_off_ms(calendar, day))
         day = p2l_calendar_business_day_from(calendar, day + 1);
     if (calendar->real_time && is_ready) {
         due_ms = p2l_calendar_opening_ms(calendar, day);
@@ -284,7 +284,7 @@ int64_t p2l_calendar_gross_attempt_ms(const struct p2l_calendar *calendar, int64
     }
     if (now_ms <= (due_ms = settlement_ms(calendar, day)))
         return due_ms;
-    left_ms = cut_off_ms(calendar, day) - now_ms;
+    left_ms = p2l_calendar_cut_off_ms(calendar, day) - now_ms;
     return now_ms + (left_ms > 2 * LAST_ATTEMPT_MS ? left_ms - LAST_ATTEMPT_MS : left_ms > 0 ? left_ms / 2 : 0);
 }
 

@@ -43,6 +43,7 @@ int p2l_calendar_is_closed(const struct p2l_calendar *calendar, int64_t day);
 int64_t p2l_calendar_day_of(const struct p2l_calendar *calendar, uint64_t time_ms);
 int64_t p2l_calendar_business_day_from(const struct p2l_calendar *calendar, int64_t day);
 int64_t p2l_calendar_opening_ms(const struct p2l_calendar *calendar, int64_t day);
+int64_t p2l_calendar_cut_off_ms(const struct p2l_calendar *calendar, int64_t day);
 /* The day on which what is meant for `day` settles if it is judged at this time; 0 where that is refused. */
 int p2l_calendar_settlement_day(const struct p2l_calendar *calendar, int64_t day, uint64_t time_ms, int64_t *settles);
 /* Until when what is meant for a day can be settled. */

@@ -1,5 +1,6 @@
 /* Entry, matching and affirmation of settlement instructions; see trades.h. */
 
+#include "market/queue.h"
 #include "market/trades.h"
 
 #include "market/concerns.h"
@@ -284,11 +285,14 @@ static int advance_attempt(struct p2l_dealings *dealings, struct p2l_instruction
 {
     const struct p2l_calendar *calendar;
     uint64_t due_ms;
-    if (dealings->rules_version < GATE_REAL_TIME_SETTLEMENT || row->affirmed != row->participants || row->holds != 0 ||
-        (row->due_kind != DUE_SETTLE && row->due_kind != DUE_RECYCLE))
+    if (dealings->rules_version < GATE_REAL_TIME_SETTLEMENT || row->affirmed != row->participants)
         return 1;
     if ((calendar = p2l_calendar_find(&dealings->calendars, dealings->journal.state, row->calendar)) == NULL)
         return 0;
+    if (p2l_is_overdue(dealings, calendar, row))
+        return 0;
+    if (row->holds != 0 || (row->due_kind != DUE_SETTLE && row->due_kind != DUE_RECYCLE))
+        return 1;
     due_ms = first_attempt_ms(dealings, calendar, row);
     return calendar->netting != NETTING_GROSS || due_ms >= row->due_ms ||
            p2l_instruction_due(&dealings->journal, row, row->due_kind, due_ms);
@@ -302,7 +306,7 @@ static int set_matched(struct p2l_dealings *dealings, const struct p2l_calendar 
     row->matched = MATCHED;
     row->rule_size = row->firms_size = 0;
     p2l_instruction_reason(row, row->holds != 0 ? "PREA" : reason);
-    return !p2l_calendar_is_closed(calendar, day) && p2l_use_limits(dealings, row) &&
+    return !p2l_calendar_is_closed(calendar, day) && !p2l_is_overdue(dealings, calendar, row) && p2l_use_limits(dealings, row) &&
            p2l_instruction_due(&dealings->journal, row, DUE_SETTLE, first_attempt_ms(dealings, calendar, row));
 }
 

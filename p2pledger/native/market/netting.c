@@ -5,6 +5,7 @@
 
 #include "market/concerns.h"
 #include "market/credit.h"
+#include "market/queue.h"
 #include "market/trades.h"
 #include "market/matching.h"
 
@@ -335,7 +336,8 @@ static int mark_settled(struct cycle *cycle, const uint8_t rank[RANK])
     struct p2l_leg legs[P2L_LEGS_MAX];
     int count = plain_legs(cycle, rank + 8, legs);
 
-    if (count <= 0 || day < 0 || !p2l_instruction_read(dealings->journal.state, rank + 8, &row) ||
+    if (count <= 0 || day < 0 || p2l_is_queued(dealings, rank + 8) ||
+        !p2l_instruction_read(dealings->journal.state, rank + 8, &row) ||
         p2l_may_bring_claim(dealings, &row, legs, count) || !promise(cycle, legs, count, 0) ||
         !p2l_free_credit(dealings, &row, legs, count, 0))
         return 0;

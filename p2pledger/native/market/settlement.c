@@ -3,11 +3,12 @@
  * An instruction that is matched, affirmed and held back by nobody locks and settles in one step at its time: delivery versus
  * payment, all legs or none. The core does that if the units are there and it can evaluate all flags of the accounts and assets
  * (movements.c). It leaves to Python the instructions that are locked already, fail, may bring a market claim, or have to be
- * postponed from a closed day.
+ * postponed from a closed day, and those that concern the settlement queue (queue.h).
  *
  * Holdings change in the books, and are written together at the end; instructions and the queue change at once. */
 
 #include "market/credit.h"
+#include "market/queue.h"
 #include "market/trades.h"
 #include "market/matching.h"
 #include "market/trade_checks.h"
@@ -202,7 +203,7 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
     int leg_count, gift_count;
     int64_t day;
 
-    if (!p2l_instruction_read(state, id, &row) || !is_ready(dealings, &row) ||
+    if (!p2l_instruction_read(state, id, &row) || !is_ready(dealings, &row) || p2l_is_queued(dealings, id) ||
         (row.has_pair && !p2l_instruction_read(state, row.pair, &follower)))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
@@ -216,8 +217,10 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
     makers[1] = row.has_pair ? follower.by : row.by;
     if (gift_count < 0 || !is_permitted(dealings, makers, gifts, gift_count) || !may_trade(dealings, &row, legs, leg_count) ||
         !venue_is_on(dealings, &row, gifts, gift_count) || p2l_may_bring_claim(dealings, &row, legs, leg_count) ||
+        (operation == 0 && p2l_is_contended(dealings, legs, leg_count, 0)) ||
         !p2l_free_credit(dealings, &row, legs, leg_count, operation) ||
-        !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation))
+        !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation) ||
+        (operation == 0 && p2l_is_contended(dealings, legs, leg_count, 1)))
         return 0;
 
     p2l_set_settled(dealings, calendar, &row, day);

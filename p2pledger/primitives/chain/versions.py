@@ -172,6 +172,11 @@ class Gate(Enum):
     PRICES_KEEP_THEIR_DATE = 8, "A price from before an ex-date buys the dividend too, or buys nothing."
     PORTING_ENDS_OFFERS = 8, "A customer that leaves an expelled broker also gets its units in offers and orders."
     KEYS_EXPIRE = 8, "An idempotency key is free for a transaction that is signed `idempotency_days` after its use."
+    SETTLEMENT_QUEUE = (
+        8,
+        "A failing trade waits on what it lacks, and each holding serves its trades by priority and age.",
+    )
+    PENALTIES_BY_DATE = 8, "Late matching bears penalties, and a corrected price restates those that are unpaid."
     DEALS_BOOKED_ONCE = 8, "The draft of a trade, repo or contract that the other firm has booked is refused."
     LATE_SIDES = 8, "An unmatched instruction can still match after a reorganisation, or after the duplicate window."
     REPO_CHANGES_SHARE_VALUATION = 8, "Changes under a large master agreement are valued together, minutes later."

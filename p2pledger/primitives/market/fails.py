@@ -101,7 +101,7 @@ class SetFailRules(Operation):
     buy_in_days: Annotated[int, within(0, 20)] = 4
     """Business days from the settlement date to the buy-in. 0 means no buy-in."""
     retry_minutes: Annotated[int, within(0, 1_440)] = 0
-    """Minutes between retries of a failing trade until the cut-off, at least 5. 0 retries once a business day."""
+    """Minutes between timed retries of a failing trade until the cut-off, at least 5. 0 means once a business day."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,10 +199,28 @@ class AllocateBlock(Operation):
     """
 
 
+@dataclass(frozen=True, slots=True)
+class SetPriority(Operation):
+    """Sets whether an account's holdings serve a trade before its other trades."""
+
+    code: ClassVar[int] = 136
+    rules_version: ClassVar[int] = 8
+    article = _PARTS_AND_PENALTIES_ARTICLE
+    command = Command("instruction set-priority", "Serve a trade before an account's other trades.")
+    work = Work(5_000)
+    winds_down = True
+
+    instruction: Reference
+    account: Account
+    """An account that delivers or pays in the trade."""
+    high: bool
+    """Whether the priority is high instead of normal."""
+
+
 def part_id(instruction: bytes, number: int) -> bytes:
     """Return the identifier of a settled part or an allocation of an instruction. ``number`` counts from 1."""
     return object_id(SettlePart.code, instruction, number.to_bytes(16, "big"))
 
 
-FAIL_OPERATIONS: Final = (SetFailRules, AuthorisePenalties, AllowPartial, SettlePart, AllocateBlock)
+FAIL_OPERATIONS: Final = (SetFailRules, AuthorisePenalties, AllowPartial, SettlePart, AllocateBlock, SetPriority)
 """The operations for penalties, partial settlement and block allocation, with codes 123 to 127."""

@@ -160,7 +160,7 @@ _HOLD_REASON: Final = sequence(
     _coded("Cd", "PTYH", "CSDH CDEL CVAL", "only the instructing party holds and releases"),
     informational_elements("AddtlInf?"),
 )
-_PRIORITY: Final = only("Nmrc", Value(pattern="[0-9]{4}"), "0004", "all instructions have the normal priority, 0004")
+_PRIORITY: Final = only("Nmrc", Value(pattern="[0-9]{4}"), "0004", "instructions enter with the normal priority, 0004")
 _ELIGIBILITY: Final = choice(honoured("Ind", BOOLEAN), refused("Prtry", _PROPRIETARY))
 _MARKET_DECIDES: Final = "the market's rules decide whether it is netted"
 _PARAMETERS: Final = sequence(

@@ -9,6 +9,7 @@ from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
 from p2pledger.market.features.settlement.fails.waiting import Blocked, Waiting
+from p2pledger.market.features.settlement.queue.rows import QueuedTrade
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market import fails
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from tests.market.walk.ways import Ways
 
 MARKET = "LATE"
+REAL_TIME = "QUEUE"
 
 
 def draw(room: Room, kind: type[Operation]) -> list[Operation]:
@@ -48,6 +50,11 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
         identifier, drawn = trade(10)
         shares = fails.Allocation(buyer, 3), fails.Allocation(room.other(seller), room.pick((7, 7, 7, 8)))
         drawn.append(fails.AllocateBlock(identifier, buyer, asset, shares, () if room.one_in(4) else (seller,)))
+    elif kind is fails.SetPriority:
+        market = calendar(REAL_TIME, weekend=(), opening=0, settlement=0, cut_off=1_440, real_time=True)
+        identifier, drawn = trade(free + room.pick((0, 1, 5)), REAL_TIME)
+        drawn = [market, *trade(free + 1, REAL_TIME)[1], *drawn, *_back_to_back(room, seller, buyer, asset)]
+        drawn.append(fails.SetPriority(identifier, room.pick((seller, seller, buyer)), not room.one_in(5)))
     elif kind is fails.AllowPartial:
         drawn = [*trade(free + 5)[1], consents[0], fails.AllowPartial(buyer, not room.one_in(4), b"", asset)]
     else:
@@ -56,6 +63,17 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
     if room.one_in(10):
         at = max(at for at, each in enumerate(drawn) if type(each) is kind)
         drawn[at] = room.spoilt(drawn[at])
+    return drawn
+
+
+def _back_to_back(room: Room, seller: bytes, buyer: bytes, asset: bytes) -> list[Operation]:
+    """A purchase and an onward sale, neither of which the broker between them can settle alone."""
+    broker, drawn = room.other(seller), []
+    units, price = (room.books.holding(each, broker).free + 1 for each in (asset, CASH))
+    for giver, taker in ((seller, broker), (broker, buyer)) if broker != buyer else ():
+        legs = Leg(giver, taker, asset, units), Leg(taker, giver, CASH, price)
+        made = Instruct(giver, room.salt(), Origin.PARTY, taker, "", room.today, room.today, REAL_TIME, 0, 2, legs)
+        drawn += [made, Affirm(made.id, taker, made.digest)]
     return drawn
 
 
@@ -96,10 +114,10 @@ def new_parts(before: Books, after: Books) -> list[bytes]:
 
 
 def retried(before: Books, after: Books) -> set[bytes]:
-    """The trades that were blocked or stopped waiting for units, and those whose rest a cycle tried after a part."""
+    """The trades that were queued, blocked or waiting for units, and those whose rest a cycle tried after a part."""
     cut = {key[1:33] for key, pieces in after.rows(Pieces) if pieces != before.row(Pieces, key)}
     found = {each for each in cut if (row := before.row(InstructionRow, each)) and row.due_kind == DueKind.CYCLE}
-    found |= {key[1:33] for key, _ in before.rows(Blocked)}
+    found |= {key[1:33] for kind in (Blocked, QueuedTrade) for key, _ in before.rows(kind)}
     return found | {row.instruction for key, row in before.rows(Waiting) if after.row(Waiting, key) is None}
 
 

@@ -13,7 +13,7 @@ from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS, DecideApp
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
-from p2pledger.primitives.market.fails import FAIL_OPERATIONS, AllowPartial, AuthorisePenalties, SettlePart
+from p2pledger.primitives.market.fails import FAIL_OPERATIONS, AllowPartial, AuthorisePenalties, SetPriority, SettlePart
 from p2pledger.primitives.market.instructions import (
     INSTRUCTION_OPERATIONS,
     AddLegs,
@@ -39,7 +39,7 @@ from tests.market.walk import sides
 
 KINDS = (
     *INSTRUCTION_OPERATIONS,
-    *FAIL_OPERATIONS,
+    *(each for each in FAIL_OPERATIONS if each is not SetPriority),
     *APPROVAL_OPERATIONS,
     *(CloseDay, CommitUnits, ReserveUnits, ReleaseUnits),
 )

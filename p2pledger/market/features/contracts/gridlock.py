@@ -3,7 +3,7 @@
 A desk repays one loan out of the next, whose lender may be waiting for a third. So nobody defaults at the first
 attempt, and each retry starts here:
 
-1. Gather the late contracts that owe a payer the asset which it owes, then theirs, up to ``MAX_CONTRACTS``.
+1. Gather the late contracts that owe a payer the asset which it owes, then theirs, up to ``MAX_STEPS``.
 2. While an account's net position is not covered, drop the last gathered contract in which it pays that asset.
 3. Make each payment after those that fund it. Payments that form a circle are set off by their smallest amount.
 
@@ -14,18 +14,13 @@ it in (``repo/legs.py``).
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable
 from functools import partial
-from itertools import islice
-from typing import Final, TypeAlias
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.market.conditions.concerns import is_concerned
-from p2pledger.market.conditions.debts import reserved_for_debts
-from p2pledger.market.conditions.held import disposable
+from p2pledger.market.conditions.gridlock import Candidates, DueStep, covered_steps, gather_steps
 from p2pledger.market.conditions.reorganisations import closed_before
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.features.contracts.income import note_late_income
@@ -40,27 +35,6 @@ from p2pledger.market.move import move
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
-
-MAX_CONTRACTS: Final = 32
-_COST: Final = 4
-"""The cost of reading one further contract, in settled legs."""
-
-
-@dataclass(frozen=True, slots=True)
-class DueStep:
-    """The movements that a contract must make together, and the function that records them as made."""
-
-    id: bytes
-    movements: Sequence[Movement]
-    record: Callable[[], None]
-
-    def debits(self) -> list[tuple[bytes, bytes]]:
-        """Return (account, asset) for each movement that needs free units."""
-        return [(x.source, x.asset) for x in self.movements if x.source and x.source_spot == FREE_SPOT]
-
-
-Candidates: TypeAlias = Iterator[tuple[bytes, Callable[[], DueStep | None]]]
-"""The late contracts that may bring an account an asset: each identifier, and the function that reads its step."""
 
 
 def settle_jointly(books: Books, place: BlockContext, row: ContractRow) -> tuple[bool, int]:
@@ -80,15 +54,9 @@ def settle_steps(
     books: Books, place: BlockContext, first: DueStep, find: Callable[[bytes, bytes], Candidates]
 ) -> tuple[list[bytes], int]:
     """Make the covered steps among ``first`` and those that fund it. Return their identifiers, and the cost."""
-    steps, seen = [first], {first.id}
-    for account, asset in (debit for step in steps for debit in step.debits()):
-        unseen = (each for each in find(account, asset) if each[0] not in seen)
-        for identifier, read in islice(unseen, MAX_CONTRACTS - len(seen)):
-            seen.add(identifier)
-            if step := read():
-                steps.append(step)
-    cost, mark = _COST * (len(seen) - 1), books.savepoint()
-    group = _covered(books, place, steps) if steps[1:] else []
+    steps, cost = gather_steps(first, find)
+    mark = books.savepoint()
+    group = covered_steps(books, place, steps)[0] if steps[1:] else []
     if all(each is first for each in group):
         return [], cost
     try:
@@ -139,24 +107,6 @@ def _charged(books: Books, place: BlockContext, row: ContractRow) -> ContractRow
     calendar = calendar_of(books, terms)
     patience = {each.account: patience_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
     return row.owing(place, with_penalties(books, row, terms, patience))
-
-
-def _covered(books: Books, place: BlockContext, steps: list[DueStep]) -> list[DueStep]:
-    positions = Counter[tuple[bytes | None, bytes]]()
-    for account, asset in dict.fromkeys(debit for step in steps for debit in step.debits()):
-        free = disposable(books, place, asset, account) - reserved_for_debts(books, place, account, asset)
-        positions[account, asset] = max(0, free)
-
-    def book(step: DueStep, sign: int) -> None:
-        for each in step.movements:
-            positions[each.source, each.asset] -= sign * each.amount * (each.source_spot == FREE_SPOT)
-            positions[each.target, each.asset] += sign * each.amount * (each.target_spot == FREE_SPOT)
-
-    for step in steps:
-        book(step, 1)
-    while short := [at for at, step in enumerate(steps) if any(positions[each] < 0 for each in step.debits())]:
-        book(steps.pop(short[-1]), -1)
-    return steps
 
 
 def _make(books: Books, place: BlockContext, movements: list[Movement]) -> None:

@@ -21,6 +21,7 @@ from p2pledger.market.conditions.published import (
 )
 from p2pledger.market.conditions.quotes import currency_of, implied_currency, list_pair
 from p2pledger.market.contracts.decimals import number_of, number_text
+from p2pledger.market.features.settlement.fails.corrections import note_correction
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.chain.versions import Gate
@@ -83,7 +84,8 @@ class CorrectValueRule:
     who may     the publisher, or its successor on its behalf, if it may publish
     signed by   by
     needs       a value published for that day, with fewer than 8 corrections; a different number in its shortest form
-    changes     the published value; the previous one stays visible, with the reason
+    changes     the published value; the previous one stays visible, with the reason. From rules version 8 on, the
+                unpaid settlement penalties that rest on it
     refuses     not_permitted, bad_contract, retired
     """
 
@@ -103,6 +105,7 @@ class CorrectValueRule:
         superseded = (*row.superseded, Superseded(row.value, row.published_ms, operation.reason))
         row = replace(row, value=operation.value, published_ms=place.time_ms, superseded=superseded)
         books.put(PublishedValue, key, row)
+        note_correction(books, place)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

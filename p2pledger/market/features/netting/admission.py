@@ -38,9 +38,7 @@ from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
 from p2pledger.market.features.settlement.former_legs import outturn_assets
 from p2pledger.market.features.settlement.rows import (
-    RULES_VERSION,
     AffirmationRow,
-    InstructionRow,
     LegRow,
     Moment,
     affirmation_key,
@@ -48,6 +46,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.features.settlement.settling import (
+    as_locked,
     judge_instruction,
     mark_settled,
     settle_due,
@@ -87,21 +86,6 @@ def _is_ordered(books: Books, legs: Sequence[LegRow]) -> bool:
     """Return whether a regulatory order over a deliverer covers an asset that it delivers in these legs."""
     return any(
         require_account(books, leg.giver).flags & _ORDERED and orders_over(books, leg.asset, leg.giver) for leg in legs
-    )
-
-
-def as_locked(books: Books, row: InstructionRow, judged_ms: int, irrevocable: Moment) -> InstructionRow:
-    """Return an instruction's row with the fields that locking it at ``judged_ms`` would set."""
-    calendar = require_calendar(books, row.calendar)
-    day = calendar.day_of(judged_ms)
-    return replace(
-        row,
-        effective_day=day,
-        settle_from_ms=calendar.opening_ms(day),
-        irrevocable=irrevocable,
-        rules_version=RULES_VERSION,
-        calendar_version=calendar.version,
-        due_kind=0,
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Table
@@ -23,6 +24,7 @@ from p2pledger.market.features.netting.invariants import check_netting
 from p2pledger.market.features.netting.reorganisation import FOLLOWERS
 from p2pledger.market.features.netting.retention import RETENTIONS, CycleRemains
 from p2pledger.market.features.netting.rules import RULES
+from p2pledger.market.features.settlement.queue.attempts import retry_queued, settle_in_turn
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Tells
@@ -60,8 +62,9 @@ NETTING: Final = Feature(
     ),
     rules=RULES,
     scheduled_tasks={
-        DueKind.SETTLE: settle_or_net,
-        DueKind.RECYCLE: settle_or_net,
+        DueKind.SETTLE: partial(settle_in_turn, settle_or_net),
+        DueKind.RECYCLE: partial(settle_in_turn, settle_or_net),
+        DueKind.RETRY_QUEUED: partial(retry_queued, settle_or_net),
         DueKind.CYCLE: close_cycle,
         DueKind.DEFAULT: close_out_member,
         DueKind.REVIEW_GUARANTEE: review_guarantee,

@@ -21,11 +21,9 @@ from p2pledger.engine.ledger.rule import (
     BlockContext,
 )
 from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.gridlock import MAX_STEPS, Candidates, DueStep
 from p2pledger.market.conditions.reorganisations import closed_before
 from p2pledger.market.features.contracts.gridlock import (
-    MAX_CONTRACTS,
-    Candidates,
-    DueStep,
     late_contracts,
     settle_steps,
 )
@@ -105,7 +103,7 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
 
 def _funding(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
     yield from late_contracts(books, place, account, asset)
-    for key, _ in list(islice(books.rows(ShortRepo, ShortRepo.prefix(account)), MAX_CONTRACTS)):
+    for key, _ in list(islice(books.rows(ShortRepo, ShortRepo.prefix(account)), MAX_STEPS)):
         row = require_repo(books, key[33:65])
         if row.delay.short and asset in (row.money, *row.collateral):
             yield row.id, partial(_late_step, books, place, row)

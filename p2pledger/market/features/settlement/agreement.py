@@ -40,12 +40,15 @@ from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.settlement import match_index, matching
 from p2pledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.market.features.settlement.credit.usage import free_credit, use_limits
+from p2pledger.market.features.settlement.fails.late_matching import note_agreement
 from p2pledger.market.features.settlement.fails.outages import extended, note_delay
 from p2pledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.market.features.settlement.fails.penalties import keep_past_penalties
 from p2pledger.market.features.settlement.fails.waiting import forget_blocked
 from p2pledger.market.features.settlement.firms import exchange_accounts, firms_of, legs_by_firm
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.late_sides import may_match_late, with_missed_transformations
+from p2pledger.market.features.settlement.queue.listing import leave_queue
 from p2pledger.market.features.settlement.rows import (
     REPLACED,
     AffirmationRow,
@@ -144,8 +147,10 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matchi
     )
 
 
-def match_instruction(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """Mark an instruction as matched, and schedule its settlement from its settlement date on."""
+def match_instruction(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
+) -> None:
+    """Mark an instruction as matched, and schedule its settlement. ``last`` is the side that came last, if any."""
     use_limits(books, identifier, row, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
     calendar = require_calendar(books, row.calendar)
     place.effort.is_unusual |= calendar.closed_day(row.effective_day) is not None
@@ -155,6 +160,7 @@ def match_instruction(books: Books, place: BlockContext, identifier: bytes, row:
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     reason = waiting_reason(calendar, row, place.time_ms)
     put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule="", firms=b""))
+    note_agreement(books, place, identifier, require_instruction(books, identifier), last)
     if place.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
         list_trade(books, key, identifier, row)
 
@@ -181,10 +187,12 @@ def wait_for_counterpart(
     put_instruction(books, identifier, replace(row, reason=reason))
 
 
-def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def match_if_all_agree(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
+) -> None:
     """Match an instruction if all participants have affirmed. Write its row in any case."""
     if row.affirmed == row.participants:
-        match_instruction(books, place, identifier, row)
+        match_instruction(books, place, identifier, row, last)
     else:
         put_instruction(books, identifier, replace(row, reason=IsoReason.NMAT))
 
@@ -216,7 +224,8 @@ def join(books: Books, place: BlockContext, identifier: bytes, row: InstructionR
     head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
     if may_match_late(place, head):
         head = with_missed_transformations(books, place, principal, head)
-    match_instruction(books, place, principal, head)
+    last = row.by if row.entry.height >= other_row.entry.height else other_row.by
+    match_instruction(books, place, principal, head, last)
 
 
 def require_able_to_trade(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
@@ -271,6 +280,9 @@ def terminate(
     """Cancel or reject an instruction for good, and start its retention period."""
     if place.has(Gate.FIRMS_MATCH) and books.row(Pieces, Pieces.key(identifier)) is None:
         unlist(books, identifier, row)
+    if place.has(Gate.PENALTIES_BY_DATE):
+        keep_past_penalties(books, place, identifier, row)
+    leave_queue(books, place, identifier)
     close(books, identifier, row, processing, reason, rule)
     list_cancellation(books, place, identifier, row.trade_day)
 

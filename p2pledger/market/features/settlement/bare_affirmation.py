@@ -69,7 +69,7 @@ def match_affirmed(
             join(books, place, identifier, row, own[0])
             return
         record_affirmed(books, identifier, row, statement)
-    match_instruction(books, place, identifier, row)
+    match_instruction(books, place, identifier, row, row.counterparty)
 
 
 def _supersede(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:

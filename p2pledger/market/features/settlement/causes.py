@@ -34,7 +34,8 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
     if movement.purpose is not None:
         record, identifier = movement.purpose
         if isinstance(record, Penalty):
-            detail = f"fail in {asset_text(record.asset)} on {day_text(record.day)}"
+            kind = "late matching" if record.matched_ms else "fail"
+            detail = f"{kind} in {asset_text(record.asset)} on {day_text(record.day)}"
             return Explanation(BusinessCause.PENALTY, _own_reference(block, identifier, account), detail, identifier)
         action = block.row(ActionRow, ActionRow.key(identifier))
         return Explanation(BusinessCause.MARKET_CLAIM, "", action_text(action), identifier)

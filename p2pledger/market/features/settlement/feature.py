@@ -30,7 +30,7 @@ from p2pledger.market.features.settlement.credit.indexes import CREDIT_BY_ASSET,
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.fails import rules as fail_rules
 from p2pledger.market.features.settlement.fails import views as fail_views
-from p2pledger.market.features.settlement.fails.collection import collect_penalties
+from p2pledger.market.features.settlement.fails.corrections import collect_restated, restate_page
 from p2pledger.market.features.settlement.fails.outages import Outages, Watch, watch_cut_off
 from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.market.features.settlement.fails.penalties import assess_penalties
@@ -47,6 +47,10 @@ from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.near_matches import AffirmedSides, forget_affirmed
 from p2pledger.market.features.settlement.own_references import own_sides
+from p2pledger.market.features.settlement.queue.invariants import check_queue
+from p2pledger.market.features.settlement.queue.rows import QUEUE_ROWS
+from p2pledger.market.features.settlement.queue.serving import serve_queue
+from p2pledger.market.features.settlement.queue.waking import requeue_blocked_page, requeue_page
 from p2pledger.market.features.settlement.rejections import Rejection, expire_rejection
 from p2pledger.market.features.settlement.rekeying import rekey_instructions
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
@@ -61,6 +65,7 @@ from p2pledger.market.features.settlement.unmatched import (
     time_out_unmatched,
 )
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.pacing import Pass
 from p2pledger.market.reading.access import PAGE
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.buckets import Bucket
@@ -87,17 +92,21 @@ SETTLEMENT: Final = Feature(
         indexes.NewSide,
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
-        *(Blocked, Review),
+        *(Blocked, Review, Pass, *QUEUE_ROWS),
     ),
     rules={**instruction_rules.RULES, **settling.RULES, **fail_rules.RULES, **credit_rules.RULES},
-    # SETTLE and RECYCLE belong to netting, which passes instructions of gross markets on to ``settling.settle_due``.
+    # SETTLE, RECYCLE and RETRY_QUEUED belong to netting, which passes gross trades on to ``settling.settle_due``.
     scheduled_tasks={
         DueKind.INSTRUCTION_EXPIRY: expire_instruction,
         DueKind.FORGET_AFFIRMED: forget_affirmed,
         DueKind.PAY_CLAIMS: pay_claims,
         DueKind.RETURN_COMMITTED: return_due,
         DueKind.ASSESS_PENALTIES: assess_penalties,
-        DueKind.COLLECT_PENALTIES: collect_penalties,
+        DueKind.COLLECT_PENALTIES: collect_restated,
+        DueKind.RESTATE_PENALTIES: restate_page,
+        DueKind.SERVE_QUEUE: serve_queue,
+        DueKind.REQUEUE_BLOCKED: requeue_blocked_page,
+        DueKind.REQUEUE_ALL: requeue_page,
         DueKind.RETRY_FUNDED: retry_funded,
         DueKind.REVIEW_FAILS: review_fails,
         DueKind.WATCH_CUT_OFF: watch_cut_off,
@@ -153,7 +162,7 @@ SETTLEMENT: Final = Feature(
         indexes.CONSENTS_BY_ASSET,
         *CREDIT_BY_ASSET,
     ),
-    invariants=(check_settlement,),
+    invariants=(check_settlement, check_queue),
     encumbrancers=(
         Encumbrancer("instruction", Bucket.SETTLING, Table.INSTRUCTIONS, takers=takers_of),
         Encumbrancer("venue", Bucket.COMMITTED, Table.CREDIT, withdraw=end_for_order, key=Position.key),

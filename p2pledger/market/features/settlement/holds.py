@@ -7,6 +7,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.features.settlement.fails.waiting import retry_released
+from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_held_attempt
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -40,6 +41,7 @@ def set_hold(
     if not on and row.settlement is Settlement.FAILING:
         retry_released(books, place, identifier, row)
     retry_in_real_time(books, place, identifier, row)
+    requeue(books, place, identifier)
 
 
 def holders_of_firm(books: Books, identifier: bytes, account: bytes) -> list[bytes]:

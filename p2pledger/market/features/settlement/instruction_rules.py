@@ -36,6 +36,7 @@ from p2pledger.market.features.settlement.entry_dates import (
     require_before_cut_off,
     require_timely,
 )
+from p2pledger.market.features.settlement.fails.late_matching import note_agreement
 from p2pledger.market.features.settlement.fees import digest_for
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.holds import holders_of_firm, set_hold
@@ -261,9 +262,11 @@ class AffirmRule:
         row = replace(row, affirmed=row.affirmed + 1)
         if row.matched is Matched.MATCHED:
             use_limits(books, identifier, row, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
-            put_instruction(books, identifier, with_earlier_attempt(books, place, identifier, row))
+            row = with_earlier_attempt(books, place, identifier, row)
+            put_instruction(books, identifier, row)
+            note_agreement(books, place, identifier, row, operation.account)
         elif not row.counterparty:
-            match_if_all_agree(books, place, identifier, row)
+            match_if_all_agree(books, place, identifier, row, operation.account)
         elif operation.account == row.counterparty:
             match_affirmed(books, place, identifier, row, is_separate=operation.separate)
         else:

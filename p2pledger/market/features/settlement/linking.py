@@ -18,6 +18,7 @@ from p2pledger.market.features.settlement.agreement import (
 )
 from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.fails.late_matching import note_agreement
 from p2pledger.market.features.settlement.fails.parts import pass_consent
 from p2pledger.market.features.settlement.firms import restate
 from p2pledger.market.features.settlement.holds import pass_holds
@@ -233,7 +234,9 @@ def _with_affirmation(
     books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=True))
     trade = replace(trade, affirmed=trade.affirmed + 1)
     use_limits(books, identifier, trade, by_firm=place.has(Gate.FIRMS_ARE_RESPONSIBLE))
-    return with_earlier_attempt(books, place, identifier, trade)
+    trade = with_earlier_attempt(books, place, identifier, trade)
+    note_agreement(books, place, identifier, trade, account)
+    return trade
 
 
 def conflicting_trade(books: Books, identifier: bytes, side: InstructionRow) -> bytes:

@@ -36,6 +36,7 @@ from p2pledger.market.features.settlement.credit.commitments import (
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.market.features.settlement.late_sides import may_match_late
+from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -95,6 +96,7 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
     _scale_parts(books, identifier, row, legs, change)
     if row.settlement is Settlement.FAILING:
         retry_released(books, place, identifier, row)
+    requeue(books, place, identifier)
 
 
 def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sellers: set[bytes]) -> bool:

@@ -17,7 +17,7 @@ of its settlement date. If it cannot settle, it is *failing*, with a reason. It 
 each business day for 20 business days, then cancelled. A locked instruction that an order stops stays *pending* and is
 retried every business day until it settles; if an order seized its reserved units, the rest is returned. A quarantine
 may hold it likewise. If a side is short and all consent, the ledger settles the largest possible part. See ``fails/``
-for parts, penalties, retries within the day and outages, and ``conditions/markets.py`` for the first attempt of a
+for parts, penalties and outages, ``queue/`` for retries, and ``conditions/markets.py`` for the first attempt of a
 trade that matches late or in a real-time market.
 
 The core settles unlocked instructions that pass validation, on the same rows (``native/market/settlement.c``): keep
@@ -59,12 +59,19 @@ from p2pledger.market.features.settlement.fails.outages import (
     start_watch,
     with_another_day,
 )
-from p2pledger.market.features.settlement.fails.parts import Trade, cut_off_part, greatest_part, trade_of
+from p2pledger.market.features.settlement.fails.parts import (
+    Trade,
+    cut_off_part,
+    greatest_part,
+    may_allow_parts,
+    trade_of,
+)
 from p2pledger.market.features.settlement.fails.penalties import note_fail, note_part
-from p2pledger.market.features.settlement.fails.settings import next_attempt_ms, open_day
-from p2pledger.market.features.settlement.fails.waiting import note_blocked, wait_for_units
+from p2pledger.market.features.settlement.fails.settings import open_day
+from p2pledger.market.features.settlement.fails.waiting import list_for_retry
 from p2pledger.market.features.settlement.former_legs import agreed_legs, outturn_assets
 from p2pledger.market.features.settlement.market_claims import note_claims
+from p2pledger.market.features.settlement.queue.listing import enqueue_fail, leave_queue
 from p2pledger.market.features.settlement.real_time import has_settled_early
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
@@ -225,6 +232,7 @@ def lock_instruction(
         books.roll_back_to(mark)
         for leg in legs:
             holders.promise(books, leg.asset, leg.taker, leg.amount)
+    leave_queue(books, place, identifier)
     settle_from_ms = calendar.opening_ms(day)
     if (due_ms := gross_attempt_ms(books, calendar, day, place.time_ms, place.rules_version)) is None:
         due_ms = calendar.next_settlement_ms(day, max(place.time_ms, settle_from_ms))
@@ -241,6 +249,21 @@ def lock_instruction(
         calendar_version=calendar.version,
     )
     return locked, legs
+
+
+def as_locked(books: Books, row: InstructionRow, judged_ms: int, irrevocable: Moment) -> InstructionRow:
+    """Return an instruction's row with the fields that locking it at ``judged_ms`` would set."""
+    calendar = require_calendar(books, row.calendar)
+    day = calendar.day_of(judged_ms)
+    return replace(
+        row,
+        effective_day=day,
+        settle_from_ms=calendar.opening_ms(day),
+        irrevocable=irrevocable,
+        rules_version=RULES_VERSION,
+        calendar_version=calendar.version,
+        due_kind=0,
+    )
 
 
 def _reserve(books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], operation: int) -> None:
@@ -325,6 +348,7 @@ def mark_settled(
 
     Every way of settling ends here. It never refuses.
     """
+    leave_queue(books, place, identifier)
     free_credit(books, identifier, row)
     note_claims(books, place, identifier, row, legs)
     row = with_due(books, identifier, row, None, 0)
@@ -499,9 +523,17 @@ def short_leg_of(refusal: Refused) -> int | None:
     return refusal.index if is_short and isinstance(refusal, LegRefused) else None
 
 
+def _unfunded_leg_of(refusal: Refused) -> int | None:
+    """Return the leg that further units may cure. They can also make up for frozen ones."""
+    is_frozen = refusal.reason is Reason.ORDER_STOPS
+    return refusal.index if is_frozen and isinstance(refusal, LegRefused) else short_leg_of(refusal)
+
+
 def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Settle the largest part that is covered and allowed, and return whether there was one."""
     if books.is_empty(Table.FAILS):
+        return False
+    if place.has(Gate.SETTLEMENT_QUEUE) and not may_allow_parts(books, legs_of(books, identifier)[0].giver):
         return False
     mark = books.savepoint()
     try:
@@ -539,15 +571,15 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
         return
     elif refusal.reason is not Reason.TOO_EARLY:
         row = replace(row, settlement=Settlement.FAILING)
-        short_leg, day = short_leg_of(refusal), open_day(calendar, place.time_ms)
-        note_fail(books, place, identifier, row, short_leg)
-        if short_leg is not None:
-            wait_for_units(books, place, identifier, row, short_leg)
+    if place.has(Gate.SETTLEMENT_QUEUE):
+        again_ms = enqueue_fail(books, place, identifier, row, None if row.is_locked else _unfunded_leg_of(refusal))
+    else:
+        again_ms = list_for_retry(books, place, identifier, row, short_leg_of(refusal))
+    if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
+        note_fail(books, place, identifier, row, short_leg_of(refusal))
+        day = open_day(calendar, place.time_ms)
         if place.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
             start_watch(books, place, calendar, day)
-    if calendar.real_time and open_day(calendar, place.time_ms) is not None:
-        note_blocked(books, identifier, row, short_leg_of(refusal))
-    again_ms = next_attempt_ms(books, calendar, row.effective_day, place.time_ms)
     row = with_due(books, identifier, row, DueKind.RECYCLE, again_ms)
     put_instruction(books, identifier, replace(row, reason=reason, rule=rule))
 

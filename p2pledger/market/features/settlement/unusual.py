@@ -23,6 +23,7 @@ from p2pledger.market.conditions.concerns import (
 from p2pledger.market.conditions.corporate_actions import ClaimDays
 from p2pledger.market.conditions.orders import OrderOver
 from p2pledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key, legs_of
 from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import Leg
@@ -40,7 +41,7 @@ def has_unusual_legs(books: Books, leg_count: int, legs: Sequence[Leg | LegRow])
 
 def is_unusual_settlement(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     """Return whether the core leaves this instruction's settlement to Python, even if the deliverers have the units."""
-    if row.is_locked or row.transformed_ms or row.leg_count > USUAL_SETTLED_LEGS:
+    if row.is_locked or row.transformed_ms or row.leg_count > USUAL_SETTLED_LEGS or queued_trade(books, identifier):
         return True
     if require_calendar(books, row.calendar).closed_day(row.effective_day) is not None:
         return True

@@ -50,6 +50,7 @@ DELETED_WHEN_FINISHED = {
     "drafts": "DraftRow AccountDraft OpenDrafts",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
+    " Pass QueuedTrade WaitByRank WaitBySize ExpectedReceipt WaitForRule HoldingQueue QueueTurn"
     " Blocked Review NewSide Rejection Rekeying KeyedInstruction",
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate BidSweep",

@@ -28,10 +28,24 @@ class Penalties:
     counts: Counter[str]
     watched: dict[bytes, list[tuple[int, str]]] = field(default_factory=dict)
     """By the key of a penalty: the time of each block since it arose, and the debtor's excuse after that block."""
+    agreed_ms: dict[bytes, int] = field(default_factory=dict)
+
+    def _late_match_faults(self, block: Block, trade: bytes, penalty: Penalty) -> Iterator[str]:
+        row = block.after.row(InstructionRow, trade)
+        calendars = [books.row(CalendarRow, calendar_key(row.calendar)) for books in (block.before, block.after)]
+        cut_off_ms = min(each.cut_off_ms(penalty.day) for each in calendars if each)
+        if penalty.day < row.settle_day or self.agreed_ms[trade] <= cut_off_ms:
+            yield f"{name(penalty.debtor)} was fined for late matching on a day that it had not cost"
 
     def block(self, block: Block) -> Iterator[str]:
+        for key, _, row in block.changed(InstructionRow):
+            if row is not None and row.is_agreed:
+                self.agreed_ms.setdefault(key, block.time_ms)
         for key, was, now in block.changed(Penalty):
-            if was is None and now.status in _UNDECIDED and block.rules_version >= 5:
+            if was is None and now.matched_ms:
+                self.counts["penalties for late matching"] += 1
+                yield from self._late_match_faults(block, key[1:33], now)
+            elif was is None and now.status in _UNDECIDED and block.rules_version >= 5:
                 self.watched[key] = []
         for key, seen in list(self.watched.items()):
             penalty = block.after.row(Penalty, key)

@@ -11,7 +11,7 @@ trade. An account with keys of its own could draw on it in collusion with the cr
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -23,6 +23,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandat
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
+from p2pledger.market.holdings.pacing import SLOT_MS
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -30,7 +31,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["after_cut_off_ms", "collect_penalties", "debts_of", "note_debt"]
 
-_DEBTS_AT_ONCE: Final = 64
+DEBTS_AT_ONCE: Final = 64
 
 
 def after_cut_off_ms(calendar: CalendarRow, time_ms: int) -> int:
@@ -72,25 +73,28 @@ def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> in
     broker = responsible_broker(books, place, mandate.account) if mandate else None
     if mandate is None or not (mandate.daily_limit or broker):
         return 1
-    debts = list(islice(debts_of(books, reference, mandate.after), _DEBTS_AT_ONCE))
+    debts = list(islice(debts_of(books, reference, mandate.after), DEBTS_AT_ONCE))
     mandate, has_more = _debit(books, place, mandate, debts)
-    if broker:
-        has_more |= _debit_broker(books, place, broker, reference, mandate)
-    after = debts[-1][0] if has_more and len(debts) == _DEBTS_AT_ONCE else b""
+    if broker and debts:
+        has_more |= _debit_broker(books, place, broker, reference, mandate, debts[-1][0])
+    after = debts[-1][0] if has_more and len(debts) == DEBTS_AT_ONCE else b""
     books.put(Mandate, Mandate.key(reference), replace(mandate, after=after))
     if any(debts_of(books, reference)):
         calendar = require_calendar(books, mandate.calendar)
-        again_ms = place.time_ms if after else after_cut_off_ms(calendar, place.time_ms)
+        pause_ms = SLOT_MS if place.has(Gate.SETTLEMENT_QUEUE) else 0
+        again_ms = place.time_ms + pause_ms if after else after_cut_off_ms(calendar, place.time_ms)
         schedule(books, again_ms, DueKind.COLLECT_PENALTIES, reference)
     return len(debts)
 
 
-def _debit_broker(books: Books, place: BlockContext, broker: bytes, reference: bytes, own: Mandate) -> bool:
+def _debit_broker(
+    books: Books, place: BlockContext, broker: bytes, reference: bytes, own: Mandate, last: bytes
+) -> bool:
     """Pay a sub-account's next debts to others under its broker's mandate. Return whether it reached the last."""
     key = Mandate.key(mandate_id(broker, own.calendar, own.money))
     if (mandate := books.row(Mandate, key)) is None:
         return False
-    unpaid = islice(debts_of(books, reference, own.after), _DEBTS_AT_ONCE)
+    unpaid = takewhile(lambda each: each[0] <= last, debts_of(books, reference, own.after))
     debts = [(at, debt, penalty) for at, debt, penalty in unpaid if not same_party(books, broker, penalty.creditor)]
     mandate, has_more = _debit(books, place, mandate, debts)
     books.put(Mandate, key, mandate)

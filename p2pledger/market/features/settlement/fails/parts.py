@@ -12,6 +12,7 @@ of the amount still owed, rounded down. The last part carries the remainder, so 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from fractions import Fraction
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
@@ -54,6 +55,11 @@ __all__ = [
 
 _MOST_LEGS: Final = 16
 _REFERENCE_BYTES: Final = 35
+_MAX_PARTS: Final = 16
+"""The most parts of one instruction; after these it waits for its full amount.
+
+Two opposite trades could otherwise pass one unit back and forth until both are settled.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +148,14 @@ def require_consent(
     books: Books, identifier: bytes, row: InstructionRow, accounts: Iterable[bytes], asset: bytes, quantity: int
 ) -> None:
     """Refuse with ``bad_part`` unless each of these accounts allows a part of this size."""
+    if quantity < (least := _least_quantity(books, identifier, row, accounts, asset)):
+        decimals = require_asset(books, asset).decimals
+        raise Refused(Reason.BAD_PART, f"below the least quantity of {amount_text(least, decimals)}")
+
+
+def _least_quantity(
+    books: Books, identifier: bytes, row: InstructionRow, accounts: Iterable[bytes], asset: bytes
+) -> int:
     least = 0
     for account in accounts:
         keys = (PartialConsent.key(account, scope) for scope in (identifier, row.pair or identifier, asset, b""))
@@ -149,9 +163,27 @@ def require_consent(
         if said is None or not said.on:
             raise Refused(Reason.BAD_PART, "not every side allows partial settlement")
         least = max(least, said.least)
-    if quantity < least:
-        decimals = require_asset(books, asset).decimals
-        raise Refused(Reason.BAD_PART, f"below the least quantity of {amount_text(least, decimals)}")
+    return least
+
+
+def has_parts_left(books: Books, identifier: bytes) -> bool:
+    return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
+
+
+def may_allow_parts(books: Books, account: bytes) -> bool:
+    """Return False if an account has never answered. Most have not, and this is cheaper than a refusal."""
+    return any(books.rows(PartialConsent, PartialConsent.prefix(account)))
+
+
+def smallest_part(books: Books, identifier: bytes, row: InstructionRow) -> Fraction | None:
+    """Return the smallest share of a trade that is worth a retry; None if it waits for its full amount."""
+    try:
+        trade = trade_of(books, identifier, row)
+        least = max(1, _least_quantity(books, identifier, row, trade.sides, trade.delivery.asset))
+    except Refused:
+        return None
+    is_possible = least < trade.delivery.amount and has_parts_left(books, identifier)
+    return Fraction(least, trade.delivery.amount) if is_possible else None
 
 
 def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: bytes, piece: bytes, heir: bytes) -> None:

@@ -5,10 +5,11 @@
     dropped    the trade was settled, locked or cancelled by the cut-off, or could not have settled that day
     unpriced   no fresh reference price exists; rechecked after each cut-off
     lapsed     before ``Gate.PENALTIES_NEVER_LAPSE``: no price arrived within 20 business days
-    charged    the amount is final, rounded half up. ``collection.py`` moves the money
+    charged    the amount is known, rounded half up. ``collection.py`` moves the money
 
-Only a settlement attempt starts a penalty, so a day without a timely block costs nothing and needs no declared outage.
-Settlement never reads penalties, so the core settles a late trade like any other.
+A failing trade is reviewed once on each business day, and again when its obstacle changes, so the number of attempts
+never matters. A day without a timely block costs nothing and needs no declared outage. ``late_matching.py`` adds the
+days before a match, and ``corrections.py`` restates amounts.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ from p2pledger.market.features.settlement.fails.outages import (
 )
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
+from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_trade
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     InstructionRow,
@@ -50,11 +52,13 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.pacing import SLOT_MS, free_slot_ms
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
@@ -86,18 +90,50 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         at_fault = [account for account, said in participants_of(books, identifier) if said.held]
     else:
         at_fault = [legs[short_leg].giver]
+    for penalty in penalties_for(books, place, rules, legs, at_fault, day):
+        books.put(Penalty, penalty.key_under(identifier), penalty)
+        _assess_after_cut_off(books, place, identifier, calendar.cut_off_ms(day) + 1)
+        if place.has(Gate.NO_FAULT_NO_PENALTY):
+            start_watch(books, place, calendar, day)
+
+
+def penalties_for(
+    books: Books, place: BlockContext, rules: SetFailRules, legs: Sequence[LegRow], at_fault: Sequence[bytes], day: int
+) -> Iterator[Penalty]:
+    """Yield one day's pending penalties of the accounts at fault."""
     for index, debtor, creditor, is_for_cash in _late_legs(books, place, legs, at_fault):
         leg = legs[index]
         rate = max(NO_RATE, rules.cash_rate) if is_for_cash else daily_rate(books, rules, leg.asset)
         rate_days = _YEAR_DAYS if is_for_cash else 1
         is_delivery = creditor == leg.taker and not is_for_cash
-        penalty = Penalty(
-            day, index, debtor, creditor, leg.asset, leg.amount, is_delivery, rate, rate_days, rules.money
-        )
-        books.put(Penalty, penalty.key_under(identifier), penalty)
-        schedule(books, calendar.cut_off_ms(day) + 1, DueKind.ASSESS_PENALTIES, identifier)
-        if place.has(Gate.NO_FAULT_NO_PENALTY):
-            start_watch(books, place, calendar, day)
+        yield Penalty(day, index, debtor, creditor, leg.asset, leg.amount, is_delivery, rate, rate_days, rules.money)
+
+
+def _assess_after_cut_off(books: Books, place: BlockContext, identifier: bytes, time_ms: int) -> None:
+    if place.has(Gate.SETTLEMENT_QUEUE):
+        if (queued := queued_trade(books, identifier)) is not None:
+            if queued.assessed_from_ms == time_ms:
+                return
+            books.put(QueuedTrade, QueuedTrade.key(identifier), replace(queued, assessed_from_ms=min(time_ms, U64_MAX)))
+        # The first slot is left to the check for an outage, for which the assessment would have to wait.
+        time_ms = free_slot_ms(books, time_ms + SLOT_MS, DueKind.ASSESS_PENALTIES)
+    schedule(books, time_ms, DueKind.ASSESS_PENALTIES, identifier)
+
+
+def add_late_penalty(books: Books, place: BlockContext, identifier: bytes, penalty: Penalty) -> None:
+    """Write a penalty for a day before a late match, and schedule its assessment."""
+    books.put(Penalty, penalty.key_under(identifier), penalty)
+    due_ms = free_slot_ms(books, (place.time_ms // SLOT_MS + 1) * SLOT_MS, DueKind.ASSESS_PENALTIES)
+    schedule(books, due_ms, DueKind.ASSESS_PENALTIES, identifier)
+
+
+def keep_past_penalties(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Before a trade is cancelled, confirm that it was late on the days that still await their assessment."""
+    for key, penalty in list(books.rows(Penalty, Penalty.prefix(identifier))):
+        calendar = require_calendar(books, row.calendar)
+        is_past = penalty.status is PenaltyStatus.PENDING and calendar.cut_off_ms(penalty.day) < place.as_of_ms
+        if is_past and _was_late(calendar, row, penalty.day):
+            books.put(Penalty, key, replace(penalty, status=PenaltyStatus.LATE))
 
 
 def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
@@ -113,7 +149,9 @@ def _is_frozen(books: Books, place: BlockContext, asset: bytes, account: bytes) 
     for identifier, _, _, over in rows_over(books, asset, account):
         if EVERYTHING in (over.all_hold, min(over.holds, over.base)):
             order = books.row(OrderRow, identifier)
-            if order is not None and order.stands_at(place.time_ms) and Bucket.FREE in order.buckets:
+            if order is None or (place.has(Gate.PENALTIES_BY_DATE) and order.entered_ms > place.time_ms):
+                continue
+            if order.stands_at(place.time_ms) and Bucket.FREE in order.buckets:
                 return True
     return False
 
@@ -162,10 +200,19 @@ def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int
         return 1  # It had no penalty left, and retired while this task was delayed.
     calendar = require_calendar(books, row.calendar)
     penalties = list(books.rows(Penalty, Penalty.prefix(reference)))
-    is_blocked = place.has(Gate.NO_FAULT_NO_PENALTY) and _is_blocked(books, place, legs_of(books, reference))
+    judged = place
+    if place.has(Gate.PENALTIES_BY_DATE):  # This task may run minutes after the cut-off.
+        pending_ms = [calendar.cut_off_ms(each.day) for _, each in penalties if each.status is PenaltyStatus.PENDING]
+        judged = replace(place, time_ms=min([place.time_ms, *pending_ms]))
+    is_blocked = place.has(Gate.NO_FAULT_NO_PENALTY) and _is_blocked(books, judged, legs_of(books, reference))
     for key, penalty in penalties:
+        if penalty.matched_ms and penalty.status is PenaltyStatus.LATE:
+            following = replace(penalty, day=calendar.business_day_from(penalty.day + 1))
+            is_new = books.row(Penalty, following.key_under(reference)) is None
+            if is_new and calendar.cut_off_ms(following.day) < penalty.matched_ms:
+                add_late_penalty(books, place, reference, following)
         if penalty.status is PenaltyStatus.PENDING and place.time_ms <= calendar.cut_off_ms(penalty.day):
-            schedule(books, calendar.cut_off_ms(penalty.day) + 1, DueKind.ASSESS_PENALTIES, reference)
+            _assess_after_cut_off(books, place, reference, calendar.cut_off_ms(penalty.day) + 1)
         elif penalty.status is PenaltyStatus.PENDING and (is_blocked or not _was_late(calendar, row, penalty.day)):
             books.put(Penalty, key, None)
         elif penalty.status is PenaltyStatus.PENDING and _is_held_up(books, place, calendar, reference, row, penalty):
@@ -227,33 +274,53 @@ def _was_late(calendar: CalendarRow, row: InstructionRow, day: int) -> bool:
 def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty) -> Penalty:
     """Return the penalty as charged with its amount, or as unpriced if there is no reference price."""
     try:
-        value = penalty.quantity * _price(books, place, calendar, penalty)
+        price, _ = reference_price(books, place, calendar, penalty)
     except InvalidInput:
         is_overdue = calendar.day_of(place.time_ms) >= calendar.business_days_after(penalty.day, EXPIRY_BUSINESS_DAYS)
         if is_overdue and not place.has(Gate.PENALTIES_NEVER_LAPSE):
             return replace(penalty, status=PenaltyStatus.LAPSED)
-        schedule(books, after_cut_off_ms(calendar, place.time_ms), DueKind.ASSESS_PENALTIES, identifier)
+        _assess_after_cut_off(books, place, identifier, after_cut_off_ms(calendar, place.time_ms))
         return replace(penalty, status=PenaltyStatus.UNPRICED)
-    amount = int(value * (penalty.rate - NO_RATE) / (BILLION * penalty.rate_days) + Fraction(1, 2))
-    if amount:
+    charged = with_amount(penalty, price)
+    if charged.amount:
         note_debt(books, place, calendar.name, identifier, penalty)
-    return replace(penalty, status=PenaltyStatus.CHARGED, value=min(int(value), U64_MAX), amount=min(amount, U64_MAX))
+    return charged
 
 
-def _price(books: Books, place: BlockContext, calendar: CalendarRow, penalty: Penalty) -> Fraction:
-    """Return the price of one smallest unit on the day of the fail. The same currency at another bank counts at par."""
+def with_amount(penalty: Penalty, price: Fraction) -> Penalty:
+    """Return a penalty as charged at this price, and at least with the amount already paid."""
+    value = penalty.quantity * price
+    amount = int(value * (penalty.rate - NO_RATE) / (BILLION * penalty.rate_days) + Fraction(1, 2))
+    amount = min(max(amount, penalty.paid), U64_MAX)
+    return replace(penalty, status=PenaltyStatus.CHARGED, value=min(int(value), U64_MAX), amount=amount)
+
+
+def reference_price(
+    books: Books, place: BlockContext, calendar: CalendarRow, penalty: Penalty
+) -> tuple[Fraction, bool]:
+    """Return the price of one smallest unit on the day of the fail, and whether a publisher has corrected it.
+
+    The same currency at another bank counts at par. Raise InvalidInput if there is no price.
+    """
     if instrument_of(penalty.asset) == instrument_of(penalty.money):
         above, below = (10 ** require_asset(books, each).decimals for each in (penalty.money, penalty.asset))
-        return Fraction(above, below)
+        return Fraction(above, below), False
     rules = fail_rules_of(books, calendar.name)
     assert rules is not None, "a penalty in a market without rules"
     told = Published(books=books, publishers=rules.publishers, greatest_age=rules.greatest_age)
 
-    def price(fixed: Published) -> Fraction:
-        prices = books, fixed, penalty.money, penalty.day
-        version, currency = place.rules_version, currency_of(penalty.money)  # The rules declare that currency.
-        return Valuation(*prices, is_historic=True, rules_version=version, assumed_currency=currency).price(
-            penalty.asset
+    if penalty.matched_ms:  # Its quantity is in the units at the match, not in those of its day.
+        told = replace(told, until_ms=penalty.matched_ms)
+
+    def price(fixed: Published) -> tuple[Fraction, bool]:
+        assert fixed.cut_off is not None, "a fixing has a cut-off"
+        fixed.cut_off.shows_corrections = place.has(Gate.PENALTIES_BY_DATE)
+        valuation = Valuation(
+            *(books, fixed, penalty.money, penalty.day),
+            is_historic=not penalty.matched_ms,
+            rules_version=place.rules_version,
+            assumed_currency=currency_of(penalty.money),  # The rules declare that currency.
         )
+        return valuation.price(penalty.asset), any(row.superseded for _, row in fixed.cut_off.seen)
 
     return told.fix(price, calendar.cut_off_ms(penalty.day) + 1, place.time_ms, partial(after_cut_off_ms, calendar))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import calendar_key
@@ -11,6 +11,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import AuthorisePenalties
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.fields import added_in
+from p2pledger.primitives.schema.forms import since
 
 __all__ = ["Debt", "Mandate", "Penalty", "PenaltyStatus", "day_prefix", "mandate_id"]
 
@@ -51,6 +52,8 @@ class Penalty(PartRow):
     value: int = 0
     amount: int = 0
     paid: int = 0
+    matched_ms: Annotated[int, since(8)] = 0
+    """The time of the late match for which it is charged; 0 for a day on which a matched trade failed."""
 
     def key_under(self, instruction: bytes) -> bytes:
         return self.key(instruction, self.day.to_bytes(4, "big"), self.leg.to_bytes(2, "big"), self.debtor)

@@ -1,13 +1,12 @@
-"""The scheduled task that retries a failing instruction when its units have arrived. See ``waiting.py``."""
+"""Up to rules version 7: the task that retries a failing instruction when its units arrive. See ``waiting.py``."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from itertools import islice
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions.markets import MarketRow, market_of, member_of
+from p2pledger.market.conditions.markets import market_of, may_settle_gross
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.fails.waiting import (
     MAX_SAMPLED,
@@ -17,7 +16,7 @@ from p2pledger.market.features.settlement.fails.waiting import (
     queue_heads,
     wait_for_units,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, put_instruction, with_due
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, put_instruction, with_due
 from p2pledger.market.features.settlement.settling import settle_instruction, short_leg_of
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
@@ -70,7 +69,7 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
         # RECYCLE sorts before RETRY_FUNDED, so the attempt precedes the checks that are scheduled here.
         if row.due_ms > place.as_of_ms:
             put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, place.as_of_ms))
-    elif _may_settle_gross(books, market, legs):
+    elif may_settle_gross(books, market, {account for leg in legs for account in (leg.giver, leg.taker)}):
         # A RECYCLE task would close a cycle. A gross shortfall blames nobody, since only nets need funding here.
         mark = books.savepoint()
         try:
@@ -85,10 +84,3 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
     for holding in dict.fromkeys(holding_id(leg.asset, leg.taker) for leg in legs):
         schedule(books, place.as_of_ms, DueKind.RETRY_FUNDED, holding)
     return len(legs)
-
-
-def _may_settle_gross(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
-    """Return whether a trade may settle gross. Those of the central counterparty or a defaulter wait for a cycle."""
-    accounts = {account for leg in legs for account in (leg.giver, leg.taker)}
-    members = (member_of(books, market, account) for account in accounts)
-    return market.central_counterparty not in accounts and not any(each and each.is_in_default for each in members)

@@ -1,4 +1,4 @@
-"""Reviews: passes over the failing instructions, after a block that may have removed an obstacle.
+"""Rules version 7: passes over the failing instructions, after a block that may have removed an obstacle.
 
 There are two lists, each with its own pass:
 

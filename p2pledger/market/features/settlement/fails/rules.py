@@ -29,6 +29,9 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, man
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.linking import require_no_conflict
+from p2pledger.market.features.settlement.queue.listing import requeue
+from p2pledger.market.features.settlement.queue.rules import SetPriorityRule
+from p2pledger.market.features.settlement.queue.waking import requeue_all
 from p2pledger.market.features.settlement.real_time import retry_in_real_time
 from p2pledger.market.features.settlement.rows import (
     ALLOCATED,
@@ -50,7 +53,14 @@ from p2pledger.market.features.settlement.settling import settle_part
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.fails import AllocateBlock, AllowPartial, AuthorisePenalties, SetFailRules, SettlePart
+from p2pledger.primitives.market.fails import (
+    AllocateBlock,
+    AllowPartial,
+    AuthorisePenalties,
+    SetFailRules,
+    SetPriority,
+    SettlePart,
+)
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -104,6 +114,8 @@ class SetFailRulesRule:
             key = CategoryRow.key(market, named.asset)
             books.put(CategoryRow, key, CategoryRow(named.category) if named.category else None)
         books.put(FailRulesRow, FailRulesRow.key(market), FailRulesRow(replace(operation, securities=())))
+        if before is None:
+            requeue_all(books, place)
 
 
 class AuthorisePenaltiesRule:
@@ -164,6 +176,9 @@ class AllowPartialRule:
                 raise Refused(Reason.NOT_A_PARTICIPANT)
             require_no_conflict(books, scope, row)
             retry_in_real_time(books, place, scope, row)
+            requeue(books, place, scope)
+        elif operation.on:
+            requeue_all(books, place)
         consent = PartialConsent(operation.on, operation.least)
         books.put(PartialConsent, PartialConsent.key(operation.account, scope), consent)
 
@@ -190,6 +205,7 @@ class SettlePartRule:
         require_revocable(row)
         trade = trade_of(books, identifier, row, operation.asset)
         settle_part(books, place, identifier, row, trade, operation.quantity, operation.code)
+        requeue(books, place, identifier)
 
 
 class AllocateBlockRule:
@@ -289,5 +305,6 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         AllowPartial: AllowPartialRule(),
         SettlePart: SettlePartRule(),
         AllocateBlock: AllocateBlockRule(),
+        SetPriority: SetPriorityRule(),
     }
 )

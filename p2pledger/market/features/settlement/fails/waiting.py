@@ -1,5 +1,7 @@
 """Failing instructions that wait for units until today's cut-off, in markets with real time or rules for fails.
 
+This is the rule of versions 5 to 7, which ``queue/`` replaces. Its rows and tasks run out after an upgrade.
+
 A failed attempt lists the instruction under the holding that was short. The task ``RETRY_FUNDED`` (``retries.py``)
 checks one holding. It is scheduled
 
@@ -26,8 +28,8 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.parts import Pieces, require_consent, trade_of
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of, open_day
+from p2pledger.market.features.settlement.fails.parts import has_parts_left, require_consent, trade_of
+from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
@@ -39,11 +41,6 @@ from p2pledger.primitives.names import object_id
 
 MAX_SAMPLED: Final = 16
 _LAST_CHECK_MS: Final = 60_000
-_MAX_PARTS: Final = 16
-"""The most parts of one instruction; after these it waits for its full amount.
-
-Two opposite trades could otherwise pass one unit back and forth until both are settled.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +84,18 @@ def queue_heads(books: Books, holding: bytes = b"", after: bytes | None = None) 
         after = head[0][:41] + b"\xff" * 40
 
 
+def list_for_retry(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
+) -> int:
+    """List an instruction after a failed attempt, and return the time of its next one."""
+    calendar = require_calendar(books, row.calendar)
+    if short_leg is not None and not row.is_locked:
+        wait_for_units(books, place, identifier, row, short_leg)
+    if calendar.real_time and open_day(calendar, place.time_ms) is not None:
+        note_blocked(books, identifier, row, short_leg)
+    return next_attempt_ms(books, calendar, row.effective_day, place.time_ms)
+
+
 def wait_for_units(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int) -> None:
     """List an instruction under the holding that was short."""
     if (until_ms := _waits_until_ms(books, place, row)) is None:
@@ -109,7 +118,7 @@ def note_blocked(books: Books, identifier: bytes, row: InstructionRow, short_leg
         return
     if short_leg is not None:  # An omnibus account can also cure a shortfall by changing its customers' shares.
         leg = legs_of(books, identifier)[short_leg]
-        if not allocated(books, leg.giver, leg.asset) or not _has_parts_left(books, identifier):
+        if not allocated(books, leg.giver, leg.asset) or not has_parts_left(books, identifier):
             return
     books.put(Blocked, Blocked.key(identifier), Blocked())
 
@@ -121,7 +130,7 @@ def forget_blocked(books: Books, identifier: bytes) -> None:
 
 def retry_released(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have a failing instruction retried in the next block, because a hold on it was released."""
-    if (until_ms := _waits_until_ms(books, place, row)) is not None:
+    if not place.has(Gate.SETTLEMENT_QUEUE) and (until_ms := _waits_until_ms(books, place, row)) is not None:
         leg = legs_of(books, identifier)[0]
         _add(books, place, Waiting(identifier, leg.asset, leg.giver, 0, until_ms))
 
@@ -150,11 +159,7 @@ def _allows_parts(books: Books, identifier: bytes, row: InstructionRow) -> bool:
         require_consent(books, identifier, row, trade.sides, trade.delivery.asset, trade.delivery.amount - 1)
     except Refused:
         return False
-    return _has_parts_left(books, identifier)
-
-
-def _has_parts_left(books: Books, identifier: bytes) -> bool:
-    return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
+    return has_parts_left(books, identifier)
 
 
 def _add(books: Books, place: BlockContext, waiting: Waiting) -> None:

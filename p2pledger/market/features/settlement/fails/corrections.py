@@ -1,0 +1,62 @@
+"""A corrected reference price restates the penalties that are not paid in full, but never below their paid part.
+
+A correction starts a pass over the unpaid penalties. Until it ends, a collection restates its own debts first.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.fails.collection import DEBTS_AT_ONCE, collect_penalties, debts_of
+from p2pledger.market.features.settlement.fails.penalties import reference_price, with_amount
+from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
+from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.pacing import advance_pass, pass_of, request_pass
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.errors import InvalidInput
+
+
+def note_correction(books: Books, place: BlockContext) -> None:
+    if place.has(Gate.PENALTIES_BY_DATE) and any(books.rows(Debt)):
+        request_pass(books, place, DueKind.RESTATE_PENALTIES)
+
+
+def restate_page(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: restates a page of the unpaid penalties. Each costs 2."""
+
+    def visit(key: bytes, debt: Debt) -> int:
+        _restate(books, place, key, debt)
+        return 2
+
+    return advance_pass(books, place, DueKind.RESTATE_PENALTIES, Debt, visit)
+
+
+def collect_restated(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: collects a mandate's next debts, at the corrected prices."""
+    mandate = books.row(Mandate, Mandate.key(reference))
+    if mandate is not None and pass_of(books, DueKind.RESTATE_PENALTIES) is not None:
+        debts = list(islice(debts_of(books, reference, mandate.after), DEBTS_AT_ONCE))
+        for key, debt, _ in debts:
+            _restate(books, place, key, debt)
+        if any(books.row(Debt, key) is None for key, _, _ in debts):  # Further debts have moved into the page.
+            schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, reference)
+            return len(debts)
+    return collect_penalties(books, place, reference)
+
+
+def _restate(books: Books, place: BlockContext, key: bytes, debt: Debt) -> None:
+    penalty = books.row(Penalty, debt.penalty)
+    assert penalty is not None, "the state is broken: a debt without its penalty"
+    calendar = require_calendar(books, require_instruction(books, debt.penalty[1:33]).calendar)
+    try:
+        price, is_corrected = reference_price(books, place, calendar, penalty)
+    except InvalidInput:
+        return  # The price has retired, or the market has other publishers now.
+    if is_corrected and (restated := with_amount(penalty, price)) != penalty:
+        books.put(Penalty, debt.penalty, restated)
+        if restated.paid == restated.amount:
+            books.put(Debt, key, None)

@@ -1,0 +1,44 @@
+"""Trades that are agreed after their intended settlement date (Regulation (EU) 2018/1229, article 16(3)).
+
+The side that completed the agreement pays for each business day whose cut-off had passed. The match writes the first
+day's penalties, and each assessment those of the next day, so that the work of a transaction stays small.
+
+The core leaves such a match to Python (``native/market/queue.c``).
+"""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.features.settlement.fails.penalties import add_late_penalty, penalties_for
+from p2pledger.market.features.settlement.fails.penalty_rows import PenaltyStatus
+from p2pledger.market.features.settlement.fails.settings import fail_rules_of
+from p2pledger.market.features.settlement.queue.listing import enqueue
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+
+
+def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
+    """If the account ``last`` has just completed an overdue trade, charge it, and rank the trade by its date.
+
+    A trade that is agreed on its trade date is never overdue.
+    """
+    if not place.has(Gate.PENALTIES_BY_DATE) or not row.is_agreed:
+        return
+    calendar = require_calendar(books, row.calendar)
+    if place.time_ms <= calendar.cut_off_ms(row.settle_day) or calendar.day_of(place.time_ms) <= row.trade_day:
+        return
+    place.effort.is_unusual = True
+    if not is_netted(books, row.calendar):
+        enqueue(books, place, identifier, row)
+    rules = fail_rules_of(books, row.calendar)
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
+    day = calendar.open_day_from(row.settle_day, upgrade.time_ms)  # Days under earlier rules cost nothing.
+    if rules is not None and last and calendar.cut_off_ms(day) < place.time_ms:
+        for each in penalties_for(books, place, rules, legs_of(books, identifier), [last], day):
+            late = replace(each, status=PenaltyStatus.LATE, is_delivery=False, matched_ms=place.time_ms)
+            add_late_penalty(books, place, identifier, late)

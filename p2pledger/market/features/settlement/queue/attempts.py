@@ -1,0 +1,123 @@
+"""Scheduled settlement attempts under the queue. ``settle`` is the handler that settles or nets a due instruction.
+
+The core settles a due trade only if ``settle_in_turn`` would add nothing to that (``native/market/queue.c``).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.markets import is_netted, market_of, may_settle_gross
+from p2pledger.market.feature import Handler
+from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
+from p2pledger.market.features.settlement.fails.penalties import note_fail
+from p2pledger.market.features.settlement.fails.settings import open_day
+from p2pledger.market.features.settlement.queue.gridlock import resolve_gridlock
+from p2pledger.market.features.settlement.queue.listing import (
+    clear_entries,
+    deliveries_of,
+    enqueue_fail,
+    next_review_ms,
+    paced_review_ms,
+    wait_on,
+)
+from p2pledger.market.features.settlement.queue.rows import queue_of, queued_trade
+from p2pledger.market.features.settlement.queue.serving import gives_way
+from p2pledger.market.features.settlement.queue.turns import is_contended, set_turn, wake_if_covered
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction, with_due
+from p2pledger.market.features.settlement.settling import settle_instruction, short_leg_of
+from p2pledger.market.holdings.due import DueKind, unschedule
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.reasons import Reason
+
+_STEPS_LENT: Final = 2
+"""The steps that a trade adds to the queue that it joins, so that a busy holding's queue shrinks."""
+
+
+def settle_in_turn(settle: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: a first attempt or a review. The trade joins the queue instead, if it might overtake another."""
+    row = books.row(InstructionRow, reference)
+    if not place.has(Gate.SETTLEMENT_QUEUE) or row is None or not row.is_open or is_netted(books, row.calendar):
+        return settle(books, place, reference)
+    if _joins_queue(books, place, reference, row):
+        return row.leg_count
+    return _attempt(settle, books, place, reference, row.due_ms)
+
+
+def _joins_queue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    if row.is_locked or row.holds or not row.is_agreed:
+        return False
+    contended = [each for each in deliveries_of(legs_of(books, identifier)) if is_contended(books, each, place.time_ms)]
+    if not contended:
+        return False
+    calendar, now_ms = (
+        require_calendar(books, row.calendar),
+        as_of_cut_off(books, place, row.calendar, row.due_ms).as_of_ms,
+    )
+    if open_day(calendar, now_ms) is None:
+        return False
+    note_delay(books, place, row.calendar, row.due_ms)
+    clear_entries(books, identifier, now_ms)
+    wait_on(books, replace(place, time_ms=now_ms), identifier, row, dict.fromkeys(contended, 0))
+    for holding in contended:
+        if (queue := queue_of(books, holding)) is not None:
+            set_turn(books, holding, queue, row.due_ms, row.due_ms, _STEPS_LENT)
+    review_ms = paced_review_ms(books, calendar, next_review_ms(books, calendar, row, now_ms, is_daily=True))
+    books.put(InstructionRow, identifier, with_due(books, identifier, row, DueKind.RECYCLE, review_ms))
+    return True
+
+
+def retry_queued(settle: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: tries a trade whose turn has come, as if its own task were due. The cost is that task's."""
+    if (queued := queued_trade(books, reference)) is None:
+        return 1
+    clear_entries(books, reference)
+    row, due_ms = require_instruction(books, reference), queued.retry_ms + 1
+    if row.due_kind == DueKind.CYCLE:
+        return 1
+    legs, carried = legs_of(books, reference), as_of_cut_off(books, place, row.calendar, due_ms)
+    if not (row.is_locked or row.holds) and gives_way(books, carried, reference, row, deliveries_of(legs)):
+        return row.leg_count
+    market = market_of(books, row.calendar)
+    if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
+        if may_settle_gross(books, market, {x for leg in legs for x in (leg.giver, leg.taker)}):
+            _settle_outside_cycle(books, carried, reference, row)
+            _wake_receivers(books, due_ms)
+        return row.leg_count
+    unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
+    books.put(InstructionRow, reference, replace(row, due_ms=due_ms))
+    return _attempt(settle, books, place, reference, due_ms)
+
+
+def _attempt(settle: Handler, books: Books, place: BlockContext, identifier: bytes, due_ms: int) -> int:
+    cost = settle(books, place, identifier)
+    cost += resolve_gridlock(books, place, identifier, due_ms)
+    _wake_receivers(books, due_ms)
+    return cost
+
+
+def _wake_receivers(books: Books, due_ms: int) -> None:
+    """Serve the holdings that this task has credited next, so that a chain settles in one block."""
+    for entry in books.report_entries:
+        if isinstance(entry, Movement) and entry.target and entry.target != entry.source:
+            wake_if_covered(books, entry.asset + entry.target, due_ms)
+
+
+def _settle_outside_cycle(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Try a netted trade gross. A shortfall changes no penalty, since its sides need to fund only their nets."""
+    mark = books.savepoint()
+    try:
+        settle_instruction(books, place, identifier, row, 0)
+    except Refused as refusal:
+        books.roll_back_to(mark)
+        attempted = replace(place, time_ms=place.as_of_ms)
+        if (short_leg := short_leg_of(refusal)) is not None:
+            enqueue_fail(books, attempted, identifier, row, short_leg)
+        elif refusal.reason is not Reason.TOO_EARLY:
+            note_fail(books, attempted, identifier, row, None)

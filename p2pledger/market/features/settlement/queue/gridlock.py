@@ -1,0 +1,150 @@
+"""Settles failing trades of real-time markets that are covered together, such as a purchase and its onward sale.
+
+The group is found as for contracts (``conditions/gridlock.py``). Each leg then moves in full, after the legs that fund
+it, so guards and statements see ordinary deliveries. Nothing is set off: somebody must have each asset.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.gridlock import Candidates, DueStep, covered_steps, gather_steps, usable_units
+from p2pledger.market.conditions.money import require_not_held
+from p2pledger.market.conditions.reorganisations import closed_before
+from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
+from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
+from p2pledger.market.features.settlement.fails.parts import has_parts_left
+from p2pledger.market.features.settlement.former_legs import outturn_assets
+from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, wait_for_rule, wait_on
+from p2pledger.market.features.settlement.queue.rows import (
+    ExpectedReceipt,
+    QueuedTrade,
+    WaitByRank,
+    free_units,
+    queued_trade,
+)
+from p2pledger.market.features.settlement.queue.serving import gives_way
+from p2pledger.market.features.settlement.rows import Moment, legs_of, require_instruction, with_due
+from p2pledger.market.features.settlement.settling import as_locked, judge_instruction, mark_settled
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import move
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+
+_MAX_GROUPS: Final = 3
+"""The most groups that one search tries. Each leaves out the trade that stopped the one before."""
+
+
+def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_ms: int) -> int:
+    """Settle a trade that has just failed together with those that fund it, if possible. Return the cost."""
+    queued = queued_trade(books, identifier) or QueuedTrade()
+    lacking = [key[1:49] for key in queued.entries if key[0] == WaitByRank.kind]
+    if not any(any(books.rows(ExpectedReceipt, ExpectedReceipt.prefix(each))) for each in lacking):
+        return 0
+    if not has_parts_left(books, identifier):
+        return 0  # Further wake-ups would settle further parts.
+    row = require_instruction(books, identifier)
+    place = as_of_cut_off(books, place, row.calendar, due_ms)
+    if (first := _step_of(books, place, identifier)) is None:
+        return 0
+    steps, cost = gather_steps(first, partial(_expected_trades, books, place), partial(_short_debits, books, place))
+    for _ in range(_MAX_GROUPS):
+        group, shortfalls = covered_steps(books, place, steps)
+        if not group or group[0] is not first:
+            balances = {
+                asset + who: free_units(books, asset + who) + units for (who, asset), units in shortfalls.items()
+            }
+            wait_on(books, place, identifier, row, balances)
+            if any(
+                usable_units(books, place, who, asset) < free_units(books, asset + who) for who, asset in shortfalls
+            ):
+                wait_for_rule(books, identifier, row)
+            break
+        debited = dict.fromkeys(asset + account for step in group for account, asset in step.debits())
+        if gives_way(books, place, identifier, row, debited):
+            break
+        cost += sum(len(step.movements) for step in group)
+        mark = books.savepoint()
+        if (stopped := _settle_group(books, place, group)) is None:
+            break
+        books.roll_back_to(mark)
+        wait_for_rule(books, identifier, row)
+        steps.remove(stopped)
+    return cost
+
+
+def _expected_trades(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
+    for _, entry in books.rows(ExpectedReceipt, ExpectedReceipt.prefix(asset, account)):
+        yield entry.instruction, partial(_step_of, books, place, entry.instruction)
+
+
+def _short_debits(books: Books, place: BlockContext, step: DueStep) -> list[tuple[bytes, bytes]]:
+    owed = Counter[tuple[bytes | None, bytes]]()
+    for each in step.movements:
+        owed[each.source, each.asset] += each.amount * (each.source_spot == FREE_SPOT)
+    return [debit for debit in step.debits() if usable_units(books, place, *debit) < owed[debit]]
+
+
+def _step_of(books: Books, place: BlockContext, identifier: bytes) -> DueStep | None:
+    """Return a trade's legs, and the release of its committed units. Return None if it cannot join a group."""
+    row = require_instruction(books, identifier)
+    if row.is_locked or row.leg_count > MAX_HOLDINGS or not require_calendar(books, row.calendar).real_time:
+        return None
+    legs = legs_of(books, identifier)
+    if closed_before(books, [leg.asset for leg in legs], U64_MAX):
+        return None
+
+    def record() -> None:
+        unscheduled = with_due(books, identifier, row, None, 0)
+        locked = as_locked(books, unscheduled, place.as_of_ms, Moment(place.height, place.time_ms))
+        mark_settled(books, place, identifier, locked, legs)
+
+    outturns, movements = outturn_assets(books, identifier, row, legs), []
+    for leg in legs:
+        route = leg.giver, FREE_SPOT, leg.taker, FREE_SPOT
+        movements.append(Movement(leg.asset, *route, leg.amount, Cause.OWNER, 0, is_outturn=leg.asset in outturns))
+    for (giver, asset), units in committed_to(books, identifier, row).items():
+        route = giver, Spot(Bucket.COMMITTED, identifier), giver, FREE_SPOT
+        movements.append(Movement(asset, *route, units, Cause.RETURN, 0))
+    return DueStep(identifier, movements, record)
+
+
+def _settle_group(books: Books, place: BlockContext, group: Sequence[DueStep]) -> DueStep | None:
+    """Settle all trades, or return one that prevents it. The caller must then roll the books back."""
+    unmoved = [(step, each) for step in group for each in step.movements if each.source_spot == FREE_SPOT]
+    try:
+        for step in group:
+            row = require_instruction(books, step.id)
+            judge_instruction(books, place, row, legs_of(books, step.id), step.id)
+            draw_commitments(books, place, step.id, row, 0)
+        while unmoved:
+            if (at := _first_funded(books, place, unmoved)) is None:
+                return unmoved[-1][0]
+            step, movement = unmoved.pop(at)
+            spot = Spot(Bucket.SETTLING, step.id)  # Statements name the instruction by it.
+            require_not_held(books, movement.asset)
+            move(books, place, replace(movement, target=movement.source, target_spot=spot, is_outturn=False))
+            move(books, place, replace(movement, source_spot=spot))
+    except Refused:
+        return step
+    for step in group:
+        step.record()
+    return None
+
+
+def _first_funded(books: Books, place: BlockContext, unmoved: Sequence[tuple[DueStep, Movement]]) -> int | None:
+    """Return the position of the first leg that can move. A trade's legs from one holding keep their order."""
+    seen = set()
+    for at, (step, leg) in enumerate(unmoved):
+        if leg.source and (step.id, leg.source, leg.asset) not in seen:
+            if usable_units(books, place, leg.source, leg.asset) >= leg.amount:
+                return at
+            seen.add((step.id, leg.source, leg.asset))
+    return None

@@ -1,0 +1,256 @@
+"""How a trade joins and leaves the queue, and what it waits on.
+
+    obstacle                              waits on
+    too few free units                    that holding; with consent to parts, each short holding
+    units that are frozen or reserved     that holding, and the rules
+    any other rule                        the rules (``waking.py``)
+    a hold                                nothing: the release requeues it
+    the market is closed                  its turn, like a requeued trade
+
+A failing trade also keeps its own task, as a paced *review* at the start of each business day. That notes the day's
+penalty, and applies whatever changes by time alone, such as its expiry.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice
+from math import ceil
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
+from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.gridlock import usable_units
+from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.market.features.settlement.fails.parts import has_parts_left, may_allow_parts, smallest_part
+from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
+from p2pledger.market.features.settlement.queue.rows import (
+    ExpectedReceipt,
+    HoldingQueue,
+    QueuedTrade,
+    WaitByRank,
+    WaitBySize,
+    WaitForRule,
+    entry_key,
+    free_units,
+    queue_of,
+    queued_trade,
+    seniority,
+)
+from p2pledger.market.features.settlement.queue.turns import (
+    after_cycle_ms,
+    before_cut_off_ms,
+    earliest_attempt_ms,
+    put_queue,
+    schedule_turn,
+    without_turn,
+)
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, require_instruction
+from p2pledger.market.holdings.due import DueKind, unschedule
+from p2pledger.market.holdings.pacing import free_slot_ms
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+
+MAX_HOLDINGS: Final = 16
+"""The most holdings under which one step lists a trade, and the most legs of a trade that resolves a gridlock."""
+_MATURED: Final = int(AssetFlag.MATURED)
+
+
+def deliveries_of(legs: Iterable[LegRow]) -> Counter[bytes]:
+    """Return the units that each holding delivers, in the order of the legs."""
+    amounts = Counter[bytes]()
+    for leg in legs:
+        amounts[leg.asset + leg.giver] += leg.amount
+    return amounts
+
+
+def _retries_intraday(books: Books, calendar: CalendarRow) -> bool:
+    return calendar.real_time or fail_rules_of(books, calendar.name) is not None
+
+
+def next_review_ms(books: Books, calendar: CalendarRow, row: InstructionRow, time_ms: int, *, is_daily: bool) -> int:
+    """Return the time of a failing trade's own next task, before pacing."""
+    if not is_daily or is_netted(books, calendar.name):
+        return next_attempt_ms(books, calendar, row.effective_day, time_ms)
+    if not calendar.real_time:
+        return calendar.next_settlement_ms(row.effective_day, time_ms + 1)
+    day = calendar.open_day_from(row.effective_day, time_ms)
+    if calendar.opening_ms(day) <= time_ms:
+        day = calendar.business_day_from(day + 1)
+    return calendar.opening_ms(day)
+
+
+def paced_review_ms(books: Books, calendar: CalendarRow, review_ms: int) -> int:
+    if is_netted(books, calendar.name):
+        return review_ms  # A cycle gathers the trades that are due together.
+    return before_cut_off_ms(calendar, review_ms, free_slot_ms(books, review_ms, DueKind.RECYCLE))
+
+
+def enqueue_fail(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
+) -> int:
+    """List a trade under what its attempt lacked, and return the time of its review.
+
+    ``short_leg`` is the leg whose deliverer has too few units that it may use, if that was the obstacle.
+    """
+    calendar = require_calendar(books, row.calendar)
+    is_daily = short_leg is not None or bool(row.holds)
+    review_ms = next_review_ms(books, calendar, row, place.time_ms, is_daily=is_daily)
+    if row.is_agreed:
+        day = open_day(calendar, place.time_ms)
+        is_served = day is not None and day >= row.effective_day and _retries_intraday(books, calendar)
+        clear_entries(books, identifier, place.time_ms if is_served else after_cycle_ms(books, calendar, review_ms))
+        if not row.holds:
+            _wait_for_cure(books, place, identifier, row, short_leg, is_served=is_served)
+    return paced_review_ms(books, calendar, review_ms)
+
+
+def _wait_for_cure(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None, *, is_served: bool
+) -> None:
+    legs = legs_of(books, identifier)
+    if short_leg is None:
+        depends_on_rule = not is_netted(books, row.calendar)
+    else:
+        depends_on_rule = _wait_for_units(books, place, identifier, row, legs, legs[short_leg])
+    if depends_on_rule and is_served:
+        wait_for_rule(books, identifier, row)
+    elif depends_on_rule:
+        clear_entries(books, identifier)
+        wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs), 0))
+
+
+def _wait_for_units(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
+) -> bool:
+    """List a trade that is short. Return whether a change of the rules could cure it too."""
+    owed, first = deliveries_of(legs), short.asset + short.giver
+    committed = {asset + giver: units for (giver, asset), units in committed_to(books, identifier, row).items()}
+    share = smallest_part(books, identifier, row) if may_allow_parts(books, short.giver) else None
+    lacking = [first]
+    if len(legs) <= MAX_HOLDINGS:
+        lacking += [x for x in owed if x != first and free_units(books, x) + committed.get(x, 0) < owed[x]]
+    balances, is_encumbered = {}, False
+    for holding in lacking if share else [first]:
+        free, whole = free_units(books, holding), owed[holding] - committed.get(holding, 0)
+        needed = ceil(share * owed[holding]) - committed.get(holding, 0) if share else whole
+        if needed <= free:
+            usable = usable_units(books, place, holding[16:], holding[:16])
+            is_encumbered |= usable < free or (whole <= free and not is_netted(books, row.calendar))
+            if needed <= usable:  # Doubling bounds the retries of a part that fails for another reason.
+                needed = min(whole, 2 * usable + 1)
+            needed = free + max(1, needed - usable)
+        balances[holding] = needed
+    wait_on(books, place, identifier, row, balances)
+    if len(legs) <= MAX_HOLDINGS and require_calendar(books, row.calendar).real_time:
+        assets, order = {holding[:16] for holding in lacking}, seniority(identifier, row)
+        keys = [entry_key(ExpectedReceipt, leg.asset + leg.taker, order) for leg in legs if assets != {leg.asset}]
+        _add_entries(books, identifier, dict.fromkeys(keys, ExpectedReceipt(identifier)))
+    awaits_redemption = bool(require_asset(books, short.asset).flags & _MATURED)
+    return (is_encumbered or awaits_redemption) and has_parts_left(books, identifier)
+
+
+def wait_for_rule(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    _add_entries(books, identifier, {WaitForRule.key(seniority(identifier, row)): WaitForRule(identifier)})
+
+
+def wait_on(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, balances: Mapping[bytes, int]
+) -> None:
+    """Have a queued trade tried in its turn, once any of these holdings has the given free balance."""
+    for holding, needed in islice(balances.items(), MAX_HOLDINGS):
+        queued = queued_trade(books, identifier) or QueuedTrade()
+        entry = WaitByRank(rank_in(holding, identifier, row, queued), needed, row.calendar, queued.from_ms)
+        key = entry_key(WaitByRank, holding, entry.rank)
+        earlier = books.row(WaitByRank, key) if key in queued.entries else None
+        if needed > U64_MAX or (earlier is not None and earlier.needed <= needed):
+            continue
+        if earlier is not None:
+            books.put(WaitBySize, _size_key(holding, earlier), None)
+        _add_entries(books, identifier, {key: entry, _size_key(holding, entry): WaitBySize(entry.rank)})
+        _note_entry(books, place, holding, key, entry)
+
+
+def rank_in(holding: bytes, identifier: bytes, row: InstructionRow, queued: QueuedTrade) -> bytes:
+    return bytes((holding[16:] not in queued.urgent_for,)) + seniority(identifier, row)
+
+
+def _size_key(holding: bytes, entry: WaitByRank) -> bytes:
+    return entry_key(WaitBySize, holding, entry.needed.to_bytes(8) + entry.instruction)
+
+
+def _note_entry(books: Books, place: BlockContext, holding: bytes, key: bytes, entry: WaitByRank) -> None:
+    """Update a holding's summary for a new entry."""
+    queue = replace(queue_of(books, holding) or HoldingQueue(), calendar=entry.calendar)
+    if entry.needed > free_units(books, holding):
+        put_queue(books, holding, replace(queue, threshold=min(queue.threshold, entry.needed - 1)))
+        return
+    ready_ms = earliest_attempt_ms(books, entry, place.time_ms)
+    if key <= queue.after:
+        queue = replace(queue, opens_ms=min(queue.opens_ms, ready_ms))
+    if ready_ms < queue.ready_ms:
+        schedule_turn(books, holding, queue, ready_ms)
+    else:
+        put_queue(books, holding, queue)
+
+
+def _add_entries(books: Books, identifier: bytes, entries: Mapping[bytes, PartRow]) -> None:
+    for key, entry in entries.items():
+        books.put(type(entry), key, entry)
+    queued = queued_trade(books, identifier) or QueuedTrade()
+    keys = tuple(sorted({*queued.entries, *entries}))
+    books.put(QueuedTrade, QueuedTrade.key(identifier), replace(queued, entries=keys))
+
+
+def clear_entries(books: Books, identifier: bytes, from_ms: int = 0) -> QueuedTrade:
+    """Take a trade off all lists, and write and return its row. A ``from_ms`` replaces the row's."""
+    queued = queued_trade(books, identifier) or QueuedTrade()
+    for key in queued.entries:
+        books.write(Table.FAILS, key, None)
+        if key[0] == WaitByRank.kind:
+            _delete_if_empty(books, key[1:49])
+    if queued.retry_ms:
+        unschedule(books, queued.retry_ms, DueKind.RETRY_QUEUED, identifier)
+    queued = replace(queued, from_ms=from_ms or queued.from_ms, entries=(), retry_ms=0)
+    books.put(QueuedTrade, QueuedTrade.key(identifier), queued)
+    return queued
+
+
+def _delete_if_empty(books: Books, holding: bytes) -> None:
+    if not any(books.rows(WaitByRank, WaitByRank.prefix(holding))) and (queue := queue_of(books, holding)):
+        without_turn(books, queue)
+        books.put(HoldingQueue, HoldingQueue.key(holding), None)
+
+
+def enqueue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Have an agreed trade tried in its turn, whatever it has waited on. No first attempt is brought forward."""
+    calendar = require_calendar(books, row.calendar)
+    if row.due_kind == DueKind.SETTLE:
+        from_ms = after_cycle_ms(books, calendar, row.due_ms)
+    else:
+        queued = queued_trade(books, identifier)
+        from_ms = queued.from_ms if queued else after_cycle_ms(books, calendar, row.due_ms)
+        if _retries_intraday(books, calendar) and open_day(calendar, place.time_ms) is not None:
+            from_ms = min(from_ms, max(place.time_ms, row.settle_from_ms))
+    clear_entries(books, identifier, from_ms)
+    wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs_of(books, identifier)), 0))
+
+
+def requeue(books: Books, place: BlockContext, identifier: bytes) -> None:
+    """Have a queued or failing trade tried again, because its obstacle may have changed."""
+    if place.has(Gate.SETTLEMENT_QUEUE):
+        row = require_instruction(books, identifier)
+        if row.is_agreed and (row.settlement is Settlement.FAILING or queued_trade(books, identifier)):
+            enqueue(books, place, identifier, row)
+
+
+def leave_queue(books: Books, place: BlockContext, identifier: bytes) -> None:
+    """Forget a trade that is locked, settled or cancelled."""
+    if place.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
+        clear_entries(books, identifier)
+        books.put(QueuedTrade, QueuedTrade.key(identifier), None)

@@ -1,0 +1,142 @@
+"""The rows of the settlement queue. A *holding* here is its key in HOLDINGS: the asset and the account.
+
+The core reads ``QueuedTrade`` and ``HoldingQueue`` (``native/market/queue.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+
+NEVER_MS: Final = U64_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class QueuedTrade(PartRow):
+    """An agreed trade in the queue, keyed by its principal instruction."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 11
+
+    from_ms: int = 0
+    """The earliest time of its next attempt."""
+    entries: tuple[bytes, ...] = ()
+    """The keys of its rows in the lists below."""
+    urgent_for: tuple[bytes, ...] = ()
+    """The deliverers that have given it high priority."""
+    retry_ms: int = 0
+    """The time of its task ``RETRY_QUEUED``; 0 if it has none."""
+    assessed_from_ms: int = 0
+    """The time for which its penalties' assessment was last requested."""
+
+
+@dataclass(frozen=True, slots=True)
+class WaitByRank(PartRow):
+    """A trade that waits until a holding has ``needed`` free units. The key is the holding and the rank."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 16
+
+    rank: bytes
+    """0 for high priority or else 1, and the trade's ``seniority``."""
+    needed: int
+    calendar: str
+    from_ms: int
+
+    @property
+    def instruction(self) -> bytes:
+        return self.rank[-32:]
+
+
+@dataclass(frozen=True, slots=True)
+class WaitBySize(PartRow):
+    """An index of ``WaitByRank``, keyed by holding, ``needed`` (8 bytes) and instruction."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 17
+
+    rank: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class ExpectedReceipt(PartRow):
+    """A real-time trade that would credit a holding, but lacks another asset. Keyed by holding and seniority."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 18
+
+    instruction: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class WaitForRule(PartRow):
+    """A trade that may become able to settle without new units, keyed by its seniority."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 19
+
+    instruction: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class HoldingQueue(PartRow):
+    """The summary of the trades that wait on a holding, keyed by the holding.
+
+    None of them can be tried before ``ready_ms``, unless the free balance exceeds ``threshold``.
+    """
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 12
+
+    threshold: int = U64_MAX
+    ready_ms: int = NEVER_MS
+    calendar: str = ""
+    """The market of the newest entry. Pacing respects its cut-off."""
+    after: bytes = b""
+    """The cursor of a search by rank. ``threshold`` and ``opens_ms`` then describe the entries up to it."""
+    opens_ms: int = NEVER_MS
+    """The first time at which a covered entry that the search has passed can be tried."""
+    task: bytes = b""
+    """The reference of its task ``SERVE_QUEUE``, due at ``due_ms``; empty if it has none."""
+    due_ms: int = NEVER_MS
+    steps_left: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class QueueTurn(PartRow):
+    """The holding of a task ``SERVE_QUEUE``, keyed by the task's reference."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 13
+
+    holding: bytes
+
+
+QUEUE_ROWS: Final = (QueuedTrade, WaitByRank, WaitBySize, ExpectedReceipt, WaitForRule, HoldingQueue, QueueTurn)
+
+
+def seniority(identifier: bytes, row: InstructionRow) -> bytes:
+    """Return a key that sorts trades by intended settlement date, then by time of entry."""
+    return row.settle_day.to_bytes(4) + row.entry.time_ms.to_bytes(8) + identifier
+
+
+def entry_key(kind: type[PartRow], holding: bytes, order: bytes) -> bytes:
+    """Return a key in one of a holding's lists. It keeps at least 19 bytes of the identifier that ends ``order``."""
+    return kind.prefix(holding, order)[:PART_KEY_WIDTH]
+
+
+def queued_trade(books: Books, identifier: bytes) -> QueuedTrade | None:
+    return books.row(QueuedTrade, QueuedTrade.key(identifier))
+
+
+def queue_of(books: Books, holding: bytes) -> HoldingQueue | None:
+    return books.row(HoldingQueue, HoldingQueue.key(holding))
+
+
+def free_units(books: Books, holding: bytes) -> int:
+    return books.holding(holding[:16], holding[16:]).free

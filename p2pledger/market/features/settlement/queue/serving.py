@@ -1,0 +1,159 @@
+"""Chooses the next trade to retry: a holding's *head* is its best-ranked entry that is covered and may be tried now.
+
+If few entries are covered, the list by size yields them all, however many others wait. Otherwise the list by rank is
+searched page by page.
+
+The retry is a task of its own. A fault or a closed register therefore holds up one trade, and never a holding's queue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Final, NamedTuple
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, require_asset
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.reorganisations import closed_before
+from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
+from p2pledger.market.features.settlement.queue.listing import clear_entries, rank_in, wait_on
+from p2pledger.market.features.settlement.queue.rows import (
+    NEVER_MS,
+    HoldingQueue,
+    QueuedTrade,
+    QueueTurn,
+    WaitByRank,
+    WaitBySize,
+    entry_key,
+    free_units,
+    queue_of,
+    queued_trade,
+)
+from p2pledger.market.features.settlement.queue.turns import (
+    TURN_MS,
+    earliest_attempt_ms,
+    is_contended,
+    put_queue,
+    schedule_turn,
+    without_turn,
+)
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+
+FEW_ENTRIES: Final = 15
+PAGE_ENTRIES: Final = 64
+MAX_COMPARED: Final = 8
+"""The most holdings whose heads are compared, among those whose turns are due at one instant."""
+
+
+class Search(NamedTuple):
+    """The result of a search for a head. Without a head, the queue has a cursor unless the search is complete."""
+
+    holding: bytes
+    queue: HoldingQueue
+    head: WaitByRank | None
+
+
+def find_head(books: Books, place: BlockContext, holding: bytes) -> Search:
+    """Search one page of a holding's queue. Nothing is written."""
+    queue, free = queue_of(books, holding) or HoldingQueue(), free_units(books, holding)
+    ranks, threshold = list[bytes](), U64_MAX
+    for key, sized in islice(books.rows(WaitBySize, WaitBySize.prefix(holding)), FEW_ENTRIES + 1):
+        if (needed := int.from_bytes(key[49:57])) > free:
+            threshold = needed - 1
+            break
+        ranks.append(sized.rank)
+    after, opens_ms = b"", NEVER_MS
+    if are_few := len(ranks) <= FEW_ENTRIES:
+        keys = [entry_key(WaitByRank, holding, rank) for rank in sorted(ranks)]
+        entries: Iterator[tuple[bytes, WaitByRank]] = ((x, row) for x in keys if (row := books.row(WaitByRank, x)))
+    else:
+        if queue.after and free <= queue.threshold and min(place.time_ms, queue.due_ms) < queue.opens_ms:
+            after, threshold, opens_ms = queue.after, queue.threshold, queue.opens_ms
+        entries = books.rows(WaitByRank, WaitByRank.prefix(holding), after or None)
+    head = None
+    for count, (key, entry) in enumerate(entries):
+        if count == PAGE_ENTRIES and not are_few:
+            break
+        if entry.needed > free:
+            threshold = min(threshold, entry.needed - 1)
+        else:
+            now_ms = as_of_cut_off(books, place, entry.calendar, min(queue.due_ms, place.time_ms)).as_of_ms
+            if (ready_ms := earliest_attempt_ms(books, entry, now_ms)) <= now_ms:
+                head = entry
+                break
+            opens_ms = min(opens_ms, ready_ms)
+        after = b"" if are_few else key
+    else:
+        after = b""
+    return Search(holding, replace(queue, threshold=threshold, after=after, opens_ms=opens_ms), head)
+
+
+def gives_way(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, holdings: Iterable[bytes]
+) -> bool:
+    """If one of these holdings has an older head that ranks first, list a queued trade behind it and return True."""
+    queued = queued_trade(books, identifier) or QueuedTrade()
+    for holding in holdings:
+        head = find_head(books, place, holding).head if is_contended(books, holding, place.time_ms) else None
+        rank = rank_in(holding, identifier, row, queued)
+        # By priorities alone, two trades could give way to each other for ever.
+        if head is not None and head.rank < rank and head.rank[1:] < rank[1:]:
+            wait_on(books, replace(place, time_ms=place.as_of_ms), identifier, row, {holding: 0})
+            return True
+    return False
+
+
+def serve_queue(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: one step of a holding's turn. The cost is the number of holdings searched."""
+    if (turn := books.row(QueueTurn, QueueTurn.key(reference))) is None:
+        return 1
+    require_asset(books, turn.holding[:16])  # The task waits while the register is closed.
+    searches = [own := find_head(books, place, turn.holding)]
+    schedule(books, own.queue.due_ms, DueKind.SERVE_QUEUE, reference)
+    if own.head is not None:
+        searches += [find_head(books, place, each) for each in _due_together(books, own.queue.due_ms)]
+    _take_step(books, place, _choose(books, searches) if searches[1:] else own)
+    return len(searches)
+
+
+def _due_together(books: Books, due_ms: int) -> list[bytes]:
+    prefix = due_ms.to_bytes(8) + bytes((DueKind.SERVE_QUEUE,))
+    tasks = books.scan_stored(Table.DUE, prefix, None, MAX_COMPARED - 1)
+    turns = filter(None, (books.row(QueueTurn, QueueTurn.key(key[9:])) for key, _ in tasks))
+    return [each.holding for each in turns if not closed_before(books, [each.holding[:16]], U64_MAX)]
+
+
+def _choose(books: Books, searches: Sequence[Search]) -> Search:
+    """Return the search with the oldest head, preferring heads that wait behind no other head."""
+    heads = {each.holding: each.head for each in searches if each.head is not None}
+
+    def order(search: Search) -> tuple[bool, bytes]:
+        head = heads[search.holding]
+        entries = (queued_trade(books, head.instruction) or QueuedTrade()).entries
+        rivals = [(key, heads.get(key[1:49], head)) for key in entries if key[0] == WaitByRank.kind]
+        is_behind = any(rival.instruction != head.instruction and rival.rank < key[49:] for key, rival in rivals)
+        return is_behind, head.rank[1:]
+
+    return min((each for each in searches if each.holding in heads), key=order)
+
+
+def _take_step(books: Books, place: BlockContext, search: Search) -> None:
+    holding, queue, head = search
+    if head is None and not queue.after:
+        if queue.opens_ms == NEVER_MS:
+            put_queue(books, holding, without_turn(books, queue))
+        else:
+            schedule_turn(books, holding, queue, queue.opens_ms)
+    elif queue.steps_left > 1:
+        put_queue(books, holding, replace(queue, steps_left=queue.steps_left - 1))
+    else:
+        schedule_turn(books, holding, queue, queue.due_ms, (place.time_ms // TURN_MS + 1) * TURN_MS)
+    if head is not None:
+        retry_ms = queue.due_ms - 1  # It must precede the next step.
+        queued = clear_entries(books, head.instruction)
+        books.put(QueuedTrade, QueuedTrade.key(head.instruction), replace(queued, retry_ms=retry_ms))
+        schedule(books, retry_ms, DueKind.RETRY_QUEUED, head.instruction)

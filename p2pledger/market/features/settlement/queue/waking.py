@@ -1,0 +1,106 @@
+"""Ends the waits that a block's changes may have ended.
+
+The state after the block is compared with its parent. So no rule that moves units needs to know of the queue, in Python
+or in the core, and none can forget it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.features.settlement.queue.listing import enqueue
+from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitForRule
+from p2pledger.market.features.settlement.queue.turns import wake_if_covered
+from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.pacing import advance_pass, request_pass
+from p2pledger.primitives.chain.versions import Gate
+
+_RULE_TABLES: Final = (
+    *(Table.ACCOUNTS, Table.ASSETS, Table.PARTIES, Table.OWNERS, Table.BENEFICIARIES, Table.PERMISSIONS),
+    *(Table.INSTRUMENTS, Table.VENUES, Table.HOLDER_RULES, Table.HOLDER_SUMS, Table.CLAIMS, Table.TRUSTED),
+    *(Table.MONIES, Table.ORDERS, Table.ORDERS_OVER, Table.RULES, Table.CORPORATE_ACTIONS, Table.CREDIT),
+    *(Table.ISSUER_SERVICES, Table.OBLIGATIONS),
+)
+"""The tables that decide whether a funded trade may settle. A failed attempt changes none, so passes come to an end."""
+_QUEUES: Final = HoldingQueue.prefix()
+
+
+def wake_queues(parent: core.Version, version: core.Version, place: BlockContext) -> core.Version:
+    """Return the state after a block with the turns and passes that its changes call for."""
+    if not place.has(Gate.SETTLEMENT_QUEUE) or not version.scan(Table.FAILS, QueuedTrade.prefix(), limit=1):
+        return version
+    changed = set(version.changed_tables(parent))
+    with version.branch() as branch:
+        books = Books(branch)
+        if Table.CALENDARS in changed:
+            requeue_all(books, place)
+        if not changed.isdisjoint(_RULE_TABLES) and any(books.rows(WaitForRule)):
+            request_pass(books, place, DueKind.REQUEUE_BLOCKED)
+        books.post(branch)
+        # A trade may have failed on a balance that the block then restored. Only its queue has changed in that case.
+        for holding in sorted({*_changed_holdings(parent, version), *_changed_queues(parent, version)}):
+            books = Books(branch)
+            wake_if_covered(books, holding, place.time_ms)
+            books.post(branch)
+        woken = branch.commit()
+    version.release()
+    return woken
+
+
+def _changed_holdings(parent: core.Version, version: core.Version) -> Iterator[bytes]:
+    """Yield the changed holdings that have a queue. Each list skips to the other, so the shorter sets the cost."""
+    after = None
+    while changes := version.changes(parent, Table.HOLDINGS, after, 1):
+        changed = changes[0][0]
+        if not (queues := version.scan(Table.FAILS, _QUEUES, _key_before(HoldingQueue.key(changed)), 1)):
+            return
+        waiting = queues[0][0][1:49]
+        if waiting == changed:
+            yield changed
+        after = changed if waiting == changed else _key_before(waiting)
+
+
+def _key_before(key: bytes) -> bytes:
+    return (int.from_bytes(key) - 1).to_bytes(len(key))
+
+
+def _changed_queues(parent: core.Version, version: core.Version) -> Iterator[bytes]:
+    key = HoldingQueue.key()
+    while (changes := version.changes(parent, Table.FAILS, key, 1)) and (key := changes[0][0]).startswith(_QUEUES):
+        yield key[1:49]
+
+
+def requeue_all(books: Books, place: BlockContext) -> None:
+    """Start a pass over all queued trades, after a rare change that may concern any of them."""
+    if place.has(Gate.SETTLEMENT_QUEUE) and any(books.rows(QueuedTrade)):
+        request_pass(books, place, DueKind.REQUEUE_ALL)
+
+
+def requeue_page(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: requeues a page of all queued trades, except netted ones. The cost is their legs."""
+
+    def visit(key: bytes, _: QueuedTrade) -> int:
+        row = require_instruction(books, key[1:33])
+        if not is_netted(books, row.calendar):
+            enqueue(books, place, key[1:33], row)
+        return row.leg_count
+
+    return advance_pass(books, place, DueKind.REQUEUE_ALL, QueuedTrade, visit)
+
+
+def requeue_blocked_page(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: requeues a page of the trades that a rule stops, oldest first. The cost is their legs."""
+
+    def visit(_: bytes, entry: WaitForRule) -> int:
+        row = require_instruction(books, entry.instruction)
+        enqueue(books, place, entry.instruction, row)
+        return row.leg_count
+
+    return advance_pass(books, place, DueKind.REQUEUE_BLOCKED, WaitForRule, visit)

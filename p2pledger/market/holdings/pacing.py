@@ -1,0 +1,95 @@
+"""Spreads work that is not urgent over time, so that it never fills a block.
+
+Tasks that would all be due at once take the first *slot* with room. A *pass* reads a list, one page in each slot.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable
+from itertools import islice
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books, RowT
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+
+SLOT_MS: Final = 250
+SLOT_TASKS: Final = 16
+
+
+def free_slot_ms(
+    books: Books, from_ms: int, kind: DueKind, owner: bytes = b"", size: int = SLOT_TASKS, slot_ms: int = SLOT_MS
+) -> int:
+    """Return ``from_ms``, or a later multiple of ``slot_ms``, at which fewer than ``size`` such tasks are due.
+
+    Only stored tasks count whose references begin with ``owner``. The search takes logarithmic time.
+    """
+
+    def time_of(slot: int) -> int:
+        return min((from_ms // slot_ms + slot) * slot_ms if slot else from_ms, U64_MAX)
+
+    def has_room(slot: int) -> bool:
+        prefix = time_of(slot).to_bytes(8) + bytes((kind,)) + owner
+        return len(books.scan_stored(Table.DUE, prefix, None, size)) < size or time_of(slot) == U64_MAX
+
+    first = last = 0
+    while not has_room(last):
+        first, last = last + 1, 2 * last + 1
+    return time_of(bisect_left(range(last), True, first, key=has_room))
+
+
+@dataclass(frozen=True, slots=True)
+class Pass(PartRow):
+    """A pass in progress, keyed by the kind of its task.
+
+    ``after`` is its cursor. ``repeats`` means that it was requested again after its first page.
+    """
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 15
+
+    after: bytes = b""
+    repeats: bool = False
+    due_ms: int = 0
+
+
+def pass_of(books: Books, kind: DueKind) -> Pass | None:
+    return books.row(Pass, Pass.key(bytes((kind,))))
+
+
+def request_pass(books: Books, place: BlockContext, kind: DueKind) -> None:
+    """Have a task of this kind visit every row of its list after now."""
+    row = pass_of(books, kind)
+    if row is None or not is_scheduled(books, row.due_ms, kind, bytes(32)):
+        _schedule_page(books, place, kind, Pass())
+    elif row.after and not row.repeats:
+        books.put(Pass, Pass.key(bytes((kind,))), replace(row, repeats=True))
+
+
+def advance_pass(
+    books: Books, place: BlockContext, kind: DueKind, listed: type[RowT], visit: Callable[[bytes, RowT], int]
+) -> int:
+    """Visit the next page of a pass, and return the sum of the visits' costs."""
+    row = pass_of(books, kind) or Pass()
+    cost = 0
+    for key, found in list(islice(books.rows(listed, after=row.after or None), SLOT_TASKS)):
+        cost += max(2, visit(key, found))
+        if cost >= 2 * SLOT_TASKS:
+            _schedule_page(books, place, kind, replace(row, after=key))
+            return cost
+    if row.repeats:
+        _schedule_page(books, place, kind, Pass())
+    else:
+        books.put(Pass, Pass.key(bytes((kind,))), None)
+    return cost
+
+
+def _schedule_page(books: Books, place: BlockContext, kind: DueKind, row: Pass) -> None:
+    due_ms = place.time_ms + SLOT_MS
+    books.put(Pass, Pass.key(bytes((kind,))), replace(row, due_ms=due_ms))
+    schedule(books, due_ms, kind, bytes(32))

@@ -1,0 +1,57 @@
+/* The trades that the core leaves to the settlement queue: queue.h. */
+
+#include "market/queue.h"
+
+enum { KEY = 81 };
+
+static int may_have_queue(const struct p2l_dealings *dealings)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    return dealings->rules_version >= GATE_SETTLEMENT_QUEUE && p2l_state_width(state, FAILS) == KEY &&
+           p2l_state_count(state, FAILS) != 0;
+}
+
+int p2l_is_queued(const struct p2l_dealings *dealings, const uint8_t id[32])
+{
+    uint8_t key[KEY] = {FAILS_QUEUED_TRADE};
+    struct p2l_span row;
+    memcpy(key + 1, id, 32);
+    return may_have_queue(dealings) && p2l_state_get(dealings->journal.state, FAILS, key, &row);
+}
+
+/* is_contended in queue/turns.py. A row that cannot be read counts as contended. */
+static int is_holding_contended(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    const struct p2l_books_row *holding;
+    uint8_t key[KEY] = {FAILS_HOLDING_QUEUE};
+    uint64_t threshold, ready_ms;
+    struct p2l_reader reader;
+    struct p2l_span row;
+
+    memcpy(key + 1, asset, 16);
+    memcpy(key + 17, account, 32);
+    if (!p2l_state_get(state, FAILS, key, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    if (!p2l_read_versioned(&reader, 1 + HOLDING_QUEUE_FIELDS) || !p2l_read_uint(&reader, &threshold) ||
+        !p2l_read_uint(&reader, &ready_ms) || ready_ms <= dealings->time_ms || !p2l_books_reserve(dealings->books, 1))
+        return 1;
+    holding = p2l_books_read(dealings->books, p2l_books_find(dealings->books, state, HOLDINGS, asset, account));
+    return holding == NULL || holding->amounts[0] > threshold;
+}
+
+int p2l_is_contended(struct p2l_dealings *dealings, const struct p2l_leg *legs, int count, int of_receivers)
+{
+    for (int i = 0; i < count && may_have_queue(dealings); i++)
+        if (is_holding_contended(dealings, legs[i].asset, of_receivers ? legs[i].taker : legs[i].giver))
+            return 1;
+    return 0;
+}
+
+int p2l_is_overdue(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar, const struct p2l_instruction *row)
+{
+    return dealings->rules_version >= GATE_PENALTIES_BY_DATE && row->affirmed == row->participants &&
+           (int64_t)dealings->time_ms > p2l_calendar_cut_off_ms(calendar, (int64_t)row->settle_day) &&
+           p2l_calendar_day_of(calendar, dealings->time_ms) > (int64_t)row->trade_day;
+}

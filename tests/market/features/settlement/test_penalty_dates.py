@@ -1,0 +1,111 @@
+"""Penalties follow from dates and prices: late matching, corrected prices, and changes after the cut-off."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.contracts import CorrectValue
+from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.names import asset_text
+from tests.market.authority import by_authority
+from tests.market.features.settlement.fails import ALICE, BOB, SSE, charges, mandate, market, price, run, sold
+from tests.market.market_world import CASH, SHARE
+from tests.market.trading import TODAY, affirm, at, instruct, leg
+
+LEGS = leg("alice", "bob", SHARE, 1_000), leg("bob", "alice", CASH, 5_000_000)
+
+
+def side(by, legs=LEGS):
+    return instruct(by, legs, "bob" if by == "alice" else "alice", calendar="TARGET")
+
+
+def correction(value):
+    return CorrectValue(SSE, asset_text(SHARE), TODAY, value, "typing error")
+
+
+@pytest.mark.parametrize("step", ["entry", "affirmation", "correction"])
+def test_the_last_side_pays_for_each_business_day_at_its_price(step):
+    world, purchase = market(), side("bob")
+    mistyped = side("alice", (replace(LEGS[0], amount=100), LEGS[1]))
+    world.do([*[mistyped] * (step == "correction"), purchase, price("60", TODAY + 1)], "alice", "bob", "sse")
+    last = {
+        "entry": side("alice"),
+        "affirmation": affirm(purchase, "alice"),
+        "correction": CorrectInstruction(mistyped.id, ALICE, "", TODAY, TODAY, "TARGET", LEGS),
+    }
+    world.do(last[step], "alice", at_ms=at(TODAY + 8, 9))
+    run(world, at(TODAY + 9))
+    assert charges(world) == [(day, ALICE, 6_00 if day else 5_00, "paid") for day in (0, 1, 2, 3, 4, 7)]
+
+
+@pytest.mark.parametrize(
+    ("rules_version", "day", "expected"), [(8, 0, []), (8, 1, [(0, BOB, 2_50, "paid")]), (7, 1, [])]
+)
+def test_a_late_buyer_pays_the_cash_rate(rules_version, day, expected):
+    world = market()
+    world.rules_version = rules_version
+    world.do(side("alice"), "alice")
+    world.do(side("bob"), "bob", at_ms=at(TODAY + day, 15))
+    run(world, at(TODAY + 3))
+    assert charges(world) == expected
+
+
+def test_days_before_the_upgrade_cost_a_late_side_nothing():
+    world = market()
+    world.rules_version = 7
+    world.do(side("bob"), "bob")
+    world.rules_version = 8
+    world.wait_until(at(TODAY + 2, 9))
+    run(world, at(TODAY + 3, 9))
+    world.do(side("alice"), "alice")
+    run(world, at(TODAY + 4))
+    assert charges(world) == [(2, ALICE, 5_00, "paid")]
+
+
+@pytest.mark.parametrize(
+    ("rules_version", "paid", "value", "expected"),
+    [
+        (8, 0, "5", (5_00, "owed")),
+        (8, 20_00, "70", (70_00, "owed")),
+        (8, 20_00, "5", (20_00, "paid")),
+        (8, 50_00, "70", (50_00, "paid")),
+        (7, 0, "5", (50_00, "owed")),
+    ],
+)
+def test_a_correction_restates_what_is_unpaid(rules_version, paid, value, expected):
+    world = market()
+    world.rules_version = rules_version
+    world.do(mandate(ALICE, paid), "alice")
+    sold(world)
+    run(world, at(TODAY, 17))
+    world.do(correction(value), "sse")
+    run(world, at(TODAY, 18))
+    assert charges(world) == [(0, ALICE, *expected)]
+
+
+def test_a_collection_right_after_a_correction_takes_the_corrected_amount():
+    world = market()
+    world.do(mandate(ALICE, 0), "alice")
+    sold(world)
+    run(world, at(TODAY, 17))
+    world.do([correction("5"), mandate(ALICE)], "sse", "alice")
+    run(world, at(TODAY, 18))
+    assert world.free("alice", CASH) == 50_000 - 5_00
+
+
+@pytest.mark.parametrize("change", ["cancellation", "units", "freeze"])
+def test_a_change_between_the_cut_off_and_the_assessment_saves_nothing(change):
+    world = market()
+    trade = sold(world)
+    run(world, at(TODAY, 16, 0, 1))
+    steps = {
+        "cancellation": [Cancel(trade, ALICE), Cancel(trade, BOB)],
+        "units": Issue(SHARE, ALICE, 9_000),
+        "freeze": by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE, catches_later=True),
+    }
+    world.do(steps[change], "alice", "bob", "issuer", "regulator", "court", at_ms=world.now_ms + 1)
+    assert charges(world) == [(0, ALICE, 0, "pending")]
+    run(world, at(TODAY, 17))
+    assert charges(world) == [(0, ALICE, 50_00, "paid")]
