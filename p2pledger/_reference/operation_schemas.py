@@ -1183,6 +1183,13 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
         )),
     ),
+    136: (  # set_priority
+        (8, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("switch",),
+        )),
+    ),
     140: (  # open_channel
         (6, 0, (
             ("bytes", 32, 32),

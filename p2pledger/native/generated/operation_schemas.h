@@ -1431,6 +1431,14 @@ static const struct field FIELDS_135_1[] = {
 };
 static const struct schema SCHEMAS_135[] = {{FIELDS_135_0, 7, 7, 0}, {FIELDS_135_1, 8, 8, 1}, {NULL, 0, 0, 0}};
 
+/* set_priority */
+static const struct field FIELDS_136_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_136[] = {{FIELDS_136_0, 8, 3, 0}, {NULL, 0, 0, 0}};
+
 /* open_channel */
 static const struct field FIELDS_140_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -2784,6 +2792,7 @@ static const struct schema *const SCHEMAS[] = {
     [133] = SCHEMAS_133,
     [134] = SCHEMAS_134,
     [135] = SCHEMAS_135,
+    [136] = SCHEMAS_136,
     [140] = SCHEMAS_140,
     [141] = SCHEMAS_141,
     [142] = SCHEMAS_142,

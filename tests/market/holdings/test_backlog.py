@@ -155,7 +155,7 @@ def test_without_rules_for_fails_a_delayed_last_attempt_gets_another_day():
     world.do(Issue(SHARE, fails.ALICE, 1_000), "issuer", at_ms=at(last_day, 13))
     delay(world, at(last_day, 13, 59), at(last_day, 16, 30))
     busy(world, at(last_day + 1, 18), 1_000)
-    assert state(world, trade).final.time_ms == at(last_day + 1, 14)
+    assert state(world, trade).final.time_ms == at(last_day + 1, 14, 0, 1)  # Its queue's step takes the first block.
 
 
 def test_an_expiry_that_waited_in_a_backlog_loses_no_day():

@@ -1957,6 +1957,14 @@ class Operations(Generic[_T]):
     ) -> _T:
         """Replaces an account's signing policy with its next version. Signed by ``account`` under the current
         policy."""
+    def set_priority(
+        self, /, *,
+        instruction: str | bytes | int,
+        account: str | bytes,
+        high: bool | str,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Sets whether an account's holdings serve a trade before its other trades."""
     def set_recovery(
         self, /, *,
         account: str | bytes,

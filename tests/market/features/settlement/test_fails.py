@@ -146,9 +146,13 @@ def test_what_is_cured_by_the_cut_off_costs_nothing(cure: str) -> None:
     assert (0 < state(world, trade).final.time_ms < at(TODAY, 15, 11)) == (cure in ("settle", "units"))
 
 
-def test_a_failing_trade_is_retried_at_the_markets_interval() -> None:
-    world = market(retry_minutes=30)
-    trade = sold(world)
+@pytest.mark.parametrize("rules_version", [7, 8])
+def test_a_failing_trade_is_retried_at_the_markets_interval(rules_version: int) -> None:
+    world = with_money(market(retry_minutes=30), attested=10**9)
+    world.rules_version = rules_version
+    trade = sold(world, 10_000 if rules_version == 7 else 10)
+    if rules_version == 8:  # A trade that is short needs no timer.
+        world.do(Quarantine(account("regulator"), CASH, True, bytes(32)), "regulator")
     run(world, at(TODAY, 15, 10))
     assert state(world, trade).due_ms == at(TODAY, 15, 30)
 

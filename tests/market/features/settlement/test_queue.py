@@ -26,9 +26,9 @@ BROKER = account("broker")
 
 
 def opened(*, real_time=True, **terms):
-    """It opens at 8:00, has its settlement time at 14:00 and cuts off at 16:00. Dave has no bonds."""
+    """It is 9:00. The market opens at 8:00, has its settlement time at 14:00 and cuts off at 16:00."""
     world = founded(**terms)
-    world.do(calendar(real_time=real_time), "operator")
+    world.do(calendar(real_time=real_time), "operator", at_ms=at(TODAY, 9))
     return world
 
 

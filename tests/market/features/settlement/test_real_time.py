@@ -8,6 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.settlement.fails import reviews
 from p2pledger.market.features.settlement.rows import IsoReason, Settlement
 from p2pledger.market.holdings.movement import MovedInBulk
+from p2pledger.market.holdings.pacing import SLOT_TASKS
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
@@ -123,10 +124,11 @@ def test_cover_after_the_cut_off_settles_at_the_opening_with_one_penalty():
 
 
 @pytest.mark.slow
-def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch):
+@pytest.mark.parametrize("rules_version", [7, 8])
+def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch, rules_version):
     monkeypatch.setattr(reviews, "WAITING_PAGE", 5)
     monkeypatch.setattr("p2pledger.market.features.settlement.fails.waiting.MAX_SAMPLED", 1)
-    world, names = opened(), [name for name in ROLES if name != "bob"][:12]
+    world, names = opened(rules_version=rules_version), [name for name in ROLES if name != "bob"][:12]
     trades = [agreed(world, chain((name, "bob"), SHARE, 5_000))[0] for name in names]
     for name, trade in zip(names, trades, strict=True):
         world.do(Issue(SHARE, account(name), 5_000), "issuer")
@@ -135,10 +137,11 @@ def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch):
         assert not idle(world, 60)
 
 
-@pytest.mark.quick_cases("expiry")
+@pytest.mark.quick_cases("expiry-8-97")
+@pytest.mark.parametrize(("rules_version", "page_cost"), [(7, 3 * reviews.BLOCKED_PAGE), (8, 6 * SLOT_TASKS + 1)])
 @pytest.mark.parametrize("end", ["release", "expiry", "quarantine"])
-def test_blocked_trades_settle_page_by_page_when_the_obstacle_ends(end):
-    world, end_ms = opened(), at(TODAY, 15)
+def test_blocked_trades_settle_page_by_page_when_the_obstacle_ends(end, rules_version, page_cost):
+    world, end_ms = opened(rules_version=rules_version), at(TODAY, 15)
     if end == "quarantine":
         with_money(world).do(quarantine := Quarantine(account("regulator"), CASH, True, bytes(32)), "regulator")
         lifting = replace(quarantine, on=False)
@@ -151,7 +154,7 @@ def test_blocked_trades_settle_page_by_page_when_the_obstacle_ends(end):
     assert not any(is_settled(world, each) for each in trades)
     if end != "expiry":
         world.do(lifting, "regulator", "court", at_ms=end_ms)
-    assert max(block.due.cost for block in idle(world)) <= 3 * reviews.BLOCKED_PAGE
+    assert max(block.due.cost for block in idle(world)) <= page_cost
     assert all(is_settled(world, each) for each in trades)
     assert not world.version.count(Table.FAILS)
 
