@@ -74,7 +74,7 @@ NOWHERE = bytes(31) + b"\x01"
 def queue(world: World) -> list[DueItem]:
     """Return the tasks of instructions. The record of an affirmation outlives them."""
     items = (DueItem.of(key) for key, _ in world.version.scan(Table.DUE, limit=10_000))
-    return [item for item in items if item.kind is not DueKind.FORGET_AFFIRMED]
+    return [item for item in items if item.kind not in (DueKind.FORGET_AFFIRMED, DueKind.SERVE_QUEUE)]
 
 
 def reserved(world: World, name: str, asset: bytes, identifier: bytes) -> int:

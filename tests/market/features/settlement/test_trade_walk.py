@@ -23,6 +23,8 @@ from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.settlement.match_index import keys_of
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.near_matches import AffirmedSides
+from p2pledger.market.features.settlement.queue.invariants import check_queue
+from p2pledger.market.features.settlement.queue.rows import QueueTurn
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
@@ -287,7 +289,8 @@ def look_through(world: World) -> None:
     for identifier, made in books.rows(OfferRow):
         escrowed[made.gives, made.by, identifier] = made.gives_amount * made.lots
         assert queue.pop(identifier).kind is DueKind.OFFER_EXPIRY
-    assert queue.keys() == {key[1:33] for key, _ in world.books.rows(AffirmedSides)}
+    assert queue.keys() == {key[1:33] for kind in (AffirmedSides, QueueTurn) for key, _ in world.books.rows(kind)}
+    assert not list(check_queue(world.version))
     found: dict[Bucket, dict[tuple[bytes, bytes, bytes], int]] = {Bucket.SETTLING: {}, Bucket.ESCROWED: {}}
     for key, held in books.rows(Encumbrance):
         found[held.bucket][key[:16], key[16:48], key[48:]] = held.amount

@@ -114,8 +114,6 @@ class SetFailRulesRule:
             key = CategoryRow.key(market, named.asset)
             books.put(CategoryRow, key, CategoryRow(named.category) if named.category else None)
         books.put(FailRulesRow, FailRulesRow.key(market), FailRulesRow(replace(operation, securities=())))
-        if before is None:
-            requeue_all(books, place)
 
 
 class AuthorisePenaltiesRule:
@@ -176,7 +174,8 @@ class AllowPartialRule:
                 raise Refused(Reason.NOT_A_PARTICIPANT)
             require_no_conflict(books, scope, row)
             retry_in_real_time(books, place, scope, row)
-            requeue(books, place, scope)
+            if require_calendar(books, row.calendar).real_time:
+                requeue(books, place, scope)
         elif operation.on:
             requeue_all(books, place)
         consent = PartialConsent(operation.on, operation.least)

@@ -140,3 +140,8 @@ def queue_of(books: Books, holding: bytes) -> HoldingQueue | None:
 
 def free_units(books: Books, holding: bytes) -> int:
     return books.holding(holding[:16], holding[16:]).free
+
+
+def has_covered_entry(books: Books, queued: QueuedTrade) -> bool:
+    entries = ((key[1:49], books.row(WaitByRank, key)) for key in queued.entries if key[0] == WaitByRank.kind)
+    return any(entry is not None and entry.needed <= free_units(books, holding) for holding, entry in entries)

@@ -13,9 +13,9 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.queue.listing import enqueue
-from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitForRule
+from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitForRule, has_covered_entry
 from p2pledger.market.features.settlement.queue.turns import wake_if_covered
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind
@@ -84,11 +84,14 @@ def requeue_all(books: Books, place: BlockContext) -> None:
 
 
 def requeue_page(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: requeues a page of all queued trades, except netted ones. The cost is their legs."""
+    """Scheduled task: requeues a page of all queued trades. The cost is their legs.
 
-    def visit(key: bytes, _: QueuedTrade) -> int:
+    Outside real time a short trade is left to its review, since programs allow parts and then choose their size.
+    """
+
+    def visit(key: bytes, queued: QueuedTrade) -> int:
         row = require_instruction(books, key[1:33])
-        if not is_netted(books, row.calendar):
+        if require_calendar(books, row.calendar).real_time or has_covered_entry(books, queued):
             enqueue(books, place, key[1:33], row)
         return row.leg_count
 
