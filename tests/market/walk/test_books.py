@@ -83,6 +83,8 @@ CASES = [
 def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, business, disturbances, seed, finding):
     play(business, disturbances, seed)
     monkeypatch.setattr(gate, "since", NEWEST_RULES + 1)
+    if gate is Gate.RETRY_WHEN_FUNDED:  # The queue has replaced it.
+        monkeypatch.setattr(Gate.SETTLEMENT_QUEUE, "since", NEWEST_RULES + 1)
     with pytest.raises(AssertionError, match=finding):
         play(business, disturbances, seed)
 
