@@ -6,15 +6,17 @@ from typing import TYPE_CHECKING
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
+from p2pledger.market.conditions.published import PublishedValue, published_key
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
 from p2pledger.market.features.settlement.fails.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market import fails
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.contracts import PublishValue
+from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
@@ -57,6 +59,8 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
         drawn.append(fails.SetPriority(identifier, room.pick((seller, seller, buyer)), not room.one_in(5)))
     elif kind is fails.AllowPartial:
         drawn = [*trade(free + 5)[1], consents[0], fails.AllowPartial(buyer, not room.one_in(4), b"", asset)]
+    elif kind is fails.SetFailRules and Gate.PENALTIES_BY_DATE.applies(room.stage.rules_version) and room.one_in(2):
+        drawn = late_match(room)
     else:
         drawn = [*_market(room, asset), *trade(free + 1_000, MARKET)[1]]
         drawn.append(fails.AuthorisePenalties(seller, MARKET, CASH, room.pick((0, 10, 10_000, 10_000))))
@@ -64,6 +68,17 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
         at = max(at for at, each in enumerate(drawn) if type(each) is kind)
         drawn[at] = room.spoilt(drawn[at])
     return drawn
+
+
+def late_match(room: Room) -> list[Operation]:
+    """A trade that is matched two days late, and its price or a correction of it."""
+    day, (asset, seller, free) = room.today - 2, room.holding((BOND, SHARE))
+    buyer, series = room.other(seller), (account("sse"), asset_text(asset), day)
+    legs = Leg(seller, buyer, asset, free + room.pick((0, 1_000))), Leg(buyer, seller, CASH, 1_001)
+    made = Instruct(buyer, room.salt(), Origin.PARTY, seller, "", day, day, MARKET, 0, 2, legs)
+    value, is_known = room.pick(("5", "50", "70")), room.books.row(PublishedValue, published_key(*series))
+    price = CorrectValue(*series, value, "typing error") if is_known else PublishValue(*series, value)
+    return [*_market(room, asset)[:2], price, made, Affirm(made.id, seller, made.digest)]
 
 
 def _back_to_back(room: Room, seller: bytes, buyer: bytes, asset: bytes) -> list[Operation]:

@@ -53,6 +53,7 @@ from tests.market.walk import cross_ledger as cross_ledger_draws
 from tests.market.walk import offerings as offering_draws
 from tests.market.walk import programs as program_draws
 from tests.market.walk import rscoin as rscoin_draws
+from tests.market.walk.fails import late_match
 from tests.market.walk.idempotency import KeyedWalker
 from tests.market.walk.keys import book_trade
 from tests.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
@@ -206,6 +207,11 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task collect_penalties": _kinds(fails.AuthorisePenalties),
     "scheduled task retry_funded": _kinds(fails.AuthorisePenalties),
     "scheduled task review_fails": _frozen_real_time_trade,
+    "scheduled task requeue_blocked": _frozen_real_time_trade,
+    "scheduled task requeue_all": _kinds(fails.SetPriority),
+    "scheduled task serve_queue": _kinds(fails.SetPriority),
+    "scheduled task retry_queued": _kinds(fails.SetPriority),
+    "scheduled task restate_penalties": late_match,
     "scheduled task watch_cut_off": _kinds(fails.AuthorisePenalties),
     "scheduled task default": _kinds(netting.DeclareDefault),
     "scheduled task guardians": _kinds(recovery.SetRecovery),
@@ -390,6 +396,7 @@ _AFTER_UPGRADE = {
     "scheduled task rekey_instructions": 1,
 }
 """The steps before the upgrade. Indexing needs a task only for more older rows than one block takes."""
+_BEFORE_QUEUE = ("scheduled task retry_funded", "scheduled task review_fails")
 _WITH_RETENTION = (
     "operation replace_node_key",  # Only this genesis has the newest rules under Simplex.
     "reason retired",
@@ -412,6 +419,8 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
     """Draw for an operation, task or reason until it has occurred, or the limits are reached."""
     draw, dice = _DRAWS.get(goal) or _OWN_KIND.get(goal), SeededDice.of(0)
     engine, earlier_rules = "simplex" if goal in _UNDER_SIMPLEX else "pos", 4 if goal in _AFTER_UPGRADE else 0
+    if goal in _BEFORE_QUEUE:
+        earlier_rules = 7
     for _ in range(_STAGES if draw else 0):
         retains = "genesis" if goal in _WITH_RETENTION else ""
         kind = KeyedWalker if goal in _OF_KEYS else Walker
@@ -424,7 +433,7 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
                 * (step % 10 == 0 and (goal.startswith("scheduled task") or bool(retains) or goal in _OVER_DAYS))
             )
             walker.send([room.transaction(draw(room))], room.moment_of_next_block() + pause_ms)
-            if step >= _AFTER_UPGRADE.get(goal, 1):
+            if step >= _AFTER_UPGRADE.get(goal, 1) and goal not in _BEFORE_QUEUE:
                 walker.upgrade()
             if goal not in tally.missing() or goal.split()[-1] in {kind.name.lower() for kind in walker.stage.worked}:
                 break
