@@ -17,7 +17,7 @@ REASONS = {
         "obligations": "Payable",
     },
     "the follower of its record rewrites, cancels or retries it": {
-        "settlement": "InstructionRow Statement UseRow LimitUsage Waiting",
+        "settlement": "InstructionRow Statement UseRow LimitUsage Waiting WaitByRank HoldingQueue",
         "exchange": "OpenOrder Level Ticker Uncrossing Interest",
         "orders": "OrderRow Restated",
         "offerings": "BidLevel",
