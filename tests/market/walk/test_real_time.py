@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.conditions.markets import market_of
-from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
+from p2pledger.market.features.settlement.queue import turns
 from p2pledger.primitives.market import netting
 from tests.market.market_world import CASH
 from tests.market.trading import calendar
@@ -35,14 +35,14 @@ def _quarantined_sale(episode):
 @pytest.mark.slow
 def test_the_books_notice_a_missing_review(monkeypatch):
     assert play(real_time(_quarantined_sale), [quarantine], 0).tally.worked["requeue_blocked"]
-    monkeypatch.setattr("p2pledger.market.features.settlement.settling.note_blocked", lambda *_: None)
+    monkeypatch.setattr("p2pledger.market.features.settlement.queue.waking.request_pass", lambda *_: None)
     with pytest.raises(AssertionError, match="waits in a real-time market"):
         play(real_time(_quarantined_sale), [quarantine], 0)
 
 
 def test_the_books_notice_cover_that_brings_no_retry(monkeypatch):
-    monkeypatch.setattr(Gate.RETRY_WHEN_FUNDED, "since", NEWEST_RULES + 1)
-    with pytest.raises(AssertionError, match="waits in a real-time market"):
+    monkeypatch.setattr(turns, "schedule_turn", lambda *_: None)
+    with pytest.raises(AssertionError, match=r"no credit wakes|waits in a real-time market"):
         play(real_time(chain), [], 2)
 
 

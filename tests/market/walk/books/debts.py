@@ -16,6 +16,7 @@ from math import ceil, floor
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.conditions.debts import Payable
+from p2pledger.market.conditions.published import PublishedValue
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.features.netting.cover import Debt
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
@@ -26,6 +27,7 @@ from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
+from p2pledger.primitives.names import asset_text
 from tests.market.walk.books.records import Block, Task, name, redemption
 
 _MAX_BLOCKS = 30
@@ -175,12 +177,20 @@ def _may_give_up(record: Task | Block, debt: Obligation) -> int:
     return total
 
 
+def _is_kept(block: Block, was: Penalty, now: Penalty) -> bool:
+    """An unpaid penalty changes only after a correction of its asset's price, and never falls below its paid part."""
+    prices = (row for _, row in block.before.rows(PublishedValue) if row.name.startswith(asset_text(was.asset)))
+    return now.amount == was.amount or (
+        now.amount >= was.paid and any(x.superseded and x.day <= was.day for x in prices)
+    )
+
+
 def _penalties(block: Block) -> Iterator[str]:
     unpaid = Counter()
     for _, was, now in block.changed(Penalty):
         if now is not None and now.status is PenaltyStatus.LAPSED:
             yield f"a penalty of {name(now.debtor)} lapsed"
-        if was is not None and was.amount > was.paid and (now is None or now.amount != was.amount):
+        if was is not None and was.amount > was.paid and (now is None or not _is_kept(block, was, now)):
             yield f"an unpaid penalty of {name(was.debtor)} changed"
         if now is not None:
             unpaid[now.debtor, now.creditor, now.money] += now.paid - (was.paid if was else 0)
