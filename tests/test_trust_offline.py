@@ -111,6 +111,17 @@ def test_a_pruned_block_of_former_validators_needs_an_explicit_step(tmp_path, pi
     assert verify(true, "--genesis-hash", GENESIS.hash.hex(), *accepted).values["code"] == "usage"
 
 
+@pytest.mark.parametrize("pinned", [0, 21])
+def test_a_rival_of_an_accepted_block_is_refused(tmp_path, pinned):
+    joined(tmp_path, pinned)
+    anchor = known_genesis("", tmp_path, [format_trusted_block(true_history().header(3))])
+    forged = forged_history()
+    proof = FinalityProof(GENESIS.encode(), (), (forged.header(3).encode(),), forged.certificates[3].encode())
+    with pytest.raises(PeerFault, match="another hash than --accept-block") as refused:
+        check_finality(proof.encode(), anchor)
+    assert refused.value.code == "untrusted_chain"
+
+
 def test_names_that_retired_keys_can_forge_are_not_reported_as_verified(tmp_path):
     def verify(turns, height, *options):
         headers = (true.header(height).encode(),)

@@ -94,9 +94,15 @@ class TrustAnchor:
     """The heights and ids of old blocks that the verifier has confirmed elsewhere."""
 
     def require_no_conflict(self, header: Header) -> None:
-        """Raise PeerFault ``untrusted_chain`` for a rival of one of ``headers``."""
+        """Raise PeerFault ``untrusted_chain`` for a rival of one of ``headers``, or of an accepted block."""
         if any(each.height == header.height and each.id != header.id for each in self.headers):
             raise PeerFault(f"the file has a rival of the trusted block {header.height}", code="untrusted_chain")
+        if any(height == header.height and block != header.id for height, block in self.accepted):
+            raise PeerFault(
+                f"the file's block {header.height} has another hash than --accept-block gives",
+                hint="Check that option. If it is right, do not trust the file",
+                code="untrusted_chain",
+            )
 
     def require_tied(self, header: Header, certified: Header) -> None:
         """Raise PeerFault ``untrusted_chain`` unless a block is known here, or its certifiers have not retired."""
