@@ -365,7 +365,8 @@ class ReliableSubmitter(Submissions):
                         warn_of_old_repeat(intent.once, intent.outcome, self.signing_clock.now_ms())
         for at, intent in enumerate(intents):
             if at not in signed and (named := self.find_signed(intent.once) or intent.earlier):
-                self.require_unused_key(intent.once, intent.digest, intent.request)
+                if not named.is_of_call(intent.digest, intent.request):
+                    raise idempotency_conflict_error(intent.once)
                 signed[at], intent.is_repeat = named, True  # Another call has signed it.
                 intent.set_outcome(named.outcome)
         if unfinished := {kept.id: kept.signed for kept in signed.values() if kept.outcome is None}:
