@@ -37,6 +37,7 @@ from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import NodeStopped, PeerFault
 from p2pledger.primitives.faults import Faults
@@ -299,6 +300,11 @@ class SimplexFamily(ConsensusFamily):
     def has_pending_change(self, entry: Entry) -> bool:
         if self._host.genesis.restarts and self._host.genesis.restart_at(entry.block.height):
             return True  # Proofs need a finalisation above the restart block.
+        header = entry.block.header
+        if header.validators_hash != self.validators.hash and Gate.NEW_VALIDATORS_FINALISE.applies(
+            header.protocol_version
+        ):
+            return True  # Until their successors certify a block, no pin excludes the former validators.
         version = self._host.final_version if entry.outcome is None else entry.outcome.version
         epoch = self.validators.epoch
         if self._pending_change_cache is None or self._pending_change_cache[:2] != (version.generation, epoch):

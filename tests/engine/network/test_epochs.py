@@ -54,6 +54,14 @@ def test_validators_stay_the_same_across_epochs_without_a_change(network: Changi
     assert network.is_quiet
 
 
+def test_new_validators_finalise_one_block_of_an_idle_network() -> None:
+    network = ChangingNetwork(replace(genesis_of(4, Parameters(epoch_blocks=EPOCH_BLOCKS)), rules=8).check())
+    network.seat(1, 2, 3, 4)
+    network.run(5_000)
+    assert [peer.node.final_height for peer in network.peers] == [2 * EPOCH_BLOCKS + 1] * 5
+    assert network.is_quiet
+
+
 @pytest.mark.slow
 def test_a_joiner_votes_and_a_leaver_serves_on_without_a_restart(network: ChangingNetwork) -> None:
     identifier = network.seat(1, 2, 3, 4)
