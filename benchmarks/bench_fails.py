@@ -106,7 +106,7 @@ def main() -> None:
     clean, failing = Market(options.rules), Market(options.rules)
     failing.add_fails(options.fails)
     gc.freeze()
-    failing.run_until(8 * HOUR_MS)
+    failing.run_until(8 * HOUR_MS + BLOCK_MS)
     blocks, spent_ms = failing.settle_funded()
     print(f"behind the first attempts of all {options.fails:,} fails: {blocks} blocks, {spent_ms:,.0f} ms\n")
     print(

@@ -51,7 +51,8 @@ from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
 from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.market.features.settlement.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
-from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade
+from p2pledger.market.features.settlement.queue.attempts import FLOOD_ENTRIES, FLOOD_SPREAD_MS
+from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitByRank
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     MAX_UNMATCHED_DAYS,
@@ -62,6 +63,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
+from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
@@ -136,6 +138,10 @@ def header() -> str:
         "FAILS_QUEUED_TRADE": QueuedTrade.kind,
         "FAILS_HOLDING_QUEUE": HoldingQueue.kind,
         "HOLDING_QUEUE_FIELDS": len(HoldingQueue.form),
+        "FAILS_WAIT_BY_RANK": WaitByRank.kind,
+        "SHARED_BACKLOG": Backlog.kind,
+        "FLOOD_ENTRIES": FLOOD_ENTRIES,
+        "FLOOD_SPREAD_MS": FLOOD_SPREAD_MS,
         "FAILS_PENALTY": Penalty.kind,
         "ACTIONS_MARKET_CLAIM": MarketClaim.kind,
         "ACTIONS_LATE_LEG": LateLeg.kind,

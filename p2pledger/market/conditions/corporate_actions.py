@@ -326,7 +326,7 @@ def put_action(books: Books, identifier: bytes, row: ActionRow) -> None:
 def redeeming_action(books: Books, asset: bytes) -> ActionRow | None:
     """Return the action by which a bond is being redeemed or was redeemed, or None."""
     row = books.asset(asset)
-    if row is None or not row.flags & AssetFlag.MATURED:
+    if row is None or not row.flags & AssetFlag.MATURED.value:
         return None
     closed = books.row(ClosedActions, ClosedActions.key(asset))
     if closed is not None and closed.redemption:

@@ -19,7 +19,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 
 SLOT_MS: Final = 250
-SLOT_TASKS: Final = 16
+SLOT_TASKS: Final = 8
+PAGE_ROWS: Final = 16
 
 
 def free_slot_ms(
@@ -77,9 +78,9 @@ def advance_pass(
     """Visit the next page of a pass, and return the sum of the visits' costs."""
     row = pass_of(books, kind) or Pass()
     cost = 0
-    for key, found in list(islice(books.rows(listed, after=row.after or None), SLOT_TASKS)):
+    for key, found in list(islice(books.rows(listed, after=row.after or None), PAGE_ROWS)):
         cost += max(2, visit(key, found))
-        if cost >= 2 * SLOT_TASKS:
+        if cost >= 2 * PAGE_ROWS:
             _schedule_page(books, place, kind, replace(row, after=key))
             return cost
     if row.repeats:

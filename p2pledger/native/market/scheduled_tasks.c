@@ -2,6 +2,7 @@
  * books (exchange/uncrossing.c), in queue order. Execution stops at the first task that is left to the rules in Python. */
 
 #include "exchange/exchange.h"
+#include "market/queue.h"
 #include "market/trades.h"
 
 #include "allocator.h"
@@ -54,6 +55,8 @@ static int run_task(struct p2l_exchange *exchange, const uint8_t key[41], uint64
     has_settled = key[8] != DUE_CYCLE && p2l_journal_delete(&dealings->journal, DUE, key) &&
                   p2l_settle_one(dealings, key + 9, 0, cost);
     return keep_if(dealings, has_settled, told) ||
+           (dealings->journal.status == P2L_OK && key[8] == DUE_SETTLE &&
+            keep_if(dealings, p2l_spread_flood(dealings, key + 9, cost), told)) ||
            (dealings->journal.status == P2L_OK && keep_if(dealings, p2l_advance_cycle(dealings, key, cost), told));
 }
 

@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.settlement.queue import serving
+from p2pledger.market.features.settlement.queue.attempts import FLOOD_ENTRIES
 from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.queue.turns import TURN_STEPS
 from p2pledger.market.features.settlement.rows import Settlement
@@ -233,6 +234,15 @@ def test_a_long_queue_takes_turns_with_another_firms():
     world.wait_until(world.now_ms + 1)
     assert (world.free("dave", BOND), world.free("broker", BOND)) == (100 - TURN_STEPS, 99)
     assert all(settled(world, *long, short))
+
+
+def test_a_flood_of_short_first_attempts_gives_way_on_the_bulk_path():
+    world = opened(due_per_block=2 * FLOOD_ENTRIES)
+    flood, funded = many(world, 2 * FLOOD_ENTRIES), trade(world, "alice", "carol", 1)
+    assert [type(each) for each in world.outcome(()).due.told] == [MovedInBulk]
+    assert state(world, funded).settlement is Settlement.SETTLED
+    settled(world, until_ms=world.now_ms + 61_000)
+    assert {state(world, each).settlement for each in flood} == {Settlement.FAILING}
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.settlement.fails import reviews
 from p2pledger.market.features.settlement.rows import IsoReason, Settlement
 from p2pledger.market.holdings.movement import MovedInBulk
-from p2pledger.market.holdings.pacing import SLOT_TASKS
+from p2pledger.market.holdings.pacing import PAGE_ROWS
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
@@ -138,7 +138,7 @@ def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch, ru
 
 
 @pytest.mark.quick_cases("expiry-8-97")
-@pytest.mark.parametrize(("rules_version", "page_cost"), [(7, 3 * reviews.BLOCKED_PAGE), (8, 6 * SLOT_TASKS + 1)])
+@pytest.mark.parametrize(("rules_version", "page_cost"), [(7, 3 * reviews.BLOCKED_PAGE), (8, 6 * PAGE_ROWS + 1)])
 @pytest.mark.parametrize("end", ["release", "expiry", "quarantine"])
 def test_blocked_trades_settle_page_by_page_when_the_obstacle_ends(end, rules_version, page_cost):
     world, end_ms = opened(rules_version=rules_version), at(TODAY, 15)

@@ -22,7 +22,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, instrument_of
+from p2pledger.engine.ledger.tables import AssetFlag, Table, instrument_of
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
@@ -65,7 +65,7 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 __all__ = ["assess_penalties", "note_fail", "note_part"]
 
 _YEAR_DAYS: Final = 360
-_CANNOT_MOVE: Final = AssetFlag.INACTIVE | AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.MATURED
+_CANNOT_MOVE: Final = int(AssetFlag.INACTIVE | AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.MATURED)
 """The flags under which nobody can obtain an asset, so that nobody is at fault for a fail in it."""
 
 
@@ -140,6 +140,8 @@ def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bo
     """Return whether the trade could not settle now, whatever units its sides obtained."""
     if any(require_asset(books, leg.asset).flags & _CANNOT_MOVE for leg in legs):
         return True
+    if books.is_empty(Table.ORDERS_OVER):
+        return False
     holdings = dict.fromkeys((leg.asset, leg.giver) for leg in legs)
     return place.has(Gate.NO_FAULT_NO_PENALTY) and any(_is_frozen(books, place, *each) for each in holdings)
 
@@ -289,10 +291,12 @@ def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifie
 
 def with_amount(penalty: Penalty, price: Fraction) -> Penalty:
     """Return a penalty as charged at this price, and at least with the amount already paid."""
-    value = penalty.quantity * price
-    amount = int(value * (penalty.rate - NO_RATE) / (BILLION * penalty.rate_days) + Fraction(1, 2))
+    value = penalty.quantity * price.numerator // price.denominator
+    numerator = penalty.quantity * price.numerator * (penalty.rate - NO_RATE)
+    denominator = price.denominator * BILLION * penalty.rate_days
+    amount = (2 * numerator + denominator) // (2 * denominator)
     amount = min(max(amount, penalty.paid), U64_MAX)
-    return replace(penalty, status=PenaltyStatus.CHARGED, value=min(int(value), U64_MAX), amount=amount)
+    return replace(penalty, status=PenaltyStatus.CHARGED, value=min(value, U64_MAX), amount=amount)
 
 
 def reference_price(

@@ -63,7 +63,7 @@ class Review(PartRow):
 
 def schedule_retries(books: Books, place: BlockContext, parent: core.Version, branch: core.Branch) -> None:
     """At the end of a block, schedule the retries and passes that its changes call for."""
-    if books.is_empty(Table.FAILS):
+    if books.is_empty(Table.FAILS, Waiting.prefix()) and books.is_empty(Table.FAILS, Blocked.prefix()):
         return
     kinds = [] if schedule_funded(books, place) else [Waiting.kind]
     if not place.has(Gate.REAL_TIME_SETTLEMENT):

@@ -1,6 +1,7 @@
 """Scheduled settlement attempts under the queue. ``settle`` is the handler that settles or nets a due instruction.
 
-The core settles a due trade only if ``settle_in_turn`` would add nothing to that (``native/market/queue.c``).
+The core settles a due trade only if ``settle_in_turn`` would add nothing to that (``native/market/queue.c``). It
+also spreads floods: keep both in sync.
 """
 
 from __future__ import annotations
@@ -9,9 +10,11 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted, market_of, may_settle_gross
 from p2pledger.market.feature import Handler
+from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.fails.settings import open_day
@@ -24,11 +27,12 @@ from p2pledger.market.features.settlement.queue.listing import (
     paced_review_ms,
     wait_on,
 )
-from p2pledger.market.features.settlement.queue.rows import queue_of, queued_trade
+from p2pledger.market.features.settlement.queue.rows import WaitByRank, queue_of, queued_trade
 from p2pledger.market.features.settlement.queue.serving import gives_way
 from p2pledger.market.features.settlement.queue.turns import is_contended, set_turn, wake_if_covered
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction, with_due
 from p2pledger.market.features.settlement.settling import settle_instruction, short_leg_of
+from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, unschedule
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.versions import Gate
@@ -36,6 +40,8 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason
 
+FLOOD_ENTRIES: Final = 16
+FLOOD_SPREAD_MS: Final = 60_000
 _STEPS_LENT: Final = 2
 """The steps that a trade adds to the queue that it joins, so that a busy holding's queue shrinks."""
 
@@ -45,9 +51,28 @@ def settle_in_turn(settle: Handler, books: Books, place: BlockContext, reference
     row = books.row(InstructionRow, reference)
     if not place.has(Gate.SETTLEMENT_QUEUE) or row is None or not row.is_open or is_netted(books, row.calendar):
         return settle(books, place, reference)
+    if _is_in_flood(books, place, reference, row):
+        due_ms = place.time_ms + 1 + int.from_bytes(reference[:2]) % FLOOD_SPREAD_MS
+        books.put(InstructionRow, reference, with_due(books, reference, row, DueKind.RECYCLE, due_ms))
+        return 1
     if _joins_queue(books, place, reference, row):
         return row.leg_count
     return _attempt(settle, books, place, reference, row.due_ms)
+
+
+def _is_in_flood(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Return whether a first attempt in a backlog would only add to the many fails of a holding.
+
+    A fail costs far more than a settlement, so such attempts are spread over the next minute, behind other trades.
+    """
+    if row.due_kind != DueKind.SETTLE or backlog_of(books) is None or row.is_locked or queued_trade(books, identifier):
+        return False
+    calendar = require_calendar(books, row.calendar)
+    if place.time_ms + 2 * FLOOD_SPREAD_MS > calendar.cut_off_ms(calendar.day_of(row.due_ms)):
+        return False
+    short = (leg for leg in legs_of(books, identifier) if books.holding(leg.asset, leg.giver).free < leg.amount)
+    pages = (books.scan_stored(Table.FAILS, WaitByRank.prefix(x.asset, x.giver), None, FLOOD_ENTRIES) for x in short)
+    return any(len(page) == FLOOD_ENTRIES for page in pages) and not committed_to(books, identifier, row)
 
 
 def _joins_queue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:

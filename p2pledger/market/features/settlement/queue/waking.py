@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitForRule, has_covered_entry
-from p2pledger.market.features.settlement.queue.turns import wake_if_covered
+from p2pledger.market.features.settlement.queue.turns import is_contended, wake_if_covered
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.pacing import advance_pass, request_pass
@@ -37,6 +37,12 @@ def wake_queues(parent: core.Version, version: core.Version, place: BlockContext
     if not place.has(Gate.SETTLEMENT_QUEUE) or not version.scan(Table.FAILS, QueuedTrade.prefix(), limit=1):
         return version
     changed = set(version.changed_tables(parent))
+    # A trade may have failed on a balance that the block then restored. Only its queue has changed in that case.
+    holdings = sorted({*_changed_holdings(parent, version), *_changed_queues(parent, version)})
+    books = Books(version)
+    holdings = [each for each in holdings if is_contended(books, each, place.time_ms)]
+    if not holdings and changed.isdisjoint((Table.CALENDARS, *_RULE_TABLES)):
+        return version
     with version.branch() as branch:
         books = Books(branch)
         if Table.CALENDARS in changed:
@@ -44,8 +50,7 @@ def wake_queues(parent: core.Version, version: core.Version, place: BlockContext
         if not changed.isdisjoint(_RULE_TABLES) and any(books.rows(WaitForRule)):
             request_pass(books, place, DueKind.REQUEUE_BLOCKED)
         books.post(branch)
-        # A trade may have failed on a balance that the block then restored. Only its queue has changed in that case.
-        for holding in sorted({*_changed_holdings(parent, version), *_changed_queues(parent, version)}):
+        for holding in holdings:
             books = Books(branch)
             wake_if_covered(books, holding, place.time_ms)
             books.post(branch)
