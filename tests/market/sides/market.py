@@ -50,10 +50,13 @@ class Market:
             await self._open_accounts(firm)
         self.account_names = {account: name for name, account in self.accounts.items()}
         self.traders = [name for name in self.accounts if firm_of(name) in FIRMS]
+        await self.fund()
+        await self.authorise_venue()
+
+    async def fund(self):
         funded = [self.accounts[name] for name in self.traders if name not in UNFUNDED]
         issues = [Issue(asset, account, 10**6) for asset in self.asset_names for account in funded]
         _require_success(await self.send(issues, *(name for name in self.parties if name.endswith("issuer"))))
-        await self.authorise_venue()
 
     async def authorise_venue(self):
         authorities = [AuthoriseVenue(self.accounts[name], self.accounts[VENUE], True) for name in AUTHORISING]
