@@ -57,6 +57,8 @@ sound = cache(alone)
 def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, seed, finding):
     assert not findings(sound(seed))
     monkeypatch.setattr(gate, "since", NEWEST_RULES + 1)
+    if gate is Gate.RETRY_WHEN_FUNDED:  # The queue has replaced it.
+        monkeypatch.setattr(Gate.SETTLEMENT_QUEUE, "since", NEWEST_RULES + 1)
     assert finding in findings(alone(seed))
 
 

@@ -10,6 +10,7 @@ from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
 from tests.market.authority import by_authority
+from tests.market.features.corporate_actions.actions import announced
 from tests.market.features.settlement.fails import ALICE, BOB, SSE, charges, mandate, market, price, run, sold
 from tests.market.market_world import CASH, SHARE
 from tests.market.trading import TODAY, affirm, at, instruct, leg
@@ -50,6 +51,17 @@ def test_a_late_buyer_pays_the_cash_rate(rules_version, day, expected):
     world.do(side("bob"), "bob", at_ms=at(TODAY + day, 15))
     run(world, at(TODAY + 3))
     assert charges(world) == expected
+
+
+def test_a_split_before_a_late_match_changes_no_penalty():
+    world = market()
+    world.do(side("bob"), "bob")
+    announced(world, "split")
+    run(world, at(TODAY + 3, 9))
+    world.do(side("alice"), "alice")
+    run(world, at(TODAY + 4))
+    assert world.free("bob", SHARE) > 1_000
+    assert charges(world) == [(day, ALICE, 5_00, "paid") for day in range(3)]
 
 
 def test_days_before_the_upgrade_cost_a_late_side_nothing():

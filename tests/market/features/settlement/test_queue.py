@@ -141,6 +141,16 @@ def test_a_late_match_goes_before_the_first_attempts_of_a_later_date():
     assert settled(world, overdue, *newer, until_ms=at(TODAY + 1, 15)) == [True] + [False] * 5
 
 
+def test_a_late_affirmation_waits_for_the_settlement_time():
+    world = opened(real_time=False)
+    made = instruct("alice", [*dvp(), leg("carol", "bob", SHARE, 1)], "bob", calendar="TARGET")
+    world.do([RULES, made, affirm(made, "bob")], "operator", "alice", "bob")
+    run(world, at(TODAY + 1, 9))
+    world.do(affirm(made, "carol"), "carol")
+    settled(world, until_ms=at(TODAY + 1, 15))
+    assert state(world, made.id).final.time_ms == at(TODAY + 1, 14)
+
+
 def test_a_trade_that_is_unfrozen_overnight_goes_before_the_next_days():
     world, order = opened(), by_authority(power=Power.FREEZE, account=ALICE, asset=BOND, expires_ms=at(TODAY, 20))
     world.do(order, "regulator", "court")
@@ -217,6 +227,16 @@ def test_a_gridlock_is_resolved_when_its_last_obstacle_goes(obstacle):
     assert settled(world, sale, purchase) == [True, True]
 
 
+def test_a_trade_that_cannot_settle_does_not_keep_a_covered_pair_apart():
+    world = opened()
+    trades = [
+        trade(world, "broker", "dave", 150),
+        trade(world, "broker", "bob", 100),
+        trade(world, "alice", "broker", 100),
+    ]
+    assert settled(world, *trades) == [False, True, True]
+
+
 def test_a_circle_in_which_nobody_has_the_units_stays_open_and_idle():
     world = opened()
     trades = [trade(world, *sides, 100) for sides in (("broker", "dave"), ("dave", "broker"))]
@@ -257,6 +277,16 @@ def test_old_fails_fill_no_block_and_each_pays_once_a_day():
 
 
 # Upgrade
+
+
+def test_a_hold_of_version_7_can_be_released_in_time_after_the_upgrade():
+    world = opened(real_time=False, rules_version=7)
+    sale = trade(world, "alice", "bob", 1)
+    world.do([RULES, SetHold(sale, ALICE, True)], "operator", "alice")
+    run(world, at(TODAY, 15))
+    world.rules_version = 8
+    world.do(SetHold(sale, ALICE, False), "alice")
+    assert (settled(world, sale, until_ms=at(TODAY, 17)), charges(world)) == ([True], [])
 
 
 @pytest.mark.parametrize("real_time", [True, False])

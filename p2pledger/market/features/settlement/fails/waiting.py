@@ -30,7 +30,9 @@ from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.parts import has_parts_left, require_consent, trade_of
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
+from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -130,9 +132,16 @@ def forget_blocked(books: Books, identifier: bytes) -> None:
 
 def retry_released(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have a failing instruction retried in the next block, because a hold on it was released."""
-    if not place.has(Gate.SETTLEMENT_QUEUE) and (until_ms := _waits_until_ms(books, place, row)) is not None:
+    if place.has(Gate.SETTLEMENT_QUEUE) and not _has_failed_before_queue(books, identifier, row):
+        return
+    if (until_ms := _waits_until_ms(books, place, row)) is not None:
         leg = legs_of(books, identifier)[0]
         _add(books, place, Waiting(identifier, leg.asset, leg.giver, 0, until_ms))
+
+
+def _has_failed_before_queue(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
+    return row.entry.height < upgrade.height and queued_trade(books, identifier) is None
 
 
 def keep_waiting(books: Books, place: BlockContext, waiting: Waiting) -> None:

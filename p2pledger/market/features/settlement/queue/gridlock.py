@@ -56,8 +56,8 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
         return 0
     steps, cost = gather_steps(first, partial(_expected_trades, books, place), partial(_short_debits, books, place))
     for _ in range(_MAX_GROUPS):
-        group, shortfalls = covered_steps(books, place, steps)
-        if not group or group[0] is not first:
+        group, shortfalls = _find_group(books, place, steps)
+        if not group:
             balances = {
                 asset + who: free_units(books, asset + who) + units for (who, asset), units in shortfalls.items()
             }
@@ -76,8 +76,27 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
             break
         books.roll_back_to(mark)
         wait_for_rule(books, identifier, row)
+        if stopped is first:
+            break
         steps.remove(stopped)
     return cost
+
+
+def _find_group(
+    books: Books, place: BlockContext, steps: Sequence[DueStep]
+) -> tuple[list[DueStep], dict[tuple[bytes, bytes], int]]:
+    """Return a covered group with the first step, or else the smallest shortfalls that prevented one.
+
+    Pairs are tried too, because a trade that cannot settle may crowd a covered one out of the whole group.
+    """
+    first, smallest = steps[0], dict[tuple[bytes, bytes], int]()
+    for candidates in (steps, *([first, other] for other in steps[1:])):
+        group, shortfalls = covered_steps(books, place, candidates)
+        if group and group[0] is first:
+            return group, {}
+        for debit, units in shortfalls.items():
+            smallest[debit] = min(units, smallest.get(debit, units))
+    return [], smallest
 
 
 def _expected_trades(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:

@@ -49,7 +49,7 @@ from p2pledger.market.features.settlement.queue.turns import (
     schedule_turn,
     without_turn,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
 from p2pledger.market.holdings.due import DueKind, unschedule
 from p2pledger.market.holdings.pacing import free_slot_ms
 from p2pledger.primitives.chain.versions import Gate
@@ -229,24 +229,17 @@ def _delete_if_empty(books: Books, holding: bytes) -> None:
 
 def enqueue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Have an agreed trade tried in its turn, whatever it has waited on. No first attempt is brought forward."""
-    calendar = require_calendar(books, row.calendar)
-    if row.due_kind == DueKind.SETTLE:
-        from_ms = after_cycle_ms(books, calendar, row.due_ms)
+    if row.due_kind == DueKind.SETTLE or queued_trade(books, identifier) is None:
+        clear_entries(books, identifier, after_cycle_ms(books, require_calendar(books, row.calendar), row.due_ms))
     else:
-        queued = queued_trade(books, identifier)
-        from_ms = queued.from_ms if queued else after_cycle_ms(books, calendar, row.due_ms)
-        if _retries_intraday(books, calendar) and open_day(calendar, place.time_ms) is not None:
-            from_ms = min(from_ms, max(place.time_ms, row.settle_from_ms))
-    clear_entries(books, identifier, from_ms)
+        clear_entries(books, identifier)
     wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs_of(books, identifier)), 0))
 
 
 def requeue(books: Books, place: BlockContext, identifier: bytes) -> None:
-    """Have a queued or failing trade tried again, because its obstacle may have changed."""
-    if place.has(Gate.SETTLEMENT_QUEUE):
-        row = require_instruction(books, identifier)
-        if row.is_agreed and (row.settlement is Settlement.FAILING or queued_trade(books, identifier)):
-            enqueue(books, place, identifier, row)
+    """Have a trade tried again if it is queued, because its obstacle may have changed."""
+    if place.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
+        enqueue(books, place, identifier, require_instruction(books, identifier))
 
 
 def leave_queue(books: Books, place: BlockContext, identifier: bytes) -> None:
