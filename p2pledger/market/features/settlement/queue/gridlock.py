@@ -100,8 +100,13 @@ def _find_group(
 
 
 def _expected_trades(books: Books, place: BlockContext, account: bytes, asset: bytes) -> Candidates:
+    def read(identifier: bytes) -> DueStep | None:
+        step = _step_of(books, place, identifier)
+        # A trade that is covered alone settles in its own turn, and the queue decides who gets its units.
+        return step if step and _short_debits(books, place, step) else None
+
     for _, entry in books.rows(ExpectedReceipt, ExpectedReceipt.prefix(asset, account)):
-        yield entry.instruction, partial(_step_of, books, place, entry.instruction)
+        yield entry.instruction, partial(read, entry.instruction)
 
 
 def _short_debits(books: Books, place: BlockContext, step: DueStep) -> list[tuple[bytes, bytes]]:

@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.reorganisations import closed_before
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
-from p2pledger.market.features.settlement.queue.listing import clear_entries, rank_in, wait_on
+from p2pledger.market.features.settlement.queue.listing import clear_entries, deliveries_of, rank_in, wait_on
 from p2pledger.market.features.settlement.queue.rows import (
     NEVER_MS,
     HoldingQueue,
@@ -38,7 +38,7 @@ from p2pledger.market.features.settlement.queue.turns import (
     schedule_turn,
     without_turn,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -130,13 +130,18 @@ def _due_together(books: Books, due_ms: int) -> list[bytes]:
 def _choose(books: Books, searches: Sequence[Search]) -> Search:
     """Return the search with the oldest head, preferring heads that wait behind no other head."""
     heads = {each.holding: each.head for each in searches if each.head is not None}
+    trades = {head.instruction: queued_trade(books, head.instruction) or QueuedTrade() for head in heads.values()}
+    rivals: dict[bytes, list[bytes]] = {}
+    if any(queued.urgent_for for queued in trades.values()):  # Otherwise the oldest is behind none.
+        for identifier, queued in trades.items():
+            row = require_instruction(books, identifier)
+            for holding in deliveries_of(legs_of(books, identifier)):
+                rivals.setdefault(holding, []).append(rank_in(holding, identifier, row, queued))
+    behind = {rank[-32:] for ranks in rivals.values() for rank in sorted(ranks)[1:]}
 
     def order(search: Search) -> tuple[bool, bytes]:
         head = heads[search.holding]
-        entries = (queued_trade(books, head.instruction) or QueuedTrade()).entries
-        rivals = [(key, heads.get(key[1:49], head)) for key in entries if key[0] == WaitByRank.kind]
-        is_behind = any(rival.instruction != head.instruction and rival.rank < key[49:] for key, rival in rivals)
-        return is_behind, head.rank[1:]
+        return head.instruction in behind, head.rank[1:]
 
     return min((each for each in searches if each.holding in heads), key=order)
 
