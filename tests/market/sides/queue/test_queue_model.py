@@ -9,15 +9,20 @@ import trio
 
 from p2pledger.market.features.settlement.fails import corrections, late_matching, penalties
 from p2pledger.market.features.settlement.queue import attempts, listing
+from tests.market.sides.books import step
 from tests.market.sides.comparison import FindingError
+from tests.market.sides.model import Terms
 from tests.market.sides.queue.comparison import play
 from tests.market.sides.queue.market import create_market
-from tests.market.sides.queue.scenarios import draw_scenario
+from tests.market.sides.queue.rules import DAY, HOUR, MINUTE, SETTLEMENT, Rules
+from tests.market.sides.queue.scenarios import MARKETS, Scenario, draw_scenario
 from tests.sizes import sized
 
+REAL_TIME = Rules(is_real_time=True, has_penalties=True)
+GROSS = Rules(is_real_time=False, has_penalties=True)
 SITUATIONS = {
-    "markets": ["real time", "gross", "gross without penalties"],
-    "order decided by": ["priority", "settlement date", "entry", "size"],
+    "markets": [rules.name for rules in MARKETS],
+    "order decided by": ["priority", "settlement date", "entry", "identifier", "size"],
     "settled": ["at the first attempt", "from the queue", "funding the next link", "in a pair", "with a sub-account"],
     "cancelled": ["pending", "failing"],
     "penalties": [
@@ -69,9 +74,51 @@ def test_seeded_days_in_a_gross_and_a_real_time_market(market):
     assert counts["penalties", "buyer short"]
 
 
+def venue_trade(time, name, seller, buyer, quantity=100):
+    """Return the steps of a trade for day 1 at 100.00, which is affirmed at ``time``."""
+    terms = Terms(seller, buyer, quantity, 10_000 * quantity, name, settlement_date=1)
+    return [(time - MINUTE, step("report", terms)), *((time, step("affirm", name, each)) for each in terms.accounts)]
+
+
+def test_priority_holds_when_two_holdings_are_funded_together(market):
+    steps = [
+        (HOUR, step("fund", "b", "cash", 1_000_000)),
+        (HOUR, step("fund", "a", "bond", 80)),
+        *venue_trade(2 * HOUR, "OLD", "a", "b"),
+        *venue_trade(3 * HOUR, "URGENT", "a", "c", 80),
+        (3 * HOUR, step("prioritise", "URGENT", "a", True)),
+        (DAY + 9 * HOUR, step("fund", "a", "bond", 20)),
+        (DAY + 9 * HOUR, step("fund", "c", "cash", 800_000)),
+    ]
+    assert play(market, Scenario(REAL_TIME, steps, 2 * DAY), Counter()) == {"OLD": None, "URGENT": DAY + 9 * HOUR}
+
+
+def test_an_uncovered_sale_does_not_block_a_covered_pair(market):
+    matched = DAY + 9 * HOUR
+    steps = [
+        (HOUR, step("fund", "b", "bond", 100)),
+        (HOUR, step("fund", "a/1", "cash", 1_000_000)),
+        *venue_trade(2 * HOUR, "UNCOVERED", "c", "a", 150),
+        *venue_trade(3 * HOUR, "SALE", "c", "a/1"),
+        *venue_trade(matched, "PURCHASE", "b", "c"),
+    ]
+    outcomes = play(market, Scenario(REAL_TIME, steps, 2 * DAY), Counter())
+    assert outcomes == {"UNCOVERED": None, "SALE": matched, "PURCHASE": matched}
+
+
+def test_a_late_affirmation_waits_for_the_settlement_time(market):
+    steps = [
+        (HOUR, step("fund", "a", "bond", 100)),
+        (HOUR, step("fund", "b", "cash", 1_000_000)),
+        (HOUR, step("report", Terms("a", "b", 100, 1_000_000, "LATE", settlement_date=1))),
+        (2 * DAY + 9 * HOUR, step("affirm", "LATE", "b")),
+    ]
+    assert play(market, Scenario(GROSS, steps, 3 * DAY), Counter()) == {"LATE": 2 * DAY + SETTLEMENT}
+
+
 @pytest.mark.slow
 def test_seeded_days_reach_each_situation(market):
-    counts = play_seeds(market, range(1, 1 + sized(25, full=2_000)))
+    counts = play_seeds(market, range(1, 1 + sized(100, full=2_000)))
     assert not [(section, name) for section, names in SITUATIONS.items() for name in names if not counts[section, name]]
 
 
