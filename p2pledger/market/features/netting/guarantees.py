@@ -33,7 +33,7 @@ from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.netting.debts import carry, open_claim
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
-from p2pledger.market.features.settlement.agreement import terminate
+from p2pledger.market.features.settlement.agreement import end_fail, terminate
 from p2pledger.market.features.settlement.fails.parts import link_piece
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.market_claims import agreed_parties
@@ -160,6 +160,7 @@ def novate_within_caps(
         order = order_on_cover(books, place, market, account) if costs[account] else None
         if order is not None and order[0] <= trade.row.entry.height:
             return {}  # The order comes before this claim on the cover.
+    end_fail(books, place, trade.identifier, trade.row)
     sides = novate(books, market, trade, own_references=True)
     list_cancellation(books, place, trade.identifier, trade.row.trade_day)
     for account, side in sides.items():

@@ -268,6 +268,13 @@ def carry(books: Books, identifier: bytes, row: InstructionRow, account: bytes, 
     )
 
 
+def end_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Take a trade out of the queue before it is cancelled or replaced. The penalties of its past days stand."""
+    if place.has(Gate.PENALTIES_BY_DATE):
+        keep_past_penalties(books, place, identifier, row)
+    leave_queue(books, place, identifier)
+
+
 def terminate(
     books: Books,
     place: BlockContext,
@@ -280,9 +287,7 @@ def terminate(
     """Cancel or reject an instruction for good, and start its retention period."""
     if place.has(Gate.FIRMS_MATCH) and books.row(Pieces, Pieces.key(identifier)) is None:
         unlist(books, identifier, row)
-    if place.has(Gate.PENALTIES_BY_DATE):
-        keep_past_penalties(books, place, identifier, row)
-    leave_queue(books, place, identifier)
+    end_fail(books, place, identifier, row)
     close(books, identifier, row, processing, reason, rule)
     list_cancellation(books, place, identifier, row.trade_day)
 

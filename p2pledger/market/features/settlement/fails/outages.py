@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of, open_day
+from p2pledger.market.features.settlement.fails.settings import FailRulesRow, fail_rules_of, open_day
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, backlog_of, pauses_since
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
@@ -155,6 +155,16 @@ def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> boo
                 _add_outage(books, calendar, first, last)
                 has_lost = True
     return has_lost
+
+
+def note_stop(books: Books, place: BlockContext, began_ms: int, until_ms: int) -> None:
+    """Record the days that markets with penalties lost to a stop. Unmatched sides have no task that would show it."""
+    if not place.has(Gate.PENALTIES_BY_DATE):
+        return
+    for _, rules in list(islice(books.rows(FailRulesRow), _MAX_CALENDARS)):
+        calendar = require_calendar(books, rules.terms.calendar)
+        watched_ms = calendar.cut_off_ms(calendar.open_day_from(0, began_ms)) - WATCHED_MS
+        note_delay(books, replace(place, time_ms=until_ms), calendar.name, max(began_ms, watched_ms))
 
 
 def _add_outage(books: Books, calendar: CalendarRow, first: int, last: int) -> None:

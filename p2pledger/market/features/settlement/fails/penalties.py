@@ -41,6 +41,7 @@ from p2pledger.market.features.settlement.fails.outages import (
 )
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
+from p2pledger.market.features.settlement.queue.listing import wait_for_rule
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_trade
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
@@ -85,6 +86,8 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         books.put(Penalty, key, None)
     legs = legs_of(books, identifier)
     if _is_blocked(books, place, legs):
+        if queued_trade(books, identifier) is not None:  # The exemption may end before the cut-off.
+            wait_for_rule(books, identifier, row)
         return
     if short_leg is None:
         at_fault = [account for account, said in participants_of(books, identifier) if said.held]
@@ -232,6 +235,8 @@ def _is_held_up(
     books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, row: InstructionRow, penalty: Penalty
 ) -> bool:
     """Return whether a backlog has lasted since the cut-off, and the debtor has delivered or is ready to."""
+    if place.has(Gate.SETTLEMENT_QUEUE) and row.is_locked and row.effective_day <= penalty.day:
+        return True  # It settled as of that cut-off. A paced assessment may come after the backlog has ended.
     backlog = backlog_of(books)
     if backlog is None or backlog.first_ms > calendar.cut_off_ms(penalty.day):
         return False
