@@ -181,15 +181,20 @@ def _old_price(asset: bytes) -> Refused:
     return Refused(Reason.LATE, f"priced before the ex-date of {asset_text(asset)}")
 
 
+def is_old_price(books: Books, place: BlockContext, asset: bytes, priced_ms: int) -> bool:
+    is_earlier = place.has(Gate.PRICES_KEEP_THEIR_DATE) and 0 < priced_ms < place.time_ms
+    if not (is_earlier and asset_flags(books, asset) & AssetFlag.CLAIMS.value):
+        return False
+    return _includes_closed_dividend(books, asset, priced_ms) or any(_gone_ex(books, place, asset, priced_ms))
+
+
 def require_current_price(books: Books, place: BlockContext, asset: bytes, priced_ms: int) -> None:
     """Refuse with ``late`` if the asset has gone ex since its buyer set the price. ``priced_ms`` is 0 if unknown.
 
     That price includes the dividend, which a seller who agrees only now expects to keep.
     """
-    is_earlier = place.has(Gate.PRICES_KEEP_THEIR_DATE) and 0 < priced_ms < place.time_ms
-    if is_earlier and asset_flags(books, asset) & AssetFlag.CLAIMS.value:
-        if _includes_closed_dividend(books, asset, priced_ms) or any(_gone_ex(books, place, asset, priced_ms)):
-            raise _old_price(asset)
+    if is_old_price(books, place, asset, priced_ms):
+        raise _old_price(asset)
 
 
 def note_ex_claims(books: Books, place: BlockContext, trade: Trade) -> None:

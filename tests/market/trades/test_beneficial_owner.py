@@ -93,3 +93,16 @@ def test_a_customer_ports_the_units_that_her_expelled_broker_has_offered():
         world.do(PortHolding(BROKER, CAROL, BOND, CAROL), "carol")
         assert world.free("carol", BOND) == units
     assert depth(world) == ([], [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("is_paid", "incomes"), [(True, [1_500, 0]), (False, [0, 1_500])])
+def test_a_house_passes_on_an_ex_dividend_purchase_by_allocating_it_against_money(is_paid, incomes):
+    """The house had 100 shares before. A free allocation gives away their dividend, like a transfer."""
+    his = open_sub(world := gone_ex(), DAVE)
+    world.do(Issue(CASH, his, 500), "icbc")
+    world.do([Transfer(ALICE, BROKER, SHARE, 100), Transfer(BROKER, ALICE, CASH, 500)], *SIGNERS)
+    world.do([Allocate(BROKER, b"", DAVE, SHARE, 100), *[Allocate(BROKER, DAVE, b"", CASH, 500)] * is_paid], "broker")
+    before = {each: world.books.holding(CASH, each).free for each in (BROKER, his)}
+    world.pass_days(4)
+    assert [world.books.holding(CASH, each).free - free for each, free in before.items()] == incomes

@@ -9,10 +9,13 @@ from p2pledger.market.features.exchange.old_bids import PAGE, BidSweep
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.approvals import ExecuteApproved
+from p2pledger.primitives.market.board import RequestQuotes, SendQuote
 from p2pledger.primitives.market.drafts import ExecuteDraft, SignDraft
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.trading import TimeInForce
+from p2pledger.primitives.market.trading import Side, TimeInForce
+from p2pledger.primitives.responses.board import Postings
 from tests.market.features.approvals.requests import requesting
+from tests.market.features.corporate_actions.reorganising import MANDATORY, announce
 from tests.market.features.corporate_actions.servicing import announced, fund, market
 from tests.market.features.drafts.drafts import posting
 from tests.market.features.exchange import venue
@@ -148,3 +151,34 @@ def test_an_accepted_sale_of_restricted_shares_includes_the_dividend(record_day,
     world.pass_days(12)
     seller, _, _, buyer, _ = company.gains(world)
     assert (seller, buyer) == gains
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("split_days", "shares", "gains"), [(0, 200, (3_000, -1_800)), (3, 0, (600, 0))], ids=["before", "after"]
+)
+def test_a_sale_of_restricted_shares_with_a_split_around_the_record_date(split_days, shares, gains):
+    world = company.restricted(investor_days=8)
+    sale = company.accepted(world)
+    announce(world, MANDATORY["split"], split_days)
+    world.pass_days(1.1)
+    dividend = AnnounceAction(account("issuer"), salt(), ActionKind.DIVIDEND, SHARE, 1, CASH, 100, EX, EX + 1)
+    world.do(dividend, "issuer", "csdc")
+    world.do(FundAction(dividend.id, CASH, 200_000), "issuer")
+    company.run_to(world, sale)
+    world.pass_days(12)
+    seller, _, _, buyer, _ = company.gains(world)
+    assert (world.free("dave", SHARE), (seller, buyer)) == (shares, gains)
+
+
+@pytest.mark.parametrize("side", Side)
+def test_a_quote_to_buy_is_not_offered_after_the_ex_date(side):
+    announce_dividend(world := market())
+    request = RequestQuotes(ALICE, salt(), side.opposite, BOND, 100, CASH, at(EX + 1), (BOB,))
+    world.do([request, SendQuote(BOB, salt(), request.id, side, BOND, 100, 10**8, CASH, at(EX + 1))], "alice", "bob")
+    world.wait_until(at(EX, 9))
+    is_firm = side is Side.SELL
+    for name, is_listed in ("alice", is_firm), ("bob", True):
+        assert len(company.ask(world, name, Postings, "negotiations", account(name), b"").lines) == 1 + is_listed
+    assert ("accept_quote" in company.tasks(world, "alice")) == is_firm
+    assert ("withdraw_posting" in company.tasks(world, "bob")) != is_firm

@@ -6,7 +6,9 @@ import pytest
 
 from p2pledger import core
 from p2pledger.market.conditions.limits import LimitRow
+from p2pledger.market.features.settlement.reports import cash_flows
 from p2pledger.market.features.settlement.rows import legs_of
+from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart
@@ -22,6 +24,7 @@ from tests.market.features.parties.customers import BOB, BROKER, DAVE, open_sub,
 from tests.market.features.settlement import fails
 from tests.market.features.settlement.sides import side
 from tests.market.market_world import BOND, CASH, SHARE, account, founded, in_bulk
+from tests.market.small_market import key
 from tests.market.trading import TODAY, at, instruct, settle
 from tests.market.walk.credit import recount_credit
 
@@ -197,3 +200,20 @@ def test_the_broker_sees_an_unpaid_penalty_and_its_mandate_pays_it_later(rules_v
     fails.run(world, at(TODAY + 1, 23))
     penalties = read(world, Penalties, "penalties", BROKER, b"", reader="broker")
     assert [line.paid for line in penalties.lines] == [5_000, 5_000]
+
+
+@pytest.mark.quick_cases("the broker's")
+@pytest.mark.parametrize(
+    ("buyer", "mandates", "expected"),
+    [
+        ("bob", {"broker": 1_000}, [(-4_000, True)]),
+        ("bob", {"broker": 1_000, "carol": 1_000}, [(-3_000, False)]),
+        ("bob", {}, []),
+        ("broker", {"broker": 1_000}, [(5_000, True)]),
+    ],
+    ids=["the broker's", "both", "none", "owed to the broker"],
+)
+def test_the_brokers_cash_ladder_has_the_penalties_that_its_mandate_pays(buyer, mandates, expected):
+    world, _ = fail_for_a_day("carol", buyer, mandates)
+    flows = cash_flows(Reading(world.version, world.place, key("broker").public_key), {BROKER})
+    assert [(each.amount, each.is_agreed) for each in flows if each.source == "penalty" and each.amount] == expected

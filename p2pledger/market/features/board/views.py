@@ -9,9 +9,11 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.postings import Listed, Negotiation, PostingOf, PostingRow, listed_posting
+from p2pledger.market.conditions.trades import is_old_price
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.board import PostingLine, Postings
 from p2pledger.primitives.responses.views import TaskLine
@@ -41,7 +43,20 @@ def board(read: Reading, fields: Fields) -> Postings:
 def negotiations(read: Reading, fields: Fields) -> Postings:
     """A page of the open postings by a party or to it."""
     party, after = fields.binary("party", 32), optional(fields, "after")
-    return _page(read, _postings_of(read.books, read.accounts_for("the negotiations of", party), after))
+    return _page(read, _current_postings(read, set(read.accounts_for("the negotiations of", party)), after))
+
+
+def _is_outdated(read: Reading, row: PostingRow) -> bool:
+    """Return whether a posting is a quote to buy from before an ex-date, which nobody can accept."""
+    return row.is_firm and row.side is Side.BUY and is_old_price(read.books, read.place, row.security, row.posted_ms)
+
+
+def _current_postings(read: Reading, accounts: set[bytes], after: bytes = b"") -> Iterator[bytes]:
+    """Yield these accounts' postings. An outdated quote concerns only its maker, whose money it still reserves."""
+    for identifier in _postings_of(read.books, accounts, after):
+        row = listed_posting(read.books, identifier)
+        if row.by in accounts or not _is_outdated(read, row):
+            yield identifier
 
 
 def _postings_of(books: Books, accounts: Iterable[bytes], after: bytes = b"") -> Iterator[bytes]:
@@ -89,13 +104,17 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def _tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    for identifier in _postings_of(read.books, accounts):
+    for identifier in _current_postings(read, accounts):
         row = listed_posting(read.books, identifier)
         if row.expires_ms < read.place.time_ms:
             continue
         line = line_of(read, identifier, row)
         terms = f"{line.side} {line.quantity} {asset_text(row.security)}"
         terms += f" at {line.price} {asset_text(row.money)}" if row.is_firm else f" for {asset_text(row.money)}"
+        if _is_outdated(read, row):
+            sentence = f"your quote to {terms} is from before the ex-date: withdraw it to free its money"
+            yield TaskLine("withdraw_posting", identifier, row.by, row.expires_ms, sentence)
+            continue
         if row.is_firm and row.by in accounts:
             sentence = f"your quote to {read.called(row.addressees[0])} to {terms} is firm until it expires"
             yield TaskLine("wait", identifier, row.by, row.expires_ms, sentence)

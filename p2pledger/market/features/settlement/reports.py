@@ -18,6 +18,7 @@ from p2pledger.market.features.settlement.breaks import Breaks, rival_name, riva
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.credit.views import limit_tasks
+from p2pledger.market.features.settlement.fails.collection import payers_of
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
 from p2pledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, unpriced_tasks
 from p2pledger.market.features.settlement.fees import visible_legs
@@ -38,6 +39,7 @@ from p2pledger.market.features.settlement.rows import (
     Settlement,
     legs_of,
     participants_of,
+    require_instruction,
 )
 from p2pledger.market.features.settlement.shortfalls import is_funded_net, needed_free
 from p2pledger.market.features.settlement.side_views import rejection_tasks
@@ -237,7 +239,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
                 yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
                 if row.is_locked:
                     yield Receivable(leg.taker, leg.giver, leg.asset, "secured", leg.amount)
-    for penalty in _unpaid_penalties(read, read.subjects or None):
+    for _, penalty in _unpaid_penalties(read, read.subjects or None):
         if read.scope.may_read_any((penalty.debtor, penalty.creditor)):
             yield Receivable(penalty.creditor, penalty.debtor, penalty.money, "overdue", penalty.amount - penalty.paid)
 
@@ -288,13 +290,17 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
         for (account, asset), amount in () if row.is_locked else committed_to(read.books, identifier, row).items():
             if account in accounts:
                 yield CashFlow(asset, day, amount, "committed", is_agreed)
-    for penalty in _unpaid_penalties(read, accounts):
-        sign = direction(accounts, penalty.creditor, penalty.debtor)
-        yield CashFlow(penalty.money, 0, sign * (penalty.amount - penalty.paid), "penalty")
+    for key, penalty in _unpaid_penalties(read, read.with_managed(accounts)):
+        calendar, owed = require_instruction(read.books, key[1:33]).calendar, penalty.amount - penalty.paid
+        payer, *fallback = payers_of(read.books, read.place, calendar, penalty)
+        yield CashFlow(penalty.money, 0, direction(accounts, penalty.creditor, payer) * owed, "penalty")
+        if payer not in accounts and accounts.intersection(fallback):
+            yield CashFlow(penalty.money, 0, -owed, "penalty", is_agreed=False)
 
 
-def _unpaid_penalties(read: Reading, accounts: Collection[bytes] | None) -> Iterator[Penalty]:
-    """Return these accounts' unpaid penalties. Without the indexes, those of other accounts are included."""
+def _unpaid_penalties(read: Reading, accounts: Collection[bytes] | None) -> Iterator[tuple[bytes, Penalty]]:
+    """Return these accounts' unpaid penalties by key. Without the indexes, those of other accounts are included."""
     if read.has_indexes:
-        return (penalty for _, penalty in read.indexed(UNPAID_PENALTIES, accounts))
-    return filter(None, (read.books.row(Penalty, debt.penalty) for _, debt in read.books.rows(Debt)))
+        return read.indexed(UNPAID_PENALTIES, accounts)
+    keys = (debt.penalty for _, debt in read.books.rows(Debt))
+    return ((key, penalty) for key in keys if (penalty := read.books.row(Penalty, key)))

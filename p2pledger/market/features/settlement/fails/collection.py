@@ -59,6 +59,16 @@ def responsible_broker(books: Books, place: BlockContext, account: bytes) -> byt
     return holder_of(books, account) if place.has(Gate.FIRMS_ARE_RESPONSIBLE) and customer_of(books, account) else None
 
 
+def payers_of(books: Books, place: BlockContext, calendar: str, penalty: Penalty) -> list[bytes]:
+    """Return the accounts whose mandates pay a penalty, in that order; the debtor if there is no mandate."""
+    accounts = [penalty.debtor]
+    broker = responsible_broker(books, place, penalty.debtor)
+    if broker and not same_party(books, broker, penalty.creditor):
+        accounts.append(broker)
+    mandates = (books.row(Mandate, Mandate.key(mandate_id(each, calendar, penalty.money))) for each in accounts)
+    return [each.account for each in mandates if each and each.daily_limit] or [penalty.debtor]
+
+
 def debts_of(books: Books, mandate: bytes, after: bytes = b"") -> Iterator[tuple[bytes, Debt, Penalty]]:
     """Yield (key, debt, penalty) for a mandate's unpaid penalties, oldest first."""
     for key, debt in books.rows(Debt, Debt.prefix(mandate), after or None):
