@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from itertools import product
-from math import inf
+from math import inf, isfinite
 from numbers import Real
 from typing import Any, Final
 
@@ -63,19 +63,23 @@ def sweep(*, runs: int = 3, **settings: object) -> list[dict[str, Any]]:
 
 
 def plot_rows(rows: Iterable[Mapping[str, Any]], x: str, *columns: str, by: str = "", log: bool = False) -> str:
-    """Return an SVG file's text that plots numeric ``columns`` against the column ``x``, omitting None and infinity.
+    """Return an SVG file's text that plots numeric ``columns`` against ``x``, omitting None, NaN and infinity.
 
     ``by`` names a column whose values each get their own lines, and ``log`` makes both axes logarithmic. Raises
     InvalidInput for an unknown column, or ``no_results`` if there is nothing to draw.
     """
     points = defaultdict[str, list[tuple[float, float]]](list)
     for row in rows:
+        if isinstance(row, str):  # A DataFrame yields the names of its columns.
+            raise InvalidInput("each row must be a dict", hint='Pass a DataFrame as .to_dict("records")', code="usage")
         for name in (x, *columns, by or x):
             if name not in row:
                 raise InvalidInput(f"there is no column {name!r}", hint=suggest_name(name, list(row)), code="usage")
         for name in columns:
-            if row[x] not in (None, inf) and row[name] not in (None, inf):
-                point = _convert_setting(x, row[x], float), _convert_setting(name, row[name], float)
+            if row[x] is None or row[name] is None:
+                continue
+            point = _convert_setting(x, row[x], float), _convert_setting(name, row[name], float)
+            if all(map(isfinite, point)):
                 points[f"{name}, {by} {row[by]}" if by else name].append(point)
     lines = [Line(name, tuple(sorted(each))) for name, each in points.items()]
     y = ", ".join(columns)

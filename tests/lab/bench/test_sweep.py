@@ -84,6 +84,18 @@ def test_a_plot_has_a_line_for_each_group_with_figures():
             plot_rows(*arguments)
 
 
+@pytest.mark.parametrize("absent", [None, float("nan"), float("inf")])
+def test_a_plot_omits_absent_figures_also_as_pandas_writes_them(absent):
+    rows = [{"size": 1, "ms": 3}, {"size": 4, "ms": 5}]
+    gaps = [{"size": 2, "ms": absent}, {"size": absent, "ms": 2}]
+    assert plot_rows(gaps + rows, "size", "ms") == plot_rows(rows, "size", "ms")
+
+
+def test_a_plot_refuses_columns_in_place_of_rows():
+    with pytest.raises(InvalidInput, match="to_dict"):
+        plot_rows({"size": [1, 4]}, "size", "size")
+
+
 @pytest.mark.slow
 def test_the_example_shows_that_small_blocks_delay_trades(capsys):
     rows = runpy.run_path(str(REPOSITORY / "examples/latency_by_block_size.py"))["rows"]
