@@ -15,6 +15,10 @@ class Int64:
         return self._value
 
 
+class Text(str):
+    """A text that, like an item of a NumPy array, is not a plain str."""
+
+
 def byte_array(data):
     """Return a buffer that is neither bytes, a bytearray nor a memoryview."""
     return (ctypes.c_uint8 * len(data)).from_buffer_copy(data)

@@ -17,7 +17,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.conversions import convert_integer
+from p2pledger.primitives.conversions import convert_integer, convert_text
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, asset_id
@@ -53,7 +53,7 @@ class Sandbox(Chain):
         rules: int = NEWEST_RULES,
         seed: int = 0,
     ) -> None:
-        if isinstance(accounts, str) or _ISSUER in (names := list(accounts)):
+        if isinstance(accounts, str) or _ISSUER in (names := list(map(convert_text, accounts))):
             raise InvalidInput(f"accounts must be a list of names other than {_ISSUER!r}", code="usage")
         seed = convert_integer(seed)
         roles = {_ISSUER: ("bank", "depository", "issuer", "operator", "venue")}

@@ -1,4 +1,4 @@
-"""Converts an application's integers and buffers, such as NumPy's, to ``int`` and ``bytes``.
+"""Converts an application's integers, buffers and texts, such as NumPy's, to ``int``, ``bytes`` and ``str``.
 
 Any other value is returned unchanged, so that the caller's own check refuses it with its own error.
 """
@@ -34,6 +34,11 @@ def convert_buffer(value: Any) -> Any:
     return view.tobytes() if view.ndim == 1 and view.format.endswith(_BYTE_FORMATS) else value
 
 
+def convert_text(value: Any) -> Any:
+    """Return a subclass of str, such as an item of an array or an enum, as a plain str, which the codec requires."""
+    return str.__str__(value) if isinstance(value, str) else value
+
+
 def convert_argument(value: Any) -> Any:
-    """Convert a value that may be an integer or a buffer."""
-    return value if type(value) in _COMMON_TYPES else convert_buffer(convert_integer(value))
+    """Convert a value that may be an integer, a buffer or a text."""
+    return value if type(value) in _COMMON_TYPES else convert_buffer(convert_integer(convert_text(value)))

@@ -11,7 +11,7 @@ from p2pledger.client.api.account_statement import account_statement
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.validation import Sandbox
 from tests.client.replica.journal import Journal
-from tests.foreign_values import Int64, byte_array, one_digit_context
+from tests.foreign_values import Int64, Text, byte_array, one_digit_context
 
 MONEY = "CNY@ICBC"
 
@@ -60,6 +60,16 @@ def test_a_repeat_with_another_type_of_integer_pays_once(cluster):
         [event] = ledger.events("broker-2", after=Int64(height - 1), until=Int64(height))
         assert event.amount == 5
         assert ledger.client.block(Int64(height)).block == ledger.client.block(height).block
+
+
+def test_a_subclass_of_str_is_the_same_text(cluster):
+    fields = {"source": "broker-3", "target": "broker-4", "asset": MONEY, "amount": "1", "reference": "R", "once": "R"}
+    texts = {name: Text(value) for name, value in fields.items()}
+    with cluster.ledger("broker-3") as ledger:
+        first = ledger.transfer(**texts).check()
+        assert ledger.each_of([("transfer", texts)]) == [ledger.transfer(**fields)] == [first]
+        assert ledger.books(symbol=Text("X")) == []
+    assert Sandbox([Text("a")], {Text(MONEY): 100}).balance("a", MONEY) == 100
 
 
 def test_a_replica_takes_any_integer_and_buffer(cluster):

@@ -31,7 +31,7 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
     """Decorate a method so that an argument that violates its annotation raises RequestFailed ``bad_arguments``.
 
     Schema types such as ``Account`` give the length in bytes. The method checks unions itself. It gets
-    integers as ``int`` and buffers as ``bytes``.
+    integers as ``int``, buffers as ``bytes`` and texts as plain ``str``.
     """
 
     @cache
