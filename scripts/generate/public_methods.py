@@ -32,7 +32,7 @@ PUBLIC_METHODS = {
     },
     "events": {
         "Event": "time",
-        "Moved": "time",
+        "Moved": "payment_reference time",
         "Changed": "time",
         "Execution": "time",
     },

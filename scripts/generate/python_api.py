@@ -121,7 +121,7 @@ $ p2pledger cluster down
 ```
 
 - `once` is an [idempotency key](../integrating/idempotency.md): the call takes effect once, whichever process repeats
-  it within a day.
+  it before the key expires, by default after five days.
 - `check` raises `Refused` if the ledger has refused the transaction.
 - `do` takes every operation of [Operations](operations.md) by its name and fields.
 - An amount is a string, an int or a Decimal in units of its asset, never a float. In `cap`, `tolerance`,
