@@ -224,8 +224,8 @@ class Broadcast:
         """Warn of a stream's missing messages, unless their number has been reported."""
         if (count := stream.missing_count) != stream.reported_losses:
             stream.reported_losses = count
-            why = "no peer has supplied them in time"
-            self._warn("missing", f"{count} messages of {stream.id[:KEY_BYTES].hex()} cannot be fetched: {why}")
+            why = "no peer has supplied the oldest in time, and counters.missing falls if others arrive"
+            self._warn("missing", f"{count} messages of {stream.id[:KEY_BYTES].hex()} are missing: {why}")
 
     def push_recent(self, link: bytes, now_ms: int) -> None:
         """Push the own envelopes that a peer may not have had time to fetch, before its link is closed."""
