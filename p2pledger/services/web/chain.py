@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+import time
 from array import array
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Annotated, Any, Final
 
 from p2pledger import core
+from p2pledger.client.access.directory import clocks_ahead_ms
 from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.parameters import limits_of
@@ -228,7 +230,10 @@ def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[Oper
 
 def once(look: ReadContext, account: Account, key: Annotated[str, within(1, 1_024)]) -> KeyUses:
     """The recent successes of a fee payer with an idempotency key. No line means unknown, never unpaid."""
-    found: KeyUses = look.view("key_uses", account, key_digest(key), b"", b"", b"")
+    at_ms = look.time_ms
+    if look.height >= look.past.index.height:  # The last block of an idle network can be weeks old.
+        at_ms = time.time_ns() // 1_000_000 + clocks_ahead_ms(look.directory)
+    found: KeyUses = look.view("live_key_uses", at_ms, account, key_digest(key), b"", b"", b"")
     return found
 
 

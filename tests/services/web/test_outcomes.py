@@ -27,7 +27,8 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.services.web import answers, freshness, node_session
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.web import answers, chain, freshness, node_session
 from p2pledger.services.web.guard import Reach
 from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.submitting import MAX_TRANSACTIONS
@@ -132,6 +133,15 @@ def test_an_outcome_is_found_by_its_idempotency_key(cluster: Cluster, web: Web) 
     [line] = web.get("once?account=broker-1&key=INV-1", P2PLedger_Min_Height=str(done.height))["lines"]
     assert (line["transaction"], line["height"]) == (done.id.hex(), done.height)
     assert web.get("once?account=broker-2&key=INV-1")["lines"] == []
+
+
+@pytest.mark.slow
+def test_an_expired_key_has_no_outcome_on_an_idle_network(cluster: Cluster, web: Web, monkeypatch) -> None:
+    done = cluster.ledger("broker-1").transfer("broker-1", "broker-2", CNY, "0.01", once="RENT").check()
+    web.get("status", P2PLedger_Min_Height=str(done.height + 1))
+    monkeypatch.setattr(chain, "clocks_ahead_ms", lambda _: cluster.ahead_ms + 6 * DAY_MS)
+    assert web.get("once?account=broker-1&key=RENT")["lines"] == []
+    assert len(web.get(f"once?account=broker-1&key=RENT&at={done.height}")["lines"]) == 1
 
 
 @pytest.mark.slow
