@@ -174,6 +174,8 @@ class Broadcast:
                 streams.by_id[stream_id].children.discard(link)
             case Rejected(stream_id, rejected, is_own) if stream_id != streams.own.id:
                 _check_ranges(rejected)
+                if not streams.has_room_for(stream_id):  # The echo of a forgotten rejection would be passed on again.
+                    return
                 stream = streams.open(stream_id, rejected[0][0], now_ms)
                 self.reject(stream, rejected, now_ms, is_own=False)
                 peer.is_urgent = True  # It does not wait long for an offer of these messages.

@@ -119,7 +119,14 @@ class Goodbye(Message):
     address: Annotated[bytes, within(0, 18)]
 
 
-CONTROL_TYPES: Final[dict[int, type[Message]]] = {
-    kind.type: kind
-    for kind in (LinkStatus, Offers, Extents, Fetch, Fetched, Prune, Introduce, Evict, Rejected, Goodbye, Addresses)
-}
+@dataclass(frozen=True, slots=True)
+class CutOff(Message):
+    """The sender has a gap in each of these streams, and the path on which they came has broken."""
+
+    type: ClassVar[int] = 110
+    streams: Annotated[tuple[StreamId, ...], within(1, MAX_ITEMS)]
+
+
+_BROADCAST_TYPES: Final = LinkStatus, Offers, Extents, Fetch, Fetched, Prune, Rejected, CutOff
+_MEMBERSHIP_TYPES: Final = Introduce, Evict, Goodbye, Addresses
+CONTROL_TYPES: Final[dict[int, type[Message]]] = {kind.type: kind for kind in (*_BROADCAST_TYPES, *_MEMBERSHIP_TYPES)}

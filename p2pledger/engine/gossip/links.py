@@ -12,7 +12,7 @@ from hashlib import sha256
 from typing import Final, TypeVar
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.gossip.control import CONTROL_TYPES
+from p2pledger.engine.gossip.control import CONTROL_TYPES, Goodbye, Offers
 from p2pledger.engine.network.effects import Disconnect, Effect, Event, Received, Send, SessionClosed, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay
 from p2pledger.primitives.chain.messages import (
@@ -106,6 +106,16 @@ class Links:
 
     def send(self, link: bytes, message: Message) -> None:
         self.relay.out.append(Outgoing(link, message, False))
+
+    def send_to_up_to_date(self, message: Message) -> None:
+        for link in sorted(self.up_to_date):
+            self.send(link, message)
+
+    def is_goodbye(self, link: bytes, message: Message) -> bool:
+        """Return whether a message says that its sender stops. Release 0.5.0 says so by its last offers."""
+        if isinstance(message, Offers):
+            return message.is_last and link not in self.up_to_date
+        return isinstance(message, Goodbye) and not message.link
 
     def push(self, link: bytes, frames: Iterable[Message]) -> None:
         """Send the frames of a payload. A full queue drops them."""

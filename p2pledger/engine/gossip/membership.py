@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
-from p2pledger.engine.gossip.control import MAX_LINK_BYTES, Evict, Goodbye, Introduce, Offers
+from p2pledger.engine.gossip.control import MAX_LINK_BYTES, Evict, Goodbye, Introduce
 from p2pledger.engine.gossip.dialling import FAILURES_BEFORE_WARNING, Address, describe_failure
 from p2pledger.engine.gossip.links import LEFT, Links, is_legacy
 from p2pledger.engine.network.addressbook import Endpoint
@@ -109,7 +109,8 @@ class Membership:
         self._candidates: dict[Address, _Candidate] = {}
         self._members: dict[bytes, _Member] = {}
         self._dialled_ms: dict[Address, int] = {}
-        self._departed_links: BoundedMap[bytes, None] = BoundedMap(limit=_MAX_GOODBYES)
+        self._departed_links: BoundedMap[bytes, int] = BoundedMap(limit=_MAX_GOODBYES)
+        """When each link's goodbye arrived."""
         self._vacant_until_ms: BoundedMap[bytes, int] = BoundedMap(limit=_MAX_GOODBYES)
         self._to_visit: list[Address] = []
         self._poll_ms = self._retry_ms = self._search_ms = -inf
@@ -148,9 +149,6 @@ class Membership:
                 if candidate is not None and not candidate.link:
                     # Even a node with enough links visits one, which may belong to a separate group.
                     self._to_visit = [(endpoint.host, endpoint.port)]
-
-    def say_goodbye(self) -> None:
-        self._send_to_all(Goodbye(b"", b""))
 
     def on_opened(self, link: bytes, event: SessionOpened) -> None:
         self._members[link] = _Member(Endpoint.of(event.host, event.port), event.is_dialled)
@@ -213,9 +211,7 @@ class Membership:
                         self._add(encoded, scope)
             case Evict():
                 self._pause(member, now_ms)
-            case Goodbye(b"", _):
-                self._on_own_goodbye(link, member, now_ms)
-            case Offers(_, True) if link not in self._links.up_to_date:  # Release 0.5.0 sends it only when it stops.
+            case _ if self._links.is_goodbye(link, message):
                 self._on_own_goodbye(link, member, now_ms)
             case Goodbye(departed, encoded) if departed not in self._members:
                 endpoint = Endpoint.decode(encoded)
@@ -280,17 +276,14 @@ class Membership:
         address = endpoint.host, endpoint.port
         if link in self._departed_links or any(member.address == address for member in self._members.values()):
             return
-        self._departed_links.put(link, None)
         self._vacant_until_ms.put_newest(endpoint.encode(), now_ms + _VACANT_MS)
         self._candidates.pop(address, None)
         for seed_address, seed in self.seeds.items():
             seed.has_left |= seed.link == link or seed_address == address
-        self._send_to_all(Goodbye(link[:MAX_LINK_BYTES], endpoint.encode()))
-
-    def _send_to_all(self, goodbye: Goodbye) -> None:
-        for link in self._members:
-            if link in self._links.up_to_date:
-                self._links.send(link, goodbye)
+        # If it displaced a recent goodbye, that one's echo would count as new, and so on without end.
+        if len(self._departed_links) < _MAX_GOODBYES or self._departed_links.oldest_value() < now_ms - _VACANT_MS:
+            self._departed_links.put(link, now_ms)
+            self._links.send_to_up_to_date(Goodbye(link[:MAX_LINK_BYTES], endpoint.encode()))
 
     def _introduce(self, link: bytes) -> None:
         if not is_legacy(link):

@@ -25,7 +25,7 @@ from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.broadcast import Broadcast
 from p2pledger.engine.gossip.confirming import Confirmations
-from p2pledger.engine.gossip.control import Fetch
+from p2pledger.engine.gossip.control import Fetch, Goodbye
 from p2pledger.engine.gossip.dialling import Address, FixedLinks
 from p2pledger.engine.gossip.duplicates import MAX_RUNS, MIN_GAPS, DuplicateFilter, ReceivedSequences, to_ranges
 from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_RECIPIENTS, Envelope, Message
@@ -124,7 +124,7 @@ class Mesh:
         """The links that are ready for messages."""
         self.peer_events: list[PeerEvent] = []
         """The changes of ``peers``. The owner empties the list."""
-        self.ordering = Ordering(self.broadcast, warn)
+        self.ordering = Ordering(self.links, self.broadcast, warn)
         self.confirmations = Confirmations(self.links, self.broadcast, self.streams.own, self.peers)
         self.counters = Counters()
 
@@ -243,8 +243,7 @@ class Mesh:
     def stop(self, now_ms: int) -> None:
         """Stop dialling, and ask all peers to confirm their messages."""
         self.fixed.targets.clear()
-        if self.membership is not None:
-            self.membership.say_goodbye()
+        self.links.send_to_up_to_date(Goodbye(b"", b""))
         self.membership = None
         self.broadcast.stop(now_ms)
         for link in self._legacy_links:
@@ -286,6 +285,7 @@ class Mesh:
                 try:
                     self.broadcast.receive(link, message, now_ms)
                     self._add_peer(link)
+                    self.ordering.receive(link, message)
                     if isinstance(message, Fetch):
                         self.confirmations.on_fetch(link, message)
                     if self.membership is not None:
@@ -348,7 +348,7 @@ class Mesh:
         self.broadcast.spread(stream, (numbers, end, now_ms, data), delivery.source, envelope.recipients)
         if end <= stream.start:
             return []
-        return self.ordering.add(stream, messages) if self._is_ordered else messages
+        return self.ordering.add(stream, messages, delivery.source) if self._is_ordered else messages
 
     def _is_expired(self, link: bytes, envelope: Envelope, now_ms: int, wall_ms: int) -> bool:
         """A slow node may need minutes for a peer's queue, so a backlog's age is judged from its newest envelope."""

@@ -7,6 +7,9 @@ up along a path. A gap that is not filled is given up once no peer offers it, an
     messages that may precede its start    1 s; then the peers are asked too
     messages that another node rejected    0.5 s, since a more lenient path may bring them; none without another path
 
+The first two waits start again while the stream is *cut off*: the link that brought its newest held message has ended
+or is silent, or that peer reports the same. The nodes beyond the break may have the messages until their windows end.
+
 The position in a stream moves only past messages that have arrived, so unsigned claims can at most shorten a wait. It
 is kept with the received numbers, which outlast every envelope that could still be accepted. A message that arrives
 below it is *late*, and is reported instead of delivered.
@@ -22,16 +25,23 @@ from heapq import heappop, heappush
 from typing import Final
 
 from p2pledger.engine.gossip.broadcast import LOSS_DELAY_MS, Broadcast
-from p2pledger.engine.gossip.duplicates import to_ranges
+from p2pledger.engine.gossip.control import MAX_ITEMS, CutOff
+from p2pledger.engine.gossip.duplicates import MAX_RUNS, to_ranges
 from p2pledger.engine.gossip.envelope import Message
-from p2pledger.engine.gossip.links import KEY_BYTES, TICK_MS
+from p2pledger.engine.gossip.links import KEY_BYTES, TICK_MS, Links, is_legacy
 from p2pledger.engine.gossip.streams import OVERHEAD_BYTES, WINDOW_MS, Stream
+from p2pledger.primitives.bounded_map import BoundedMap
+from p2pledger.primitives.chain.messages import Message as ControlMessage
 from p2pledger.primitives.codec import decode_trusted, encode
 
 MAX_HELD_BYTES: Final = 64 * 1_048_576
 _OWED_TICKS: Final = LOSS_DELAY_MS // TICK_MS
 _UNCERTAIN_TICKS: Final = 10
 _REJECTED_TICKS: Final = 5
+_SILENT_TICKS: Final = 25
+"""A link that is silent this long has missed a keepalive."""
+_REPORT_TICKS: Final = 5
+"""The interval of ``CutOff`` messages. It is shorter than the waits that they restart."""
 _MAX_TICKS: Final = WINDOW_MS // TICK_MS
 """The longest wait, whatever peers offer."""
 _PORTION_MESSAGES: Final = 16_384
@@ -49,21 +59,27 @@ class _Hold:
     size_bytes: int = 0
     progress_tick: int = 0
     """When part of the first gap last arrived."""
+    newest: tuple[int, bytes] = (-1, b"")
+    """The highest number that begins a batch, and the link that brought it."""
+    cut_off_tick: int = 0
+    """When the stream was last known to be cut off."""
 
 
 class Ordering:
     """Takes accepted messages in the order of their arrival. Call ``release`` after a group of other calls."""
 
-    def __init__(self, broadcast: Broadcast, warn: Callable[[str, str], None]) -> None:
+    def __init__(self, links: Links, broadcast: Broadcast, warn: Callable[[str, str], None]) -> None:
+        self._links = links
         self._broadcast = broadcast
         self._warn = warn
         self._holds: dict[bytes, _Hold] = {}
         self._to_check: dict[bytes, None] = {}
+        self._stopped_links: BoundedMap[bytes, None] = BoundedMap(limit=MAX_RUNS)
         self._tick = 0
         self.held_bytes = 0
         self.late_count = 0
 
-    def add(self, stream: Stream, messages: list[Message]) -> list[Message]:
+    def add(self, stream: Stream, messages: list[Message], link: bytes) -> list[Message]:
         """Take the new messages of one envelope, and return them if they are next in line."""
         position, end = stream.received.delivered_end, messages[-1].sequence + 1
         if messages[0].sequence == position and end == position + len(messages) and stream.id not in self._holds:
@@ -74,12 +90,21 @@ class Ordering:
             self.late_count += len(messages) - len(in_time)
             self._warn("late", f"messages of {messages[0].origin.hex()} were dropped: later ones have been delivered")
         for batch in _split_at_gaps(in_time):
-            self._hold(stream, batch)
+            self._hold(stream, batch, link)
         return []
+
+    def receive(self, link: bytes, message: ControlMessage) -> None:
+        if isinstance(message, CutOff):
+            holds = filter(None, map(self._holds.get, message.streams))
+            self._mark_cut_off([hold for hold in holds if hold.newest[1] == link and hold.cut_off_tick < self._tick])
+        elif self._links.is_goodbye(link, message):
+            self._stopped_links.put(link, None)
 
     def tick(self) -> None:
         self._tick += 1
         self._to_check = dict.fromkeys(self._holds)
+        due = (hold for hold in self._holds.values() if hold.cut_off_tick + _REPORT_TICKS <= self._tick)
+        self._mark_cut_off([hold for hold in due if self._is_link_broken(hold)])
 
     def release(self) -> list[Message]:
         """Return the held messages that need not wait any longer."""
@@ -102,12 +127,27 @@ class Ordering:
             while hold.batches:
                 yield from self._pop_batch(hold)
 
-    def _hold(self, stream: Stream, batch: list[Message]) -> None:
+    def _is_link_broken(self, hold: _Hold) -> bool:
+        _, link = hold.newest
+        has_origin_stopped = link in self._stopped_links and link[:KEY_BYTES] == hold.stream.id[:KEY_BYTES]
+        if has_origin_stopped or is_legacy(link):  # Neither will fill a gap later.
+            return False
+        return self._links.silent_ticks.get(link, _SILENT_TICKS) >= _SILENT_TICKS
+
+    def _mark_cut_off(self, holds: list[_Hold]) -> None:
+        for hold in holds:
+            hold.cut_off_tick = self._tick
+            hold.stream.searched = range(0)  # The peers' answers were not their last.
+        for at in range(0, len(holds), MAX_ITEMS):
+            self._links.send_to_up_to_date(CutOff(tuple(hold.stream.id for hold in holds[at : at + MAX_ITEMS])))
+
+    def _hold(self, stream: Stream, batch: list[Message], link: bytes) -> None:
         hold = self._holds.setdefault(stream.id, _Hold(stream))
         hold.stream = stream  # It may have been forgotten and opened again.
         first, data = batch[0].sequence, encode(tuple((message.topic, message.data) for message in batch))
         if hold.batches and first < hold.batches[0][0]:
             hold.progress_tick = self._tick
+        hold.newest = max(hold.newest, (first, link))
         heappush(hold.batches, (first, self._tick, data))
         hold.size_bytes += len(data) + OVERHEAD_BYTES
         self.held_bytes += len(data) + OVERHEAD_BYTES
@@ -122,7 +162,8 @@ class Ordering:
         if received.first_missing(start) >= end or waited_ticks >= _MAX_TICKS:
             return False
         if received.accounted.first_missing(start) < end:
-            if waited_ticks < (_OWED_TICKS if _is_owed_before(stream, end) else _UNCERTAIN_TICKS):
+            connected_ticks = min(waited_ticks, self._tick - hold.cut_off_tick)
+            if connected_ticks < (_OWED_TICKS if _is_owed_before(stream, end) else _UNCERTAIN_TICKS):
                 return True
             if start not in stream.searched or end - 1 not in stream.searched:
                 self._broadcast.search(stream, min(start, stream.start))

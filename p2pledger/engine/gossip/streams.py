@@ -168,11 +168,15 @@ class Streams:
         at = bisect_left(stored, since_ms, key=_ARRIVED_MS)
         return range(stored[at][0][0] if at < len(stored) else self.own.end, self.own.end)
 
+    def has_room_for(self, stream_id: bytes) -> bool:
+        """Return whether ``open`` would forget no other stream."""
+        return stream_id in self.by_id or len(self.by_id) <= MAX_RUNS
+
     def open(self, stream_id: bytes, start: int, at_ms: int) -> Stream:
         """Return a stream. A new one is owed from ``start`` on."""
         stream = self.by_id.get(stream_id)
         if stream is None:
-            if len(self.by_id) > MAX_RUNS:
+            if not self.has_room_for(stream_id):
                 self._forget_oldest()
             received = self._filter.get(stream_id) or ReceivedSequences()
             known = (received.accounted.start, received.accounted.end) if received.count else (start, start)

@@ -1,5 +1,6 @@
 """Goodbyes, and seeds whose name has several addresses."""
 
+from p2pledger.engine.gossip import membership
 from p2pledger.engine.gossip.control import Goodbye
 from p2pledger.engine.network.addressbook import Endpoint
 from tests.engine.gossip.network import Network, assert_delivered_once, discovered, inject, publish
@@ -56,3 +57,16 @@ def test_a_node_with_enough_links_finds_a_separate_group_under_its_seed_name():
     network.names["seed.test"].append("10.0.0.2")
     network.run(60)
     assert node.link in separate.mesh.peers
+
+
+def test_more_goodbyes_than_a_node_remembers_do_not_circulate(monkeypatch):
+    monkeypatch.setattr(membership, "_MAX_GOODBYES", 16)
+    network = Network()
+    faulty, first, second = discovered(network, 3)
+    address = Endpoint.of("10.0.0.9", 1).encode()
+    inject(network, faulty, first, *(Goodbye(b"%d" % number, address) for number in range(40)))
+    network.kill(faulty)
+    network.run(1)
+    before_bytes = second.received_bytes
+    network.run(1)
+    assert second.received_bytes - before_bytes < 200

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.engine.gossip import ordering
+from p2pledger.engine.gossip import ordering, streams
 from p2pledger.engine.gossip.control import Offers, Rejected
 from p2pledger.engine.gossip.mesh import Counters
 from p2pledger.primitives.chain.messages import Payload
@@ -198,3 +198,50 @@ def test_a_false_rejection_suppresses_nothing_silently():
     assert (receiver.counters, len(receiver.warnings)) == (Counters(received=2, late=1), 1)
     inject(network, faulty, receiver, Rejected(stream_id, ((5, 4),), True))
     assert receiver.counters.peer_faults == 1
+
+
+def overtake(network, origin):
+    """Publish 0, 1 and 2. Only the origin has 1."""
+    network.publish(origin, b"0")
+    network.run(0.1)
+    network.split([origin])
+    network.publish(origin, b"1")
+    network.run(0.03)
+    network._held.clear()
+    network.heal()
+    network.publish(origin, b"2")
+    network.run(0.1)
+
+
+@pytest.mark.parametrize("resets", [False, True])
+def test_a_gap_outlasts_a_partition_on_the_path_to_its_origin(resets):
+    network = Network()
+    origin, *others = linked(network, 4, 1)
+    overtake(network, origin)
+    network.split([origin], resets=resets)
+    network.run(30)
+    network.heal()
+    network.run(15)
+    assert [list(node.delivered) for node in others] == [[b"0", b"1", b"2"]] * 3
+
+
+@pytest.mark.parametrize(("end", "wait_s"), [(Network.stop, 6), (Network.kill, 61)])
+def test_a_gap_does_not_wait_for_ever_for_an_origin_that_has_ended(end, wait_s):
+    network = Network()
+    origin, *others = linked(network, 3, 1)
+    overtake(network, origin)
+    end(network, origin)
+    network.run(wait_s)
+    assert [node.counters for node in others] == [Counters(received=2, missing=1)] * 2
+
+
+def test_more_rejected_streams_than_a_node_remembers_do_not_circulate(monkeypatch):
+    monkeypatch.setattr(streams, "MAX_RUNS", 16)
+    network = Network()
+    faulty, first, second = linked(network, 3, 1)
+    inject(network, faulty, first, *(Rejected(bytes([number]) * 40, ((0, 1),), True) for number in range(40)))
+    network.kill(faulty)
+    network.run(1)
+    before_bytes = second.received_bytes
+    network.run(1)
+    assert second.received_bytes - before_bytes < 100

@@ -56,14 +56,13 @@ def run_faults(seed, discovers, behind_ms, is_ordered):
 @pytest.mark.parametrize("behind_ms", sized([5_000], full=[0, 5_000]))
 @pytest.mark.parametrize(
     ("seed", "discovers"),
-    sized([(2, False), (20, False), (32, False), (6, True)], full=[*product(range(40), (False, True))]),
+    sized([(2, False), (20, False), (32, False), (2, True), (6, True)], full=[*product(range(40), (False, True))]),
 )
 def test_each_message_of_a_running_origin_arrives_once(seed, discovers, behind_ms, is_ordered):
     owed, published = run_faults(seed, discovers, behind_ms, is_ordered)
     for node, messages in owed.items():
         lost = [(origin, data) for origin, data in messages if not node.delivered[data]]
-        # A split may outlast the wait at a gap.
-        assert sum(origin.is_running for origin, _ in lost) <= (node.counters.late if is_ordered else 0)
+        assert [data for origin, data in lost if origin.is_running] == []
         streams = node.mesh.streams.by_id
         assert not any(streams[each.mesh.streams.own.id].missing_count for each, _ in messages if each.is_running)
         assert set(node.delivered.values()) <= {1}
