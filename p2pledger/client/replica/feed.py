@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter, deque
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -28,6 +29,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import Client, Endpoint, TimedOut
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor, EntriesPruned, Entry, ReplicaStopped
+from p2pledger.client.replica.state import DIGEST_TAG
 from p2pledger.engine.ledger.finality import decode_header
 from p2pledger.engine.network.freshness import MAX_AGE_MS
 from p2pledger.engine.rpc.queries import decode_reply, request_error
@@ -36,6 +38,7 @@ from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after
 from p2pledger.market.proofs.holding_proof import proved_row
 from p2pledger.primitives.chain.messages import MarkedAnswer
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.market.channels import MAX_NAME_BYTES
 from p2pledger.primitives.responses.queries import LogAnswer
@@ -133,11 +136,24 @@ class Feed:
                 self._is_fetching = False
         entries = []
         for _ in range(min(_PAGE_SIZE, self._channel_row.count - self._cursor.position)):
-            record = self._backlog.read(int.from_bytes(self._backlog.read(4)))
-            entries.append(self._cursor.decode_next(record, self._channel_row.opened_height))
+            entries.append(self._cursor.decode_next(self._read_record(), self._channel_row.opened_height))
             self._cursor = entries[-1][1]
         row = self._channel_row
         return Page(entries, row.writers, self._cursor.position == row.count, self._height, row.count)
+
+    def peek_digests(self) -> Iterator[Entry]:
+        """Yield the replicas' digests that the backlog has after the last page. Their ``position`` is not set."""
+        offset, header = self._backlog.tell(), encode(DIGEST_TAG)
+        try:
+            for _ in range(self._channel_row.count - self._cursor.position):
+                record = self._read_record()
+                if header in record and (entry := Cursor().decode_next(record, 0)[0]).header == DIGEST_TAG:
+                    yield entry
+        finally:
+            self._backlog.seek(offset)
+
+    def _read_record(self) -> bytes:
+        return self._backlog.read(int.from_bytes(self._backlog.read(4)))
 
     async def read_unverified(self, limit: int) -> list[Entry]:
         """Return the newest entries that the client's node has kept. The running hash cannot vouch for them."""

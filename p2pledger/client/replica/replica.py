@@ -18,6 +18,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import partial
 from hashlib import sha256
+from itertools import chain
 from pathlib import Path
 from types import TracebackType, UnionType
 from typing import Final, Generic, Literal, Protocol, Required, TypedDict, TypeVar
@@ -401,11 +402,19 @@ class Replica(Generic[MachineT]):
             call.cancel()
 
     async def _follow_feed(self, directory: ReplicaDirectory | None) -> None:
-        link = self._link
+        link, end_position = self._link, 0
         while True:
             page, self._is_confirmed = await self._bridge(self._feed.read), True
             self._require_running()
             self._witnesses = {link.owner, *page.writers} if link.witnesses is None else link.witnesses
+            if page.end_position != end_position:
+                end_position = page.end_position
+                backlog = chain((entry for entry, _ in page.entries), self._feed.peek_digests())
+                plan = partial(self._state.plan_checkpoints, backlog, self._witnesses)
+                if page.is_last:
+                    plan()
+                else:  # It reads the whole backlog.
+                    await anyio.to_thread.run_sync(plan)
             for entry, cursor in page.entries:
                 try:
                     result = self._state.advance(entry, cursor, self._witnesses, page.end_position)

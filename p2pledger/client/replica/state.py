@@ -14,13 +14,14 @@ from __future__ import annotations
 import logging
 import threading
 from collections import Counter, deque
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, field
 from hashlib import sha256
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
@@ -89,6 +90,11 @@ class Checkpoint:
         return self.position.to_bytes(8) + self.digest + (self.version.to_bytes(8) if self.version else b"")
 
 
+def _split_announcement(data: bytes) -> tuple[int, bytes, int]:
+    """Return the position, the digest and the version."""
+    return int.from_bytes(data[:8]), data[8:40], int.from_bytes(data[40:])
+
+
 def fingerprint_of(data: bytes, transfers: Sequence[Transfer]) -> bytes:
     return sha256(encode((data, [each.values() for each in transfers]))).digest()[:16]
 
@@ -117,6 +123,8 @@ class ReplicaState:
         self.disagreements: deque[Disagreement] = deque(maxlen=_MAX_DISAGREEMENTS)
         self._next_replay_checkpoint = 0
         """The position at which a replay has made up for the cost of the last checkpoint."""
+        self._witnessed_positions: set[int] = set()
+        """The checkpoints of the backlog that a replay may not skip."""
         self._last_applied = 0
         """The position of the last entry that reached the machine."""
         self._results: dict[bytes, dict[bytes, Result]] = {}
@@ -133,6 +141,21 @@ class ReplicaState:
             for author, digest in own.published.copy().items()
         }
         return sorted(author for author in differs if differs[author])
+
+    def plan_checkpoints(self, backlog: Iterable[Entry], witnesses: Collection[bytes]) -> None:
+        """Keep the replay from skipping each witness's last digest, and the last position that most have digested."""
+        newest: dict[bytes, int] = {}
+        authors: BoundedMap[int, set[bytes]] = BoundedMap(limit=_MAX_CHECKPOINTS)
+        shared = 0
+        for entry in backlog:
+            if entry.header == DIGEST_TAG and entry.author in witnesses:
+                position, _, version = _split_announcement(entry.data)
+                if version == self.version:
+                    newest[entry.author] = position
+                    authors.put(position, {entry.author, *authors.get(position, ())})
+                    if 2 * len(authors[position]) > len(witnesses):
+                        shared = position
+        self._witnessed_positions = {shared, *newest.values()}
 
     def advance(self, entry: Entry, cursor: Cursor, witnesses: Collection[bytes], end_position: int = 0) -> Result:
         """Apply the next entry, unless it is a repeat or the replicas' own. Raises MachineFailed or Diverged.
@@ -160,7 +183,8 @@ class ReplicaState:
         is_due = before // self._checkpoint_every != entry.position // self._checkpoint_every
         # A digest covers the whole state, so taking each one would make the replay of a growing state quadratic.
         is_recent = end_position - entry.position < 2 * self._checkpoint_every + _DIGEST_DELAY_ENTRIES
-        if is_due and (is_recent or entry.position >= self._next_replay_checkpoint):
+        is_witnessed = entry.position in self._witnessed_positions
+        if is_due and (is_recent or is_witnessed or entry.position >= self._next_replay_checkpoint):
             self._take_checkpoint(entry.position, result)
         return result
 
@@ -193,7 +217,7 @@ class ReplicaState:
     def _compare_digest(self, entry: Entry, witnesses: Collection[bytes]) -> None:
         if len(data := entry.data) not in (40, 48):
             return
-        position, digest, version = int.from_bytes(data[:8]), data[8:40], int.from_bytes(data[40:])
+        position, digest, version = _split_announcement(data)
         versions = self.witness_versions | {entry.author: version}
         self.witness_versions = {author: each for author, each in versions.items() if author in witnesses}
         own = next((each for each in reversed(self.checkpoints) if each.position == position), None)

@@ -438,3 +438,23 @@ async def test_a_new_replica_skips_costly_checkpoints_of_its_backlog(ledger, cha
     await ledger.each_of([("append_entry", {**channel, "by": "broker-1", "data": b"entry"})] * 600)
     async with replicate(ledger, Large(), **channel, checkpoint_every=50):
         assert positions == [50, *range(250, 601, 50)]
+
+
+@pytest.mark.slow
+async def test_a_new_replica_compares_the_last_digest_however_many_entries_follow(ledger, channel):
+    class Large(Journal):
+        def snapshot(self):
+            return bytes(200_000)
+
+    class Wrong(Journal):
+        def snapshot(self):
+            return bytes(200_000 + (len(self.lines) > 50))
+
+    entry = "append_entry", {**channel, "by": "broker-1", "data": b"entry"}
+    await ledger.each_of([entry] * 100)
+    async with replicate(ledger, Large(), **channel, by="broker-1", checkpoint_every=50) as witness:
+        await witness.wait_for(101)
+    await ledger.each_of([entry] * 400)
+    with pytest.raises(Diverged, match="position 100"):
+        async with replicate(ledger, Wrong(), **channel, checkpoint_every=50, witnesses=["broker-1"]):
+            pass
