@@ -8,6 +8,7 @@ import trio
 
 from p2pledger import InvalidInput, Reason, Transfer, asset_id, connect, sync
 from p2pledger.client.api.account_statement import account_statement
+from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.primitives.names import genesis_account_id
 from tests.client.api.market_calls import CASH
 
@@ -50,6 +51,31 @@ def test_a_blocked_event_loop_misses_no_payment(cluster, has_outage):
             return [each.payment_reference async for each in events]
 
     assert trio.run(follow) == ["a", "b", "c"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_leader_slow", [False, True])
+@pytest.mark.parametrize("steps", range(6))
+def test_a_payment_that_overtakes_the_opening_query_is_not_missed(cluster, monkeypatch, steps, is_leader_slow):
+    payer = cluster.ledger("broker-1")
+
+    def pay(reference):
+        with ThreadPoolExecutor(1) as thread, monkeypatch.context() as patch:
+            if is_leader_slow:
+                patch.setattr(LedgerClock, "time_ms", lambda _, parent, __: parent.block.header.time_ms + 1)
+            thread.submit(payer.transfer, *PAYMENT, reference=reference).result().check()
+
+    async def follow():
+        async with connect(cluster.directory, member="broker-2") as payee:
+            pay("before")
+            await trio.sleep(0.2)  # The start is only as exact as the node's answers are prompt.
+            events = payee.events("broker-2", after="now", until="now")
+            for _ in range(steps):
+                await trio.lowlevel.checkpoint()
+            pay("after")
+            return [each.payment_reference async for each in events]
+
+    assert trio.run(follow) == ["after"]
 
 
 @pytest.mark.slow

@@ -2,13 +2,16 @@
 
 The node is asked as soon as the stream is opened. A blocking caller waits for the answer, which is then exact. An event
 loop cannot wait there, and may be busy or cut off while a payment becomes final. So the answer moves back to the last
-block that is dated before the opening, by the node's clock. After a slow answer it moves back further.
+block that the node had seen before the opening. That compares only durations, so no wrong clock can hide a payment.
+
+Block times decide if the node does not remember that block, with a margin, or if its release reports no ages.
 """
 
 from __future__ import annotations
 
 import time
 from contextlib import suppress
+from math import ceil
 from typing import Final
 
 import trio
@@ -17,9 +20,13 @@ from p2pledger.client.api.clocks import read_node_clock
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
+from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.responses.queries import BLOCK_AGES_QUERY, BlockAgesAnswer
 
+_MAX_READINGS: Final = 3
+"""A block that came within a round trip of the opening counts as later, unless a quicker reading tells."""
 _PROMPT_MS: Final = 1_000
 _MARGIN_MS: Final = 60_000
 """After an answer that was not prompt, how far a leader's clock may be behind the node's."""
@@ -54,19 +61,34 @@ class StreamStart:
             await self.height()
 
     async def _find_height(self) -> int:
-        asked_ms = self._elapsed_ms()
-        clock = await read_node_clock(self._client)
-        now_ms = clock.time_ms if clock else time.time_ns() // 1_000_000
-        node = self._client.node
         height = await self._client.final_height()
-        if (elapsed_ms := self._elapsed_ms()) > _PROMPT_MS:
-            return await self._last_block_by(now_ms - elapsed_ms - _MARGIN_MS, height)
-        if clock and node == self._client.node:
-            height = clock.height
-        return await self._last_block_by(now_ms - asked_ms, height)
+        try:
+            if (known_height := await self._last_block_seen(height)) is not None:
+                return max(known_height, self._seen_height)
+            is_prompt = False
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_query":
+                raise
+            is_prompt = self._elapsed_ms() <= _PROMPT_MS
+        clock = await read_node_clock(self._client)
+        opened_ms = (clock.time_ms if clock else time.time_ns() // 1_000_000) - self._elapsed_ms()
+        return await self._last_block_by(opened_ms if is_prompt else opened_ms - _MARGIN_MS, height)
+
+    async def _last_block_seen(self, height: int) -> int | None:
+        """Return the last height up to this one whose block the node had before the opening, if it remembers one."""
+        found: list[int] = []
+        for _ in range(_MAX_READINGS):
+            asked_ms = self._elapsed_ms()
+            answer = await self._client.query(BLOCK_AGES_QUERY)
+            answered_ms = self._elapsed_ms()
+            ages_ms = dict(decode_reply(BlockAgesAnswer, BLOCK_AGES_QUERY, answer).lines)
+            found += [min(each, height) for each, age_ms in ages_ms.items() if age_ms >= answered_ms]
+            if not any(asked_ms <= age_ms < answered_ms for age_ms in ages_ms.values()):
+                break
+        return max(found, default=None)
 
     def _elapsed_ms(self) -> int:
-        return int(1_000 * (time.monotonic() - self._opened_s))
+        return ceil(1_000 * (time.monotonic() - self._opened_s))
 
     async def _last_block_by(self, time_ms: int, height: int) -> int:
         """Bisect the blocks up to ``height`` that the client had not seen at the opening, trying the last one first."""

@@ -87,6 +87,7 @@ from p2pledger.engine.network.queries import (
     RECENT_QUERY,
     NodeStatus,
     answer,
+    answer_block_ages,
     answer_check,
     answer_clock,
     answer_or_fail,
@@ -162,7 +163,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.freshness import READ_INDEX_QUERY
-from p2pledger.primitives.responses.queries import CLOCK_QUERY
+from p2pledger.primitives.responses.queries import BLOCK_AGES_QUERY, CLOCK_QUERY
 from p2pledger.primitives.responses.releases import RELEASE_QUERY
 
 __all__ = ["Peer"]
@@ -609,6 +610,8 @@ class Peer:
         if query.kind == CHECK_QUERY:
             work = partial(answer_check, query, self.node, session.key, session.identity.name)
             self._send_answer(session, finish(answer_or_fail(query, work)), overtakes=True)
+        elif query.kind == BLOCK_AGES_QUERY:
+            self._send_answer(session, answer_block_ages(query, self.node, self.now_ms))
         elif query.kind == CLOCK_QUERY:
             self._send_answer(session, answer_clock(query, self.node, self.now_ms))
         elif query.kind == "access" and session.key != self.node.keypair.public_key:

@@ -171,6 +171,12 @@ def answer_clock(query: Query, node: Node, now_ms: int) -> Answer:
     return Answer(query.request, "", answers.ClockAnswer(node.final_height, time_ms, node.next_rules_version).values())
 
 
+def answer_block_ages(query: Query, node: Node, now_ms: int) -> Answer:
+    """Return the ages of the last final blocks by the node's steady clock, which no leader can falsify."""
+    lines = tuple((height, max(0, now_ms - seen_ms)) for height, seen_ms in node.final_arrivals)
+    return Answer(query.request, "", answers.BlockAgesAnswer(lines).values())
+
+
 def _dispatch_query(node: Node, query: Query, reader: Access) -> answers.Reply | answers.ForksAnswer:
     if query.kind in node.application.query_kinds:
         work, _ = node.application.prepare(query, node, reader)

@@ -74,6 +74,7 @@ from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.queries import MAX_BLOCK_AGES
 
 __all__ = ["Node"]
 
@@ -140,6 +141,8 @@ class Node:
         self._slow_execution_until_ms = 0
         """Until when blocks run in a thread, because the core has left many transactions to Python."""
         self.transactions_final = 0
+        self.final_arrivals: deque[tuple[int, int]] = deque(maxlen=MAX_BLOCK_AGES)
+        """The heights of the last final blocks, and when this run of the node first saw each."""
         self.faults_contained = 0
         self.is_read_only = False
         """Whether the node refuses submissions and reports no evidence, even if peers would accept its batches."""
@@ -389,6 +392,8 @@ class Node:
         """Start the node. Call it once, before any other method."""
         self._begin_step(now_ms)
         self.proposal_counts.since_ms = now_ms + self.clock.offset_ms
+        self.final_arrivals.clear()
+        self.final_arrivals.append((self.final_height, now_ms))
         if isinstance(self._family, SimplexFamily):
             self.clock.follow_block_times(now_ms)
         if self._halt_if_stored_chain_untrusted():
@@ -801,6 +806,7 @@ class Node:
         records = (FinalRecord(block.height, block.id), ReceiptsRecord(block.height, block.id, outcome.codes))
         self.out.put(Persist((*records, *turns)))
         self.transactions_final += len(outcome)
+        self.final_arrivals.append((block.height, entry.seen_ms or self.out.now_ms))
         batches = [self.pool.open[digest].columns for digest in block.digests]
         self.recent_streams.on_finalised(block, self.certified[0].version, outcome, batches)
         if held_since_ms := min((self.pool.open[digest].received_ms for digest in block.digests), default=0):

@@ -52,6 +52,8 @@ MAX_BATCHED_QUERIES: Final = 256
 PRIORITY_READS_QUERY: Final = "priority_reads"
 """Another name for ``several``. Only a node that can answer it beside the session's long query knows this name."""
 CLOCK_QUERY: Final = "clock"
+BLOCK_AGES_QUERY: Final = "block_ages"
+MAX_BLOCK_AGES: Final = 1_024
 SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order", "key_uses", "live_key_uses")
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 
@@ -128,6 +130,13 @@ class ClockAnswer(Reply):
     height: int
     time_ms: int
     rules_version: int
+
+
+@dataclass(frozen=True, slots=True)
+class BlockAgesAnswer(Reply):
+    """The heights of a node's last final blocks, ascending, each with the milliseconds since the node first saw it."""
+
+    lines: Annotated[tuple[tuple[int, int], ...], within(0, MAX_BLOCK_AGES)]
 
 
 @dataclass(frozen=True, slots=True)
