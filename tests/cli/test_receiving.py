@@ -31,8 +31,11 @@ def test_a_stream_from_now_begins_when_it_is_opened(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_outage", [False, True])
-def test_a_blocked_event_loop_misses_no_payment(cluster, has_outage):
+@pytest.mark.parametrize(("has_outage", "has_ages"), [(False, True), (True, True), (False, False)])
+def test_a_blocked_event_loop_misses_no_payment(cluster, monkeypatch, has_outage, has_ages):
+    if not has_ages:  # As with a node of release 0.5.0.
+        monkeypatch.setattr("p2pledger.client.api.stream_start.BLOCK_AGES_QUERY", "unknown")
+        monkeypatch.setattr("p2pledger.client.api.clocks.CLOCK_QUERY", "unknown")
     payer = cluster.ledger("broker-1")
 
     def pay():
