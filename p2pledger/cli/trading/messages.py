@@ -157,7 +157,7 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
     if not numbers:
         say("there is no message to process")
     if any(each.outcome == "entered" for each in done):
-        say("an instruction or cancellation may wait for the counterparty's: see 'message status'")
+        say("an instruction or cancellation may wait for the counterparty's: see 'message out status'")
     if queued := len({each.message.number for each in done if each.outcome == "queued"}):
         say(f"{counted(queued, 'message')} in the exceptions queue: p2pledger message queue")
         raise SystemExit(1)

@@ -2,24 +2,41 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from p2pledger.cli.output import counted, list_command, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, day_text, emit_statement, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, day_text, emit_statement, plain_of, who_text
 from p2pledger.client.api.paging import fetch_all_pages
 
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
-    from p2pledger.primitives.responses.fails import FailRules, Penalties
+    from p2pledger.primitives.responses.fails import FailRules, PenaltyDetails
 
 __all__ = ["app"]
 
 app = typer.Typer(help="Set and list penalties for settlement fails.", no_args_is_help=True)
+
+
+async def _fetch_page(client: Queries, party: bytes, after: bytes) -> Viewed[PenaltyDetails]:
+    """Return a page of penalties. A node without the details has no penalties for late matching either."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+    from p2pledger.primitives.responses.fails import PenaltyDetail, PenaltyDetails
+
+    try:
+        return await client.penalty_details(party, after=after)
+    except RequestFailed as error:
+        if error.code != "unknown_view":
+            raise
+    answer: Viewed[Any] = await client.penalties(party, after=after)
+    page = answer.statement
+    lines = tuple(PenaltyDetail(line, "fail", "") for line in page.lines)
+    return replace(answer, statement=PenaltyDetails(page.accounts, lines, page.next))
 
 
 @app.command("list")
@@ -33,33 +50,55 @@ def listed(who: WhoArgument, query: Query) -> None:
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Queries, names: Names) -> Viewed[Penalties]:
+    async def ask(client: Queries, names: Names) -> Viewed[PenaltyDetails]:
         party = account_named_by(names, who)
-        return await fetch_all_pages(partial(client.penalties, party), key=lambda line: (line.day, line.reference))
+        return await fetch_all_pages(
+            partial(_fetch_page, client, party), key=lambda line: (line.penalty.day, line.penalty.reference)
+        )
 
     answer, names = query.read(ask, lists="penalties")
     if query.as_json:
-        emit_statement("penalties.list", answer)
+        flat = [{**line.pop("penalty"), **line} for line in plain_of(answer.statement.lines)]
+        emit_statement("penalties.list", answer, lines=flat)
         return
-    lines, accounts = answer.statement.lines, set(answer.statement.accounts)
     print_list(
-        lines,
-        ("day", lambda line: day_text(line.day)),
-        ("-trade", lambda line: line.reference or short_id(line.instruction)),
-        ("+instruction", lambda line: line.instruction.hex()),
-        ("+reference", lambda line: line.reference),
-        ("from", lambda line: who_text(names, line.debtor)),
-        ("to", lambda line: who_text(names, line.creditor)),
-        ("+>late", lambda line: amount_text(line.quantity, line.decimals)),
-        ("+asset", lambda line: asset_text(line.asset)),
-        ("->late", lambda line: f"{amount_text(line.quantity, line.decimals)} {asset_text(line.asset)}"),
-        (">value", lambda line: amount_text(line.value, line.money_decimals) if line.value else ""),
-        (">rate", lambda line: line.rate if line.rate_days == 1 else f"{line.rate}/{line.rate_days}"),
-        (">penalty", lambda line: amount_text(line.amount, line.money_decimals) if line.value else ""),
-        ("(money)", lambda line: asset_text(line.money)),
-        ("status", lambda line: line.status),
+        answer.statement.lines,
+        ("day", lambda line: day_text(line.penalty.day)),
+        ("-trade", lambda line: line.own_reference or line.penalty.reference or short_id(line.penalty.instruction)),
+        ("+instruction", lambda line: line.penalty.instruction.hex()),
+        ("+reference", lambda line: line.penalty.reference),
+        ("from", lambda line: who_text(names, line.penalty.debtor)),
+        ("to", lambda line: who_text(names, line.penalty.creditor)),
+        ("+>late", lambda line: amount_text(line.penalty.quantity, line.penalty.decimals)),
+        ("+asset", lambda line: asset_text(line.penalty.asset)),
+        (
+            "->late",
+            lambda line: (
+                f"{amount_text(line.penalty.quantity, line.penalty.decimals)} {asset_text(line.penalty.asset)}"
+            ),
+        ),
+        (
+            ">value",
+            lambda line: amount_text(line.penalty.value, line.penalty.money_decimals) if line.penalty.value else "",
+        ),
+        (
+            ">rate",
+            lambda line: (
+                line.penalty.rate if line.penalty.rate_days == 1 else f"{line.penalty.rate}/{line.penalty.rate_days}"
+            ),
+        ),
+        (
+            ">penalty",
+            lambda line: amount_text(line.penalty.amount, line.penalty.money_decimals) if line.penalty.value else "",
+        ),
+        ("(money)", lambda line: asset_text(line.penalty.money)),
+        ("status", lambda line: line.penalty.status),
+        ("-", lambda line: "late matching" if line.cause == "late_matching" else ""),
+        ("+cause", lambda line: line.cause),
+        ("+own_reference", lambda line: line.own_reference),
         is_quiet=True,
     )
+    lines, accounts = [line.penalty for line in answer.statement.lines], set(answer.statement.accounts)
     for money, decimals in sorted({(line.money, line.money_decimals) for line in lines}):
         pays = [line for line in lines if line.money == money and line.debtor in accounts]
         gets = [line for line in lines if line.money == money and line.creditor in accounts]

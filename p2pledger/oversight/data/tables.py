@@ -35,6 +35,7 @@ from p2pledger.oversight.data.columns import COLUMNS, SCHEMA_VERSION, Column, Ro
 from p2pledger.oversight.data.cross_ledger import cross_ledger_legs
 from p2pledger.oversight.data.customers import customer_shares, sub_accounts
 from p2pledger.oversight.data.executions import executions
+from p2pledger.oversight.data.fails import penalties, settlement_queue
 from p2pledger.oversight.data.movements import merged
 from p2pledger.oversight.data.programs import program_events, program_runs, programs
 from p2pledger.oversight.data.source import Owners, Source, pages
@@ -586,6 +587,21 @@ _ALL: Final = (
         """obligation_id debtor_account debtor creditor_account creditor asset amount amount_text debt_cause cause_id
         entered_time""",
         _obligations,
+        is_history=False,
+    ),
+    DataTable(
+        "settlement_queue",
+        "a holding that delivers or pays in a queued trade",
+        "instruction_id asset account party is_high_priority settlement_day entered_time",
+        settlement_queue,
+        is_history=False,
+    ),
+    DataTable(
+        "penalties",
+        "one day's settlement penalty for one leg, until it retires",
+        """instruction_id leg_index penalty_date penalty_cause penalty_status debtor_account debtor creditor_account
+        creditor asset late_quantity currency penalty_amount paid_amount""",
+        penalties,
         is_history=False,
     ),
     DataTable(

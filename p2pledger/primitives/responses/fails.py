@@ -47,6 +47,24 @@ class Penalties:
 
 
 @dataclass(frozen=True, slots=True)
+class PenaltyDetail:
+    """A penalty with its ``cause``, fail or late_matching, and the reference that the listed party gave its side."""
+
+    penalty: PenaltyLine
+    cause: str
+    own_reference: str
+
+
+@dataclass(frozen=True, slots=True)
+class PenaltyDetails:
+    """Like ``Penalties``, with each penalty's cause and the party's own reference."""
+
+    accounts: tuple[bytes, ...]
+    lines: tuple[PenaltyDetail, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class CategoryLine:
     """A penalty category: its daily rate, and the securities that the market has assigned to it."""
 

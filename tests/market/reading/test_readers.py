@@ -261,6 +261,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "losses": ("NET", ALICE),
         "losses_page": ("NET", ALICE, b""),
         "penalties": (ALICE, b""),
+        "penalty_details": (ALICE, b""),
         "obligations": (ALICE, b""),
         "negotiations": (ALICE, b""),
         "live_key_uses": (1, ALICE, bytes(16), b"", b"", b""),

@@ -119,11 +119,10 @@ def test_filters_keep_exactly_the_rows_that_are_about_them(past: Past) -> None:
 
 def test_all_rules_run_and_find_that_the_books_add_up(walked: Walked, past: Past) -> None:
     about = walked.config.directory, Selection(0, past.index.height)
+    rare = "obligations", "program_events", "cross_ledger_legs", "sub_accounts", "penalties", "settlement_queue"
     with closing(Session(Limits(seconds=150))) as session:
         found = {rule.name: session.query(*about, rule.sql).count for rule in load_rules()}
         for name in TABLES:
             assert session.query(*about, f"from {name}").count == len(read(past, name))
-            assert read(past, name) or name in ("obligations", "program_events", "cross_ledger_legs", "sub_accounts"), (
-                "the walk may have none of these"
-            )
+            assert read(past, name) or name in rare, "the walk may have none of these"
     assert [count for name, count in found.items() if "differ" in name] == [0, 0, 0, 0]

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.netting.novation import side_id
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data.checking import check_part
 from p2pledger.oversight.data.export import export
@@ -14,7 +15,7 @@ from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.contracts import PublishValue
-from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SettlePart, part_id
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SetPriority, SettlePart, part_id
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, SetHold
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
@@ -22,6 +23,7 @@ from p2pledger.primitives.names import asset_text
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.reorganising import outturn, terms_of
 from tests.market.features.netting.house import NET
+from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, dvp, leg, state
@@ -175,3 +177,22 @@ def test_each_own_reference_is_exported_once(days):
     finish(days)
     found = sorted((row["own_reference"], row["instruction_id"]) for row in read(days, "own_references"))
     assert found == [("A", sale.id.hex()), ("B", purchase.id.hex())]
+
+
+def test_the_queue_and_unpaid_penalties_are_exported_to_their_parties(days):
+    rules = replace(fails.RULES, by=account("sse"), calendar="DAY")
+    sale = made(0, "SHORT", [leg("dave", "bob", SHARE, 10_000), leg("bob", "dave", CASH, 70)])
+    days.block(at(TODAY, 9), ([rules, fails.price("50"), sale], "sse"), ([SetPriority(sale.id, DAVE, True)], "dave"))
+    while (due_ms := next_due_ms(days.world.version)) < at(TODAY, 17):
+        days.block(max(due_ms, days.world.now_ms + 1))
+    days.close_network()
+    owed = [("dave", "bob", "fail", "owed", "50.00", "0.00")]
+    for name, queue, penalties in (
+        ("dave", [("dave", True)], owed),
+        ("bob", [("bob", False)], owed),
+        ("carol", [], []),
+    ):
+        reader = {"key": key(name).public_key, "reader": name}
+        assert pick(read(days, "settlement_queue", **reader), "party is_high_priority") == queue
+        columns = "debtor creditor penalty_cause penalty_status penalty_amount paid_amount"
+        assert pick(read(days, "penalties", **reader), columns) == penalties

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.responses.escrow import HashLock
-from p2pledger.primitives.responses.fails import FailRules, Penalties
+from p2pledger.primitives.responses.fails import FailRules, Penalties, PenaltyDetails
 from p2pledger.primitives.responses.faults import ParkedTasks
 from p2pledger.primitives.responses.matching import InstructionTerms, TradeBreaks
 from p2pledger.primitives.responses.obligations import Obligations
@@ -112,6 +112,11 @@ class SettlementViews(Views):
         Penalties on trades that the party instructed are included.
         """
         return await self.view(Penalties, "penalties", party, after)
+
+    @checks_arguments
+    async def penalty_details(self, party: Account, *, after: bytes = b"") -> Viewed[PenaltyDetails]:
+        """Like ``penalties``, with each ``cause`` and the party's ``own_reference``. Nodes up to 0.5.0 lack it."""
+        return await self.view(PenaltyDetails, "penalty_details", party, after)
 
     @checks_arguments
     async def parked_tasks(self, party: Account, *, after: bytes = b"") -> Viewed[ParkedTasks]:

@@ -144,6 +144,7 @@ SETTLEMENT: Final = Feature(
         View("limits", credit_views.limits, (_PARTY, _AFTER_KEY), Tells.OWN),
         View("fail_rules", fail_views.fail_rules, (Text("calendar", 1, 16),), Tells.PUBLIC),
         View("penalties", fail_views.penalties, (Account("party"), _AFTER_KEY), Tells.OWN),
+        View("penalty_details", fail_views.penalty_details, (Account("party"), _AFTER_KEY), Tells.OWN),
     ),
     indexes=(
         indexes.PARTICIPATIONS,

@@ -32,6 +32,7 @@ from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.firms import legs_by_firm, sorted_numbers
 from p2pledger.market.features.settlement.linking import conflicting_trade
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, nearest
+from p2pledger.market.features.settlement.queue.views import priority_text
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
     REJECTED_BY_PARTICIPANT,
@@ -131,7 +132,8 @@ class Standing:
         It is empty if there is nothing to say. A move from a closed day is always stated, so that nobody takes it for a
         fail.
         """
-        return "; ".join(filter(None, (self._reason.sentence, self._parts_text(), moved_text(self._row))))
+        priority = priority_text(self._read, self._principal) if self._row.is_open else ""
+        return "; ".join(filter(None, (self._reason.sentence, self._parts_text(), moved_text(self._row), priority)))
 
     @cached_property
     def _pieces(self) -> Pieces:

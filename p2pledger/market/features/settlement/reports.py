@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -29,6 +30,7 @@ from p2pledger.market.features.settlement.indexes import (
     queued_instructions,
 )
 from p2pledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
+from p2pledger.market.features.settlement.queue.views import cover_deadline_ms, priority_text, serving_order
 from p2pledger.market.features.settlement.reasons import Standing, moved_text
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -58,10 +60,10 @@ _ASK_FOR_BOOKING: Final = "affirm it with the own reference of your booking, or 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the tasks of these accounts from open instructions, market claims, limits and penalties."""
-    # Each holding's free units after the instructions that are due earlier.
+    # Each holding's free units after the instructions that it serves earlier.
     left: dict[tuple[bytes, bytes], int] = {}
     breaks = Breaks(read)
-    for item in queued_instructions(read, accounts):
+    for item in sorted(queued_instructions(read, accounts), key=partial(serving_order, read, accounts)):
         yield from _instruction_tasks(read, item.reference, accounts, left, breaks)
     if not read.place.has(Gate.CLAIMS_NEVER_LAPSE):  # Later an unpaid claim is an obligation.
         for item in read.scheduled(DueKind.PAY_CLAIMS):
@@ -185,8 +187,9 @@ def _cover_tasks(
             left[giver, asset] = free - needed
             continue
         lacks = lacks_text(short_line(read, giver, asset, needed, free))
-        last = f"; it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
-        yield TaskLine("cover", identifier, giver, row.due_ms, f"{lacks} for {about}{last}")
+        last = f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
+        sentence = "; ".join(filter(None, (f"{lacks} for {about}", priority_text(read, identifier), last)))
+        yield TaskLine("cover", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
 
 
 def _claim_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterator[TaskLine]:

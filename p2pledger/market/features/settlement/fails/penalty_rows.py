@@ -55,6 +55,17 @@ class Penalty(PartRow):
     matched_ms: Annotated[int, since(8)] = 0
     """The time of the late match for which it is charged; 0 for a day on which a matched trade failed."""
 
+    @property
+    def cause(self) -> str:
+        return "late_matching" if self.matched_ms else "fail"
+
+    @property
+    def reported_status(self) -> str:
+        """The status that readers see: pending, unpriced, lapsed, owed or paid."""
+        if self.status is PenaltyStatus.CHARGED:
+            return "paid" if self.paid == self.amount else "owed"
+        return "pending" if self.status is PenaltyStatus.LATE else self.status.name.lower()
+
     def key_under(self, instruction: bytes) -> bytes:
         return self.key(instruction, self.day.to_bytes(4, "big"), self.leg.to_bytes(2, "big"), self.debtor)
 

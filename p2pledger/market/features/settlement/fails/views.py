@@ -21,7 +21,14 @@ from p2pledger.market.reading.indexes import EVERYBODY
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.fails import CategoryLine, FailRules, Penalties, PenaltyLine
+from p2pledger.primitives.responses.fails import (
+    CategoryLine,
+    FailRules,
+    Penalties,
+    PenaltyDetail,
+    PenaltyDetails,
+    PenaltyLine,
+)
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
@@ -51,31 +58,42 @@ def fail_rules(read: Reading, fields: Fields) -> FailRules:
 
 def penalties(read: Reading, fields: Fields) -> Penalties:
     """A page of the penalties that a party pays or gets, and of those on the trades that it instructed."""
+    page = penalty_details(read, fields)
+    return Penalties(page.accounts, tuple(line.penalty for line in page.lines), page.next)
+
+
+def penalty_details(read: Reading, fields: Fields) -> PenaltyDetails:
+    """A page of a party's penalties, each with its cause and the party's own reference."""
     party, after = fields.binary("party", 32), optional(fields, "after", PART_KEY_WIDTH)
     listed = tuple(read.accounts_for("the penalties of", party))
     listed += tuple([each for each in read.managed(listed) if any(read.indexed(PENALTIES, {each}))])
-    accounts, lines = set(listed), list[PenaltyLine]()
-    pager = Pager(read, 3)
+    accounts, lines = set(listed), list[PenaltyDetail]()
+    pager = Pager(read, 4)
     rows = (
         read.indexed(PENALTIES, accounts, after) if read.has_indexes else read.books.rows(Penalty, after=after or None)
     )
     for key, penalty in pager.rows(rows):
         row = require_instruction(read.books, key[1:33])
         if not accounts.isdisjoint((penalty.debtor, penalty.creditor, row.by)):
-            lines.append(_line(read, key[1:33], row, penalty))
+            line = _line(read, key[1:33], row, penalty)
+            lines.append(PenaltyDetail(line, penalty.cause, _own_reference(read, row, accounts)))
             if len(lines) == PAGE:
-                return Penalties(listed, tuple(lines), key)
-    return Penalties(listed, tuple(lines), pager.next)
+                return PenaltyDetails(listed, tuple(lines), key)
+    return PenaltyDetails(listed, tuple(lines), pager.next)
+
+
+def _own_reference(read: Reading, row: InstructionRow, accounts: set[bytes]) -> str:
+    """Return the reference of the side that one of these accounts has sent; empty if there is none."""
+    sides = (row, *filter(None, (read.books.row(InstructionRow, key) for key in row.followers)))
+    return next((side.own_reference or side.reference for side in sides if side.by in accounts), "")
 
 
 def _line(read: Reading, identifier: bytes, row: InstructionRow, penalty: Penalty) -> PenaltyLine:
-    status = "pending" if penalty.status is PenaltyStatus.LATE else penalty.status.name.lower()
-    if penalty.status is PenaltyStatus.CHARGED:
-        status = "paid" if penalty.paid == penalty.amount else "owed"
     return PenaltyLine(
         identifier, row.name, row.calendar, penalty.day, rate_text(penalty.rate), penalty.rate_days,
         penalty.debtor, penalty.creditor, penalty.asset, read.decimals(penalty.asset), penalty.quantity,
-        penalty.money, read.decimals(penalty.money), penalty.value, penalty.amount, penalty.paid, status,
+        penalty.money, read.decimals(penalty.money), penalty.value, penalty.amount, penalty.paid,
+        penalty.reported_status,
     )  # fmt: skip
 
 

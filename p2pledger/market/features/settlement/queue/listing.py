@@ -69,7 +69,7 @@ def deliveries_of(legs: Iterable[LegRow]) -> Counter[bytes]:
     return amounts
 
 
-def _retries_intraday(books: Books, calendar: CalendarRow) -> bool:
+def retries_intraday(books: Books, calendar: CalendarRow) -> bool:
     return calendar.real_time or fail_rules_of(books, calendar.name) is not None
 
 
@@ -103,7 +103,7 @@ def enqueue_fail(
     review_ms = next_review_ms(books, calendar, row, place.time_ms, is_daily=is_daily)
     if row.is_agreed:
         day = open_day(calendar, place.time_ms)
-        is_served = day is not None and day >= row.effective_day and _retries_intraday(books, calendar)
+        is_served = day is not None and day >= row.effective_day and retries_intraday(books, calendar)
         clear_entries(books, identifier, place.time_ms if is_served else after_cycle_ms(books, calendar, review_ms))
         if not row.holds:
             _wait_for_cure(books, place, identifier, row, short_leg, is_served=is_served)

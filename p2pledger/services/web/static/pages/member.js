@@ -14,6 +14,7 @@ import { draftTable, waitingDrafts } from "./drafts.js";
 import { instructionTable } from "./instructions.js";
 import { ladders } from "./ladder.js";
 import { obligationTable } from "./obligations.js";
+import { penaltyTable } from "./penalties.js";
 import { repoTable } from "./repos.js";
 
 export default async function ({ page, id, signal }) {
@@ -50,6 +51,7 @@ async function desk(who, signal) {
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
     section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
     section(t("obligations"), () => pages(`${path}/obligations`), obligationTable, { wide: true, live: signal }),
+    section(t("penalties"), () => pages("views/penalty_details", { party: who }), penaltyTable, { wide: true }),
     section(t("book.open_orders"), () => pages(`${path}/trading-orders`), tradingOrderTable, { wide: true, live: signal }),
     section(t("board.negotiations"), () => pages("views/negotiations", { party: who }), negotiationTable, { wide: true, live: signal }),
     section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true }),

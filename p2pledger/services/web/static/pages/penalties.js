@@ -1,0 +1,24 @@
+// The settlement penalties that a party pays and receives, on its desk.
+
+import { account, instruction } from "../links.js";
+import { empty, table } from "../parts.js";
+import { amount, said, t } from "../words.js";
+
+const isCharged = (line) => line.penalty.status === "owed" || line.penalty.status === "paid";
+
+export const penaltyTable = ({ rows, more = null }) =>
+  rows.length || more ? table({
+    caption: t("penalties"),
+    rows,
+    more,
+    columns: [
+      { head: t("day"), cell: (line) => line.penalty.day, by: (line) => line.penalty.day },
+      { head: t("instruction"), cell: (line) => instruction(line.penalty.instruction, line.own_reference || line.penalty.reference) },
+      { head: t("about"), cell: (line) => said("penalty", line.cause), by: (line) => line.cause },
+      { head: t("obligations.debtor"), cell: (line) => account(line.penalty, "debtor") },
+      { head: t("obligations.creditor"), cell: (line) => account(line.penalty, "creditor") },
+      { head: t("amount"), cell: (line) => isCharged(line) && amount(line.penalty.amount, line.penalty.money), by: (line) => line.penalty.amount, number: true },
+      { head: t("penalty.paid"), cell: (line) => isCharged(line) && amount(line.penalty.paid), by: (line) => line.penalty.paid, number: true },
+      { head: t("state"), cell: (line) => said("penalty", line.penalty.status), by: (line) => line.penalty.status },
+    ],
+  }) : empty(t("penalties.none"));
