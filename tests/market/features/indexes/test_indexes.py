@@ -85,6 +85,8 @@ def arguments_of(name, own):
         known["operation"] = encode(CallProgram(DAVE, ALICE).values())
     if name == "published_values":
         known["name"] = ""
+    if name == "nearest_party":
+        known["name"] = "alise"
     if name == "present_terms":
         known["amendment"] = encode(IssueClaim(DAVE, ALICE, "country").values())
     return tuple(
