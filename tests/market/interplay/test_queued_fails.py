@@ -1,4 +1,4 @@
-"""Queued trades and their penalties beside novation, backlogs, freezes, quarantines, stops and splits."""
+"""Queued trades and their penalties beside novation, backlogs, freezes, quarantines, calendars, stops and splits."""
 
 from dataclasses import replace
 
@@ -9,6 +9,7 @@ from p2pledger.market.features.netting.novation import NOVATED
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
@@ -79,6 +80,29 @@ def test_an_exemption_that_ends_in_the_morning_does_not_excuse_the_day(rules_ver
         world.do(each, "regulator", "court")
     run(world, at(TODAY, 17))
     assert charges(world) == [(0, ALICE, 50_00, "paid")]
+
+
+@pytest.mark.parametrize("real_time", [True, False])
+@pytest.mark.parametrize("change", ["shortened", "reopened"])
+def test_a_day_that_the_calendar_changes_bears_its_penalty(change, real_time):
+    world, day = market(), (account("operator"), "TARGET", TODAY + 1)
+    world.do([calendar(real_time=real_time), *[CloseDay(*day, "storm")] * (change == "reopened")], "operator")
+    sold(world)
+    run(world, at(TODAY + 1, 7))
+    half_day = calendar(real_time=real_time, settlement=10 * 60, cut_off=12 * 60)
+    world.do(ReopenDay(*day) if change == "reopened" else half_day, "operator")
+    run(world, at(TODAY + 1, 20))
+    assert charges(world) == [(each, ALICE, 50_00, "paid") for each in (0, 1)]
+
+
+@pytest.mark.parametrize("real_time", [True, False])
+def test_a_cut_off_that_is_extended_after_an_outage_lets_trades_settle(real_time):
+    world = market()
+    world.do(calendar(real_time=real_time), "operator")
+    trade = sold(world, 1_000)
+    world.do(calendar(real_time=real_time, cut_off=20 * 60), "operator", at_ms=at(TODAY, 16, 30))
+    run(world, at(TODAY, 17))
+    assert state(world, trade).settlement is Settlement.SETTLED
 
 
 def waiting_purchase(world):

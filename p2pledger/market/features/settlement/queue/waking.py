@@ -14,7 +14,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.queue.listing import enqueue
+from p2pledger.market.features.settlement.queue.listing import clear_entries, enqueue, missed_start_ms
 from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitForRule, has_covered_entry
 from p2pledger.market.features.settlement.queue.turns import is_contended, wake_if_covered
 from p2pledger.market.features.settlement.rows import require_instruction
@@ -96,7 +96,9 @@ def requeue_page(books: Books, place: BlockContext, reference: bytes) -> int:
 
     def visit(key: bytes, queued: QueuedTrade) -> int:
         row = require_instruction(books, key[1:33])
-        if require_calendar(books, row.calendar).real_time or has_covered_entry(books, queued):
+        if start_ms := missed_start_ms(books, row, queued, place.time_ms):
+            clear_entries(books, key[1:33], start_ms)
+        if start_ms or require_calendar(books, row.calendar).real_time or has_covered_entry(books, queued):
             enqueue(books, place, key[1:33], row)
         return row.leg_count
 
