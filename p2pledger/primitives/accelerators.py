@@ -43,4 +43,4 @@ def _make_layout(kind: type[Any]) -> core.Layout | None:
         return None
 
 
-layout_of: Callable[[type[Any]], core.Layout | None] = cache(_make_layout)
+layout_of: Callable[..., core.Layout | None] = cache(_make_layout)

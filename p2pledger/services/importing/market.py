@@ -176,8 +176,8 @@ class Market:
                 self._accounts[name] = await self.read_policy(account)
                 return account
         self.on_unknown("party", name)
-        known = await self._similar_names(name) if self._needs_suggestion(name) else ()
-        raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, known)}".strip())
+        similar = await self._similar_names(name) if self._needs_suggestion(name) else ()
+        raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, similar)}".strip())
 
     async def _similar_names(self, name: str) -> Iterable[str]:
         return self._accounts
