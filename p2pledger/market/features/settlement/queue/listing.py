@@ -88,7 +88,7 @@ def next_review_ms(books: Books, calendar: CalendarRow, row: InstructionRow, tim
 def missed_start_ms(books: Books, row: InstructionRow, queued: QueuedTrade, time_ms: int) -> int | None:
     """Return when today's queue starts, if a calendar change has left a gross fail without an attempt in its hours."""
     calendar = require_calendar(books, row.calendar)
-    if row.due_kind != DueKind.RECYCLE or is_netted(books, row.calendar) or not _retries_intraday(books, calendar):
+    if row.due_kind != DueKind.RECYCLE or is_netted(books, row.calendar) or not retries_intraday(books, calendar):
         return None
     day = calendar.open_day_from(row.effective_day, time_ms)
     opening_ms, cut_off_ms = calendar.opening_ms(day), calendar.cut_off_ms(day)
