@@ -63,6 +63,32 @@ def test_new_validators_finalise_one_block_of_an_idle_network() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("crashed", [(4,), (1, 2), range(5)])
+@pytest.mark.parametrize("delay_ms", [0, 5, 20, 100])
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_new_validators_finalise_a_block_and_rest_despite_restarts(crashed, delay_ms, has_snapshot) -> None:
+    network = ChangingNetwork(replace(genesis_of(4, Parameters(epoch_blocks=EPOCH_BLOCKS)), rules=8).check())
+    network.seat(1, 2, 3, 4)
+    for _ in range(5_000):
+        network.run(1)
+        if 2 in epochs(network):
+            break
+    network.run(delay_ms)
+    for number in crashed:
+        network.crash(number)
+    network.run(3_000)
+    for number in crashed:
+        node, recovery = network.peers[number].node, network.disks[number].recovery()
+        if has_snapshot:
+            recovery = replace(recovery, state=node.final_version, state_height=node.final_height)
+        network.restart(number, recovery=recovery)
+    network.run(30_000)
+    [height] = {peer.node.final_height for peer in network.peers}
+    assert 2 * EPOCH_BLOCKS < height <= 2 * EPOCH_BLOCKS + 3
+    assert network.is_quiet
+
+
+@pytest.mark.slow
 def test_a_joiner_votes_and_a_leaver_serves_on_without_a_restart(network: ChangingNetwork) -> None:
     identifier = network.seat(1, 2, 3, 4)
     network.run(5_000)
