@@ -10,6 +10,7 @@ import threading
 import time
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from enum import StrEnum
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
@@ -185,6 +186,14 @@ async def test_a_message_after_a_lost_one_is_delivered_at_once_or_when_the_node_
         assert receiver.counters.received == (0 if ordered else 1)
     assert [message.data async for message in subscription] == [b"next"]
     assert receiver.counters == gossip.Counters(received=1, missing=1)
+
+
+@pytest.mark.parametrize("timeout_s", [float("nan"), "1"])
+def test_a_timeout_must_be_a_number(timeout_s):
+    with gossip.start() as node:
+        for call in node.flush, partial(node.join, node.address), node.wait_for_peers, node.subscribe("t").receive:
+            with pytest.raises(InvalidInput, match="timeout_s must be a number"):
+                call(timeout_s=timeout_s)
 
 
 @on_both_loops

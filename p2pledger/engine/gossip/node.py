@@ -7,8 +7,9 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from inspect import iscoroutinefunction
+from math import isnan
 from time import monotonic
-from typing import Final, Literal
+from typing import Final, Literal, SupportsFloat
 
 import anyio
 import anyio.lowlevel
@@ -70,6 +71,7 @@ class Node:
         """
         self._driver.check_open()
         self._driver.check_loop()
+        check_timeout(timeout_s)
         place, links = _parse_address(address), self._mesh.links
         refusals = (*_REFUSALS, "own_key") if address == self.address else _REFUSALS
         is_new = place not in self._mesh.fixed.targets
@@ -154,6 +156,7 @@ class Node:
         await anyio.lowlevel.checkpoint()
         self._driver.check_open()
         self._driver.check_loop()
+        check_timeout(timeout_s)
         confirmations, end = self._mesh.confirmations, self._mesh.counters.published
         confirmations.wanted_ends.append(end)
         self._driver.wake_transport()
@@ -263,6 +266,12 @@ def _parse_address(address: str, *, allow_any_port: bool = False) -> tuple[str, 
 def _check_callback(name: str, callback: object) -> None:
     if callback is not None and (not callable(callback) or iscoroutinefunction(callback)):
         raise InvalidInput(f"{name} must be a plain function that returns True or False")
+
+
+def check_timeout(timeout_s: object) -> None:
+    """Raise InvalidInput unless this is a number, or None, which AnyIO takes as no limit."""
+    if timeout_s is not None and (not isinstance(timeout_s, SupportsFloat) or isnan(timeout_s)):
+        raise InvalidInput(f"timeout_s must be a number of seconds, not {timeout_s!r}")
 
 
 def _validate_topic(topic: object) -> str:
