@@ -36,7 +36,7 @@ from p2pledger.market.conditions.parties import KeyedAccount
 from p2pledger.market.conditions.retired import RetiredIds
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder, Trader
-from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedKey
+from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedContent, UsedKey
 from p2pledger.market.features.offers.ended import EndedOffer
 from p2pledger.market.features.programs.bulk import records_in
 from p2pledger.market.features.retention.feature import RETENTION
@@ -75,7 +75,7 @@ UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
 Each retirement rewrites a whole page of these rows, and the index's search keys already have the same information.
 """
 _BOOKKEEPING_KINDS: Final = frozenset(
-    {*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind}
+    {*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind, UsedContent.kind}
     | {KeyedAccount.kind, KeyedInstruction.kind, MatchingUpgrade.kind}
 ).union(
     row.kind

@@ -901,7 +901,9 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         reason = check_broker(execution, row, window->accounts[step->payer_at].key, &step->payer_row, payer_approver);
     if (reason != P2L_REASON_OK)
         return refuse(code, reason, WHOLE_TRANSACTION, row, guarding);
-    if (row->once_at != 0 && (reason = p2l_once_check(execution->state, columns, start + index, execution->place, rule)) != P2L_REASON_OK) {
+    struct p2l_once_entry page_end;
+    if (row->once_at != 0 &&
+        (reason = p2l_once_check(execution->state, columns, start + index, execution->place, rule, &page_end)) != P2L_REASON_OK) {
         if (reason == UNDECIDED)
             return UNDECIDED;
         for (i = 0; guarding == RULED && i < row->operation_count; i++)
@@ -993,7 +995,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         p2l_memory_add_written(&execution->memory, step->replay_key);
     else
         p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i);
-    if (row->once_at != 0 && reason == P2L_REASON_OK && p2l_once_use(execution->state, columns, start + index, execution->place) != P2L_OK)
+    if (row->once_at != 0 && reason == P2L_REASON_OK &&
+        p2l_once_use(execution->state, columns, start + index, execution->place, &page_end) != P2L_OK)
         return P2L_NO_MEMORY;
     decide(code, reason, i);
     return record_rule(execution, start + index);

@@ -27,8 +27,15 @@ struct search {
     int is_unreadable;
 };
 
+/* The fields of UsedKey that transactions read. */
+struct use {
+    const uint8_t *content, *id;
+    uint64_t height, time_ms, signed_ms;
+};
+
 struct page {
     size_t count, live;
+    struct p2l_once_entry last; /* only if the page is full */
 };
 
 /* Python has decoded this row at the start of the block. */
@@ -85,42 +92,90 @@ static struct p2l_span objects_of(const uint8_t *data, const struct p2l_row *row
     return (struct p2l_span){data + at, row->body_end - at};
 }
 
-/* Returns whether a use is live. It then matches, unless `content` is given and differs from its own. */
-static int compare_use(struct search *search, struct p2l_span value, const uint8_t *content)
+static int read_use(struct p2l_span value, struct use *use)
 {
     struct p2l_reader reader = p2l_reader_over(value);
-    const uint8_t *stored, *id, *skipped;
-    uint64_t count, version, height, time_ms, second_ms = 0;
-    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) || version > 2 || count != 7 + version ||
-        !p2l_read_bytes(&reader, DIGEST, &stored) || !p2l_read_bytes(&reader, 32, &id) ||
-        !p2l_read_bytes(&reader, DIGEST, &skipped) || !p2l_read_uint(&reader, &height) || !p2l_read_uint(&reader, &time_ms) ||
-        !p2l_read_uint(&reader, &count) || !p2l_read_binary(&reader, 0, value.size, &skipped) ||
-        (version == 2 && !p2l_read_uint(&reader, &second_ms))) {
-        search->is_unreadable = 1;
-        return 0;
-    }
-    if (second_ms == 0 && height < search->period.jump_height)
+    const uint8_t *skipped;
+    uint64_t count, version;
+    use->signed_ms = 0;
+    return p2l_read_array(&reader, &count) && p2l_read_uint(&reader, &version) && version <= 2 && count == 7 + version &&
+           p2l_read_bytes(&reader, DIGEST, &use->content) && p2l_read_bytes(&reader, 32, &use->id) &&
+           p2l_read_bytes(&reader, DIGEST, &skipped) && p2l_read_uint(&reader, &use->height) &&
+           p2l_read_uint(&reader, &use->time_ms) && p2l_read_uint(&reader, &count) &&
+           p2l_read_binary(&reader, 0, value.size, &skipped) && (version != 2 || p2l_read_uint(&reader, &use->signed_ms));
+}
+
+/* Returns whether a use is live. It then matches, unless `content` is given and differs from its own. */
+static int compare_use(struct search *search, const struct use *use, const uint8_t *content)
+{
+    uint64_t second_ms = use->signed_ms;
+    if (second_ms == 0 && use->height < search->period.jump_height)
         second_ms = search->period.jump_ms;
-    if (time_ms < search->live_from_ms && second_ms < search->live_from_ms)
+    if (use->time_ms < search->live_from_ms && second_ms < search->live_from_ms)
         return 0;
-    const int is_better = search->first == NULL || (search->has_expiry && height > search->first_height);
-    if (is_better && (content == NULL || memcmp(stored, content, DIGEST) == 0)) {
-        search->first = memcpy(search->id, id, 32);
-        search->first_height = height;
+    const int is_better = search->first == NULL || (search->has_expiry && use->height > search->first_height);
+    if (is_better && (content == NULL || memcmp(use->content, content, DIGEST) == 0)) {
+        search->first = memcpy(search->id, use->id, 32);
+        search->first_height = use->height;
     }
     return 1;
+}
+
+static struct p2l_once_entry make_entry(const uint8_t *request, const uint8_t *content, uint64_t height)
+{
+    struct p2l_once_entry entry = {.is_set = 1, .height = height};
+    memcpy(entry.request, request, DIGEST);
+    memcpy(entry.content, content, DIGEST);
+    return entry;
 }
 
 static struct page compare_page(struct search *search, const uint8_t *prefix, size_t size, const uint8_t *content)
 {
     const size_t limit = search->has_expiry ? USED_KEYS_COMPARED_WITH_EXPIRY : USED_KEYS_COMPARED;
-    struct page page = {0, 0};
+    struct page page = {0};
     struct p2l_cursor cursor;
     struct p2l_span found, value;
     p2l_cursor_open(&cursor, search->state, SHARED, prefix, size, NULL);
-    for (; page.count < limit && p2l_cursor_next(&cursor, &found, &value); page.count++)
-        page.live += (size_t)compare_use(search, value, content);
+    while (page.count < limit && p2l_cursor_next(&cursor, &found, &value)) {
+        struct use use;
+        if (!read_use(value, &use)) {
+            search->is_unreadable = 1;
+            break;
+        }
+        page.live += (size_t)compare_use(search, &use, content);
+        if (++page.count == USED_KEYS_COMPARED_WITH_EXPIRY)
+            page.last = make_entry(found.data + PREFIX, use.content, use.height);
+    }
     return page;
+}
+
+/* Writes the prefix of a content's rows of UsedContent. */
+static void index_prefix(const uint8_t prefix[PREFIX], const uint8_t *content, uint8_t key[PREFIX + DIGEST])
+{
+    memcpy(key, prefix, PREFIX);
+    key[0] = USED_CONTENT;
+    memcpy(key + PREFIX, content, DIGEST);
+}
+
+/* Compares the uses that have the request of the newest indexed one with this content. */
+static void compare_indexed(struct search *search, const uint8_t prefix[PREFIX], const uint8_t *content)
+{
+    uint8_t key[PREFIX + DIGEST];
+    const uint8_t *request;
+    struct p2l_cursor cursor;
+    struct p2l_span found, value;
+    index_prefix(prefix, content, key);
+    p2l_cursor_open(&cursor, search->state, SHARED, key, sizeof key, NULL);
+    if (!p2l_cursor_next(&cursor, &found, &value))
+        return;
+    struct p2l_reader reader = p2l_reader_over(value);
+    if (!p2l_read_versioned(&reader, 2) || !p2l_read_bytes(&reader, DIGEST, &request)) {
+        search->is_unreadable = 1;
+        return;
+    }
+    key[0] = USED_KEY;
+    memcpy(key + PREFIX, request, DIGEST);
+    compare_page(search, key, sizeof key, content);
 }
 
 static int has_uses(const struct p2l_state *state, const uint8_t prefix[PREFIX])
@@ -148,7 +203,7 @@ static int refuse_repeat(const uint8_t id[32], struct p2l_rule *rule)
 }
 
 int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *columns, size_t index, const struct p2l_place *place,
-                   struct p2l_rule *rule)
+                   struct p2l_rule *rule, struct p2l_once_entry *page_end)
 {
     const struct p2l_row *row = &columns->rows[index];
     const uint8_t *once = columns->data + row->once_at;
@@ -157,6 +212,7 @@ int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *colu
     if (!place->judges_rules || p2l_state_width(state, SHARED) != ROW_KEY || objects_of(columns->data, row).size > OBJECTS_MAX)
         return P2L_UNDECIDED;
     p2l_rule_clear(rule);
+    page_end->is_set = 0;
     struct search search = {.state = state, .period = read_period(state), .has_expiry = place->rules_version >= GATE_KEYS_EXPIRE};
     uint8_t key[ROW_KEY];
     row_key(state, columns->data, row, search.period.number, key);
@@ -167,6 +223,10 @@ int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *colu
         search.live_from_ms = live_from_ms(state, once, place);
         const struct page same_request = compare_page(&search, key, PREFIX + DIGEST, NULL);
         const struct page page = compare_page(&search, key, PREFIX, once + 2 * DIGEST);
+        if (page.last.is_set)
+            compare_indexed(&search, key, once + 2 * DIGEST);
+        if (age == 0)
+            *page_end = page.last;
         is_reused |= is_strict && (page.live > 0 || page.count == USED_KEYS_COMPARED_WITH_EXPIRY);
         is_reused |= same_request.count == USED_KEYS_COMPARED_WITH_EXPIRY;
     }
@@ -187,7 +247,17 @@ static uint8_t *write_binary(uint8_t *out, const uint8_t *bytes, size_t size)
     return out + size;
 }
 
-int p2l_once_use(struct p2l_state *state, const struct p2l_columns *columns, size_t index, const struct p2l_place *place)
+static int index_use(struct p2l_state *state, const uint8_t prefix[PREFIX], const struct p2l_once_entry *entry)
+{
+    uint8_t key[ROW_KEY] = {0}, value[4 + DIGEST] = {0x92, 1};
+    index_prefix(prefix, entry->content, key);
+    p2l_store64(key + PREFIX + DIGEST, UINT64_MAX - entry->height);
+    write_binary(value + 2, entry->request, DIGEST);
+    return p2l_state_put(state, SHARED, key, value, sizeof value);
+}
+
+int p2l_once_use(struct p2l_state *state, const struct p2l_columns *columns, size_t index, const struct p2l_place *place,
+                 const struct p2l_once_entry *page_end)
 {
     const struct p2l_row *row = &columns->rows[index];
     const uint8_t *once = columns->data + row->once_at;
@@ -205,5 +275,10 @@ int p2l_once_use(struct p2l_state *state, const struct p2l_columns *columns, siz
     if (is_dated(once))
         out += p2l_write_uint(out, p2l_load64(once + P2L_ONCE_HEAD + 8));
     row_key(state, columns->data, row, read_period(state).number, key);
+    if (page_end->is_set) { /* The new use lies beyond the page, or displaces its last one. */
+        const struct p2l_once_entry own = make_entry(once + DIGEST, once + 2 * DIGEST, place->height);
+        if (index_use(state, key, page_end) != P2L_OK || index_use(state, key, &own) != P2L_OK)
+            return P2L_NO_MEMORY;
+    }
     return p2l_state_put(state, SHARED, key, value, (size_t)(out - value));
 }

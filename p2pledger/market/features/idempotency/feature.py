@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.feature import Feature, NotApplicable, View
-from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedKey
+from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedContent, UsedKey
 from p2pledger.market.features.idempotency.views import key_uses, live_key_uses
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import Account, Blob, TimeMs
@@ -16,7 +16,7 @@ _LOOKUP: Final = Account("account"), Blob("key", 0, 16), *_CALL
 
 IDEMPOTENCY: Final = Feature(
     name="idempotency",
-    rows=(UsedKey, KeyPeriod),
+    rows=(UsedKey, KeyPeriod, UsedContent),
     rules={},
     scheduled_tasks={},
     views=(

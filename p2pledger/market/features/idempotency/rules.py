@@ -12,6 +12,9 @@ then. Their rows stay for all other transactions. No single clock may free a key
 an idle network. So a use ages from its block's time or from a second one, whichever is later: the signer's if it is
 dated, and else that of the next block, if that reveals a jump.
 
+Uses sort by request, and only a key's first page of them is compared by content. From version 8 on, each use that may
+lie beyond that page is therefore indexed by its content. Keys with fewer uses need no index.
+
 A repeat pays no fee, but is recorded in REPLAY. Otherwise anybody could submit it again once the key has expired.
 
 The cores do the same (``native/market/idempotency.c`` and ``_reference/execute.py``): keep all in sync.
@@ -30,6 +33,7 @@ from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
@@ -42,7 +46,7 @@ if TYPE_CHECKING:
 MAX_COMPARED: Final = 8
 """How many of a period's calls with one key are compared by content. Any number are compared by request."""
 MAX_COMPARED_WITH_EXPIRY: Final = 64
-"""The same from rules version 8 on, when the expired uses of a recurring key take some of the places."""
+"""The size of a page from rules version 8 on, when the expired uses of a recurring key take some of the places."""
 CONTENT_SUFFIX_BYTES: Final = 12
 """How much of its content ends the key of a dated use, so that it does not overwrite another expired call."""
 _MIN_JUMP_MS: Final = 600_000
@@ -83,6 +87,16 @@ class KeyPeriod(PartRow):
     """The last block that came long after a block with transactions. At first, the block that added this field."""
     jump_ms: Annotated[int, since(8)] = 0
     """That block's time, before which no earlier undated use starts to age."""
+
+
+@dataclass(frozen=True, slots=True)
+class UsedContent(PartRow):
+    """The request of a use, by period, key, owner, content and descending height."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 162
+
+    request: bytes
 
 
 def lifetime_ms(books: Books, place: BlockContext) -> int:
@@ -130,12 +144,22 @@ def find_first(books: Books, place: BlockContext, owner: bytes, once: Once, at_m
         live = drop_expired(books, place, page, at_ms)
         matches += drop_expired(books, place, same_request, at_ms)
         matches += [use for use in live if use.content == once.content]
+        if len(page) == MAX_COMPARED_WITH_EXPIRY:
+            matches += drop_expired(books, place, _read_indexed(books, place, period + once.key + owner, once), at_ms)
         # A full page may hide a live use.
         is_reused |= once.is_strict and (bool(live) or len(page) == MAX_COMPARED_WITH_EXPIRY)
         is_reused |= len(same_request) == MAX_COMPARED_WITH_EXPIRY
     if place.has(Gate.KEYS_EXPIRE):
         return max(matches, key=lambda use: use.height, default=None), is_reused
     return next(iter(matches), None), is_reused
+
+
+def _read_indexed(books: Books, place: BlockContext, prefix: bytes, once: Once) -> list[UsedKey]:
+    """Return the uses with a call's content that have the request of the newest indexed one."""
+    if not (newest := books.state.scan(Table.SHARED, UsedContent.prefix(prefix, once.content), None, 1)):
+        return []
+    request = UsedContent.decode(newest[0][1]).request
+    return [use for use in read_uses(books, place, prefix, request) if use.content == once.content]
 
 
 def check_key(state: Readable, place: BlockContext, account: bytes, once: Once) -> tuple[Reason, str] | None:
@@ -152,14 +176,26 @@ def use_key(books: Books, place: BlockContext, signed: SignedTransaction, once: 
     body, signer = signed.transaction, signed.signers[0][:DIGEST_BYTES]
     outcome = place.height, place.time_ms, len(body.operations), once.objects
     row = UsedKey(once.content, signed.id, signer, *outcome, once.latest_ms)
-    owner = signer_of(books, body.fee_payer)
+    prefix = live_periods(books)[-1] + once.key + signer_of(books, body.fee_payer)
+    if place.has(Gate.KEYS_EXPIRE):
+        page = books.state.scan(Table.SHARED, UsedKey.prefix(prefix), None, MAX_COMPARED_WITH_EXPIRY)
+        if len(page) == MAX_COMPARED_WITH_EXPIRY:  # The new use lies beyond the page, or displaces its last one.
+            last_key, last_value = page[-1]
+            last_request = last_key.removeprefix(UsedKey.prefix(prefix))[:DIGEST_BYTES]
+            _index_use(books, prefix, last_request, UsedKey.decode(last_value))
+            _index_use(books, prefix, once.request, row)
     suffix = once.content[:CONTENT_SUFFIX_BYTES] if once.latest_ms else b""
-    books.put(UsedKey, UsedKey.key(live_periods(books)[-1], once.key, owner, once.request, suffix), row)
+    books.put(UsedKey, UsedKey.key(prefix, once.request, suffix), row)
+
+
+def _index_use(books: Books, prefix: bytes, request: bytes, use: UsedKey) -> None:
+    newest_first = (U64_MAX - use.height).to_bytes(8)
+    books.put(UsedContent, UsedContent.key(prefix, use.content, newest_first), UsedContent(request))
 
 
 def forget_keys(branch: core.Branch, place: BlockContext, limit: int, *, has_transactions: bool = False) -> None:
-    """Advance the period if it is over, and delete up to ``limit`` expired keys, the oldest first."""
-    if not (oldest := branch.scan(Table.SHARED, UsedKey.prefix(), limit=1)):
+    """Advance the period if it is over, and delete up to ``limit`` expired keys and as many rows of their index."""
+    if not _has_keys(branch):
         return
     books = Books(branch)
     before = books.row(KeyPeriod, KeyPeriod.key())
@@ -170,12 +206,20 @@ def forget_keys(branch: core.Branch, place: BlockContext, limit: int, *, has_tra
         period = replace(period, busy_ms=place.time_ms if has_transactions else 0)
     if period != before:
         branch.put(Table.SHARED, KeyPeriod.key(), period.encode())
-    first_live = UsedKey.prefix((period.number - 1).to_bytes(4))
-    while limit and oldest and oldest[0][0] < first_live:
-        limit -= branch.delete_prefix(Table.SHARED, oldest[0][0][: len(first_live)], limit)
-        oldest = branch.scan(Table.SHARED, UsedKey.prefix(), limit=1)
-    if not oldest:
+    for kind in UsedKey, UsedContent:
+        _delete_before(branch, kind, period.number - 1, limit)
+    if not _has_keys(branch):
         branch.delete(Table.SHARED, KeyPeriod.key())
+
+
+def _has_keys(branch: core.Branch) -> bool:
+    return any(branch.scan(Table.SHARED, kind.prefix(), limit=1) for kind in (UsedKey, UsedContent))
+
+
+def _delete_before(branch: core.Branch, kind: type[PartRow], period: int, limit: int) -> None:
+    first_live = kind.prefix(period.to_bytes(4))
+    while limit and (oldest := branch.scan(Table.SHARED, kind.prefix(), limit=1)) and oldest[0][0] < first_live:
+        limit -= branch.delete_prefix(Table.SHARED, oldest[0][0][: len(first_live)], limit)
 
 
 def _advance_period(period: KeyPeriod | None, place: BlockContext, length_ms: int) -> KeyPeriod:

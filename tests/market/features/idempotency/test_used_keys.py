@@ -14,6 +14,7 @@ from p2pledger.market.features.idempotency.rules import (
     MAX_COMPARED,
     MAX_COMPARED_WITH_EXPIRY,
     KeyPeriod,
+    UsedContent,
     UsedKey,
     forget_keys,
 )
@@ -81,12 +82,52 @@ def test_either_digest_makes_a_repeat_and_only_a_strict_key_refuses_other_calls(
     assert reasons == ["ok", "already_done", "already_done", "key_reused", "ok"]
 
 
-@pytest.mark.parametrize(("version", "compared"), [(7, MAX_COMPARED), (8, MAX_COMPARED_WITH_EXPIRY)])
-def test_any_number_of_calls_may_share_a_key(version, compared):
+@pytest.mark.parametrize(
+    ("version", "compared", "beyond"), [(7, MAX_COMPARED, "ok"), (8, MAX_COMPARED_WITH_EXPIRY, "already_done")]
+)
+def test_any_number_of_calls_may_share_a_key(version, compared, beyond):
     world, digests = founded(rules_version=version), [bytes([number]) * 16 for number in range(compared + 2)]
     for reason in "ok", "already_done":
         assert set(run(world, *(keyed(world, request=each, content=each) for each in digests))) == {reason}
-    assert run(world, *(keyed(world, content=each) for each in digests[-3:-1])) == ["already_done", "ok"]
+    assert run(world, *(keyed(world, content=each) for each in digests[-3:-1])) == ["already_done", beyond]
+
+
+@pytest.mark.quick_cases("-1-True")
+@pytest.mark.parametrize("is_dated", [False, True])
+@pytest.mark.parametrize("step", [1, -1, 37])
+def test_each_call_of_a_shared_key_is_recognised_in_another_spelling(step, is_dated):
+    world, _ = paid_once()
+
+    def calls(spelling, at_ms):
+        digests = [bytes([step * (number + 1) % 256]) * 15 for number in range(MAX_COMPARED_WITH_EXPIRY + 6)]
+        return [dated(world, at_ms, request=each + spelling, content=each + b"c") for each in digests]
+
+    at_ms = world.now_ms if is_dated else 0
+    for spelling in b"b", b"a", b"b":  # The later rounds renew the expired calls.
+        first = world.outcome(calls(spelling, at_ms), at_ms=at_ms + 1 if at_ms else None)
+        assert all(receipt.succeeded for receipt in first.receipts())
+        repeats = world.outcome(calls(b"z", at_ms))
+        assert dict(repeats.rules) == dict(enumerate(receipt.id.hex() for receipt in first.receipts()))
+        assert not first.told
+        assert not repeats.told
+        run(world)
+        at_ms = world.now_ms + 6 * DAY_MS
+
+
+def test_the_index_of_a_shared_key_lasts_as_long_as_its_uses():
+    world, digests = founded(), [bytes([number]) * 16 for number in range(MAX_COMPARED_WITH_EXPIRY + 2)]
+    sent = [keyed(world, request=each, content=each) for each in digests]
+    assert run(world, *sent, keyed(world, content=digests[-1]))[-2:] == ["ok", "already_done"]
+    assert len(list(world.books.rows(UsedContent))) == 3
+    query = BOB, ONCE.key, ONCE.request, digests[-1], b""
+    uses = unpack(KeyUses, views.view(world.version, world.place, key("bob").public_key, "key_uses", query))
+    assert [line.transaction for line in uses.lines] == [SignedTransaction.decode(sent[-1]).id]
+    with world.version.branch() as branch:
+        branch.put(Table.SHARED, KeyPeriod.key(), KeyPeriod(2, world.now_ms, 0).encode())
+        forget_keys(branch, world.place, 2)
+        assert len(branch.scan(Table.SHARED, UsedContent.prefix())) == 1
+        forget_keys(branch, world.place, len(sent))
+        assert not any(branch.scan(Table.SHARED, kind.prefix()) for kind in (UsedKey, UsedContent, KeyPeriod))
 
 
 def test_neither_a_refusal_nor_a_stranger_uses_up_a_key():

@@ -70,7 +70,7 @@ DELETED_WHEN_FINISHED = {
     "confidential": "NoteRow Income PoolFreeze",
     "cross_ledger": "Awaiting OpenTradeOf Usage Refusal",
     "channels": "ChannelRow",
-    "idempotency": "UsedKey KeyPeriod",
+    "idempotency": "UsedKey KeyPeriod UsedContent",
     "faults": "Parked ParkedFor Backlog",
 }
 """Their rules delete them, with or without retention."""
