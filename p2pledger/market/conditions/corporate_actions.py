@@ -34,8 +34,10 @@ from p2pledger.engine.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, 
 from p2pledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
 from p2pledger.market.conditions.needed import Need
 from p2pledger.market.conditions.retired import missing
+from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -439,6 +441,15 @@ def set_claim_days(books: Books, asset: bytes) -> None:
     has_claims = bool(identifiers) or days != ClaimDays()
     books.put(ClaimDays, ClaimDays.key(asset), days if has_claims else None)
     set_asset_flag(books, asset, AssetFlag.CLAIMS, has_claims)
+
+
+def watch_ex_dates(books: Books, place: BlockContext, security: bytes) -> None:
+    """Have resting bids cancelled at each coming ex-date of a security (``exchange/old_bids.py``)."""
+    if place.has(Gate.PRICES_KEEP_THEIR_DATE) and not books.is_empty(Table.ORDER_BOOKS):
+        for identifier in open_actions_of(books, security):
+            action = require_action(books, identifier)
+            if action.terms.kind.has_ex_date and action.ex_ms > place.time_ms:
+                schedule(books, action.ex_ms, DueKind.CANCEL_OLD_BIDS, security + action.ex_ms.to_bytes(16, "big"))
 
 
 def note_closed(books: Books, terms: AnnounceAction, ex_ms: int = 0) -> None:

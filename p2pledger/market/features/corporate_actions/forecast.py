@@ -14,13 +14,13 @@ from p2pledger.market.conditions.corporate_actions import (
     payable,
     require_action,
 )
+from p2pledger.market.conditions.own_accounts import is_own_account
 from p2pledger.market.contracts.running import State
 from p2pledger.market.feature import CashFlow, UnknownFlows, direction
 from p2pledger.market.features.contracts.terms import FAULTS, calendar_of, resumed
 from p2pledger.market.features.corporate_actions import forecast_outturns
 from p2pledger.market.features.corporate_actions.bonds import FIXINGS, BondRow, action_for, next_event
 from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
-from p2pledger.market.features.corporate_actions.own_units import is_own_account
 from p2pledger.market.features.corporate_actions.views import units_due, unpaid_actions
 from p2pledger.market.features.settlement.indexes import MARKET_CLAIMS
 from p2pledger.market.features.settlement.reports import matched_legs

@@ -17,14 +17,13 @@ from p2pledger.market.conditions.custody import allocated, is_omnibus
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.late_seizures import seizures_in
+from p2pledger.market.conditions.own_accounts import is_own_account
 from p2pledger.market.conditions.parties import (
     MOST_ACCOUNTS,
-    beneficial_owner_of,
     holder_of,
     live_accounts_of,
     sub_accounts_of,
 )
-from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
@@ -32,21 +31,8 @@ from p2pledger.market.move import move
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 
 _ACCOUNTS_PER_COST: Final = 8
-
-
-def is_own_account(books: Books, place: BlockContext, terms: AnnounceAction, account: bytes) -> bool:
-    """Return whether an account's units are the issuer's own, and so earn nothing in this action."""
-    if terms.kind is ActionKind.REORGANISATION or not place.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
-        return False
-    is_issuers = (
-        beneficial_owner_of(books, account) == holder_of(books, terms.by)
-        if terms.kind.has_ex_date
-        else account == terms.by
-    )
-    return is_issuers and not is_omnibus(books, account) and not is_segregated(books, place, account)
 
 
 def exclude_own_units(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> tuple[ActionRow, int]:

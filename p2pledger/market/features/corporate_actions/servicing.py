@@ -47,6 +47,7 @@ from p2pledger.market.conditions.corporate_actions import (
     recordings_of,
     require_action,
     set_claim_days,
+    watch_ex_dates,
 )
 from p2pledger.market.conditions.debts import reserved_for_debts
 from p2pledger.market.conditions.held import disposable
@@ -86,7 +87,6 @@ from p2pledger.market.features.corporate_actions.reorganisation_rules import (
     signers_of,
     withdraw_reorganisation,
 )
-from p2pledger.market.features.exchange.old_bids import watch_ex_dates
 from p2pledger.market.features.settlement.market_claims import claims_end_ms
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule

@@ -16,8 +16,8 @@ from p2pledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.own_accounts import is_own_account
 from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
-from p2pledger.market.features.corporate_actions.own_units import is_own_account
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_views import kind_of, next_text, waiting_text
 from p2pledger.market.features.corporate_actions.servicing import GRACE_MS

@@ -11,12 +11,10 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.conditions.corporate_actions import open_actions_of, require_action
 from p2pledger.market.conditions.trades import require_current_price
 from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.rows import BookOfSecurity, position_of
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.trading import Side
 
@@ -36,15 +34,6 @@ class BidSweep(PartRow):
     finished: bytes = b""
     book: bytes = b""
     after: bytes = b""
-
-
-def watch_ex_dates(books: Books, place: BlockContext, security: bytes) -> None:
-    """Schedule the task for each coming ex-date of a listed security."""
-    if place.has(Gate.PRICES_KEEP_THEIR_DATE) and any(books.rows(BookOfSecurity, BookOfSecurity.prefix(security))):
-        for identifier in open_actions_of(books, security):
-            action = require_action(books, identifier)
-            if action.terms.kind.has_ex_date and action.ex_ms > place.time_ms:
-                schedule(books, action.ex_ms, DueKind.CANCEL_OLD_BIDS, security + action.ex_ms.to_bytes(16, "big"))
 
 
 def cancel_old_bids(books: Books, place: BlockContext, reference: bytes) -> int:

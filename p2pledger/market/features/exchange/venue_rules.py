@@ -9,11 +9,11 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.corporate_actions import watch_ex_dates
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.features.exchange.checks import require_tradable
 from p2pledger.market.features.exchange.matching import OrderBook
-from p2pledger.market.features.exchange.old_bids import watch_ex_dates
 from p2pledger.market.features.exchange.phases import change_phase, start_timetable
 from p2pledger.market.features.exchange.rows import (
     BookOfSecurity,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Table
@@ -13,8 +12,9 @@ from p2pledger.market.feature import (
     View,
 )
 from p2pledger.market.features.netting import reports, views
+from p2pledger.market.features.netting.attempts import attempt_due, attempt_queued
 from p2pledger.market.features.netting.causes import CAUSES
-from p2pledger.market.features.netting.closing import close_cycle, close_out_member, settle_or_net
+from p2pledger.market.features.netting.closing import close_cycle, close_out_member
 from p2pledger.market.features.netting.cover import CoverOutturn, Debt
 from p2pledger.market.features.netting.cycles import Brings, CycleRow, Entry, Gives, Net, Short
 from p2pledger.market.features.netting.defaults import DefaultRow
@@ -24,7 +24,6 @@ from p2pledger.market.features.netting.invariants import check_netting
 from p2pledger.market.features.netting.reorganisation import FOLLOWERS
 from p2pledger.market.features.netting.retention import RETENTIONS, CycleRemains
 from p2pledger.market.features.netting.rules import RULES
-from p2pledger.market.features.settlement.queue.attempts import retry_queued, settle_in_turn
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Tells
@@ -62,9 +61,9 @@ NETTING: Final = Feature(
     ),
     rules=RULES,
     scheduled_tasks={
-        DueKind.SETTLE: partial(settle_in_turn, settle_or_net),
-        DueKind.RECYCLE: partial(settle_in_turn, settle_or_net),
-        DueKind.RETRY_QUEUED: partial(retry_queued, settle_or_net),
+        DueKind.SETTLE: attempt_due,
+        DueKind.RECYCLE: attempt_due,
+        DueKind.RETRY_QUEUED: attempt_queued,
         DueKind.CYCLE: close_cycle,
         DueKind.DEFAULT: close_out_member,
         DueKind.REVIEW_GUARANTEE: review_guarantee,

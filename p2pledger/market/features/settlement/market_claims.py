@@ -37,10 +37,10 @@ from p2pledger.market.conditions.corporate_actions import (
     payment_for,
     require_action,
 )
+from p2pledger.market.conditions.own_accounts import is_own_account
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.trades import is_bound
 from p2pledger.market.conditions.valuation import owed_since
-from p2pledger.market.features.corporate_actions.own_units import is_own_account
 from p2pledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
 from p2pledger.market.features.obligations.rows import DebtCause, obligation, owe
 from p2pledger.market.features.settlement.description import describe_instruction

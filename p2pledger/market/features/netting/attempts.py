@@ -1,0 +1,18 @@
+"""The scheduled attempts of an instruction: the queue decides their order, and its market settles or nets it."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.netting.closing import settle_or_net
+from p2pledger.market.features.settlement.queue.attempts import retry_queued, settle_in_turn
+
+
+def attempt_due(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: an instruction's first attempt, or its review."""
+    return settle_in_turn(settle_or_net, books, place, reference)
+
+
+def attempt_queued(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: the attempt of a trade whose turn in the queue has come."""
+    return retry_queued(settle_or_net, books, place, reference)
