@@ -47,6 +47,7 @@ def listed(who: WhoArgument, query: Query) -> None:
     \b
     Example: p2pledger market penalties list broker-1
     """
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
@@ -56,7 +57,8 @@ def listed(who: WhoArgument, query: Query) -> None:
             partial(_fetch_page, client, party), key=lambda line: (line.penalty.day, line.penalty.reference)
         )
 
-    answer, names = query.read(ask, lists="penalties")
+    reader = query.reader or RemoteNetwork(query.directory).member_if_local(who)  # Others see no sub-accounts.
+    answer, names = replace(query, reader=reader).read(ask, lists="penalties")
     if query.as_json:
         flat = [{**line.pop("penalty"), **line} for line in plain_of(answer.statement.lines)]
         emit_statement("penalties.list", answer, lines=flat)

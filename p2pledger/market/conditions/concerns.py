@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.books import Books, decode_row
-from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Table
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions.debts import Collection, Payable, collection_id
 from p2pledger.market.conditions.membership import wind_down_reason
 from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver
@@ -38,15 +38,6 @@ def trading_flags(books: Books, *accounts: bytes) -> int:
     """Return ``account_flags``, with EXPELLED for a sub-account that may only wind down, like ``p2l_account_flags``."""
     winds_down = any(customer_of(books, each) and wind_down_reason(books, each) for each in accounts)
     return account_flags(books, *accounts) | (int(AccountFlag.EXPELLED) if winds_down else 0)
-
-
-def asset_flags(books: Books, asset: bytes) -> int:
-    """Return an asset's flags.
-
-    Unlike ``Books.asset``, this does not count as a read of the asset, so a closed register does not block the caller.
-    """
-    stored = books.read(Table.ASSETS, asset)
-    return 0 if stored is None else decode_row(Asset, stored).flags
 
 
 def is_concerned(books: Books, flags: int, asset: bytes, *accounts: bytes) -> bool:

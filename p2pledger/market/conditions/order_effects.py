@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import product
 from typing import ClassVar, Final, Self
 
 from p2pledger.engine.ledger.books import Books
@@ -65,6 +66,11 @@ class OrderOver:
         """Whether the order affects all accounts of the subject."""
         return bool(self.all_hold or self.all_take)
 
+    @property
+    def holds_everything(self) -> bool:
+        """Whether the order holds all units, later credits included."""
+        return EVERYTHING in (self.all_hold, min(self.holds, self.base))
+
     def encode(self) -> bytes:
         attached: list[Value] = [
             (int(item.spot.bucket), item.spot.reference, item.amount, item.reserved) for item in self.attached
@@ -83,12 +89,16 @@ def rows_over(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[byte
 
     Each item is (order identifier, subject, asset or ``EVERY_ASSET``, row).
     """
+    for subject, named in scopes_of(books, asset, account):
+        for key, row in books.rows(OrderOver, subject + named):
+            if row.reaches_all or subject == account:
+                yield key[48:], subject, named, row
+
+
+def scopes_of(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Return each subject and asset under which a regulatory order may cover a holding."""
     party = beneficial_party_of(books, account)
-    for subject in dict.fromkeys((account, NOBODY if party is None else party, NOBODY)):
-        for named in (asset, EVERY_ASSET):
-            for key, row in books.rows(OrderOver, subject + named):
-                if row.reaches_all or subject == account:
-                    yield key[48:], subject, named, row
+    return product(dict.fromkeys((account, NOBODY if party is None else party, NOBODY)), (asset, EVERY_ASSET))
 
 
 def is_omnibus_frozen(books: Books, omnibus: bytes) -> bool:

@@ -26,6 +26,7 @@ from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow
+from p2pledger.market.conditions.exemptions import PastExemption, keep_exemption, requeue_stopped_trades
 from p2pledger.market.conditions.late_seizures import Seized, note_seized
 from p2pledger.market.conditions.order_effects import EVERY_ASSET, EVERYTHING, Attachment, OrderOver, rows_over
 from p2pledger.market.conditions.parties import (
@@ -309,10 +310,16 @@ def change_over(
 def end_order(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
     """End an order with this status: delete its remaining effects, and update the flags."""
     books.put(OrderRow, identifier, replace(_ended(books, place, identifier, order, status), over=()))
+    if order.over:
+        requeue_stopped_trades(books, place)
+    until_ms = min(place.time_ms, (order.expires_ms or U64_MAX) + 1)
     wide, narrow = [], {}
     for subject, asset in order.over:
         key = over_key(subject, asset, identifier)
         row = books.row(OrderOver, key)
+        if row is not None and row.holds_everything and Bucket.FREE in order.buckets:
+            past = PastExemption(order.entered_ms, until_ms, row.reaches_all)
+            keep_exemption(books, place, subject + asset, past, identifier)
         if row is not None and row.reaches_all:
             wide.append((subject, asset))
         else:

@@ -40,7 +40,6 @@ from p2pledger.market.conditions.concerns import (
     RULED_ACCOUNT,
     RULED_ASSET,
     account_flags,
-    asset_flags,
     is_concerned,
 )
 from p2pledger.market.conditions.omnibus import Seizing
@@ -48,6 +47,7 @@ from p2pledger.market.conditions.parties import holder_of, sub_account_of
 from p2pledger.market.conditions.permissions import presumed_flags
 from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.conditions.rulebook import ArticleRow
+from p2pledger.market.holdings.flags import asset_flags
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.chain.transactions import Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.versions import Gate

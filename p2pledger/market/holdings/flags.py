@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.books import Books, decode_row
 from p2pledger.engine.ledger.rule import require_account, require_asset
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Table
 from p2pledger.primitives.frozen_records import replace
 
 __all__ = ["set_account_flag", "set_asset_flag"]
@@ -16,6 +16,15 @@ def set_account_flag(books: Books, account: bytes, flag: AccountFlag, on: bool) 
     flags = row.flags | flag if on else row.flags & ~flag
     if flags != row.flags:
         books.put_account(account, replace(row, flags=int(flags)))
+
+
+def asset_flags(books: Books, asset: bytes) -> int:
+    """Return an asset's flags.
+
+    Unlike ``Books.asset``, this does not count as a read of the asset, so a closed register does not block the caller.
+    """
+    stored = books.read(Table.ASSETS, asset)
+    return 0 if stored is None else decode_row(Asset, stored).flags
 
 
 def set_asset_flag(books: Books, asset: bytes, flag: AssetFlag, on: bool) -> None:

@@ -13,7 +13,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books, RowT
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
+from p2pledger.market.holdings.due import DueKind, is_scheduled, next_due_ms, schedule, unschedule
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -57,6 +57,7 @@ class Pass(PartRow):
     after: bytes = b""
     repeats: bool = False
     due_ms: int = 0
+    is_urgent: bool = False
 
 
 def pass_of(books: Books, kind: DueKind) -> Pass | None:
@@ -70,6 +71,13 @@ def request_pass(books: Books, place: BlockContext, kind: DueKind) -> None:
         _schedule_page(books, place, kind, Pass())
     elif row.after and not row.repeats:
         books.put(Pass, Pass.key(bytes((kind,))), replace(row, repeats=True))
+
+
+def request_urgent_pass(books: Books, place: BlockContext, kind: DueKind) -> None:
+    """Restart a pass, with its pages ahead of all due tasks. Its visits must take their rows off the list."""
+    if (row := pass_of(books, kind)) is not None:
+        unschedule(books, row.due_ms, kind, bytes(32))
+    _schedule_page(books, place, kind, Pass(is_urgent=True))
 
 
 def advance_pass(
@@ -92,5 +100,8 @@ def advance_pass(
 
 def _schedule_page(books: Books, place: BlockContext, kind: DueKind, row: Pass) -> None:
     due_ms = place.time_ms + SLOT_MS
+    if row.is_urgent:
+        first_ms = next_due_ms(books.state)
+        due_ms = max(0, min(place.time_ms, U64_MAX if first_ms is None else first_ms) - 1)
     books.put(Pass, Pass.key(bytes((kind,))), replace(row, due_ms=due_ms))
     schedule(books, due_ms, kind, bytes(32))

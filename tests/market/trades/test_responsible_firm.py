@@ -6,6 +6,8 @@ import pytest
 
 from p2pledger import core
 from p2pledger.market.conditions.limits import LimitRow
+from p2pledger.market.features.settlement.fails import collection
+from p2pledger.market.features.settlement.fails.penalty_rows import IndebtedCustomer
 from p2pledger.market.features.settlement.reports import cash_flows
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.market.reading.access import Reading
@@ -200,6 +202,16 @@ def test_the_broker_sees_an_unpaid_penalty_and_its_mandate_pays_it_later(rules_v
     fails.run(world, at(TODAY + 1, 23))
     penalties = read(world, Penalties, "penalties", BROKER, b"", reader="broker")
     assert [line.paid for line in penalties.lines] == [5_000, 5_000]
+
+
+@pytest.mark.parametrize("page", [1, 8])
+def test_a_brokers_new_mandate_collects_its_customers_debts_at_once(page, monkeypatch):
+    monkeypatch.setattr(collection, "SLOT_TASKS", page)
+    world, _ = fail_for_a_day("carol", "bob", {})
+    world.do(fails.mandate(BROKER), "broker")
+    fails.run(world, world.now_ms + 1_000)
+    assert [line.paid for line in read(world, Penalties, "penalties", BROKER, b"", reader="broker").lines] == [5_000]
+    assert not any(world.books.rows(IndebtedCustomer))
 
 
 @pytest.mark.quick_cases("the broker's")

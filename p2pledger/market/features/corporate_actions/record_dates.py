@@ -35,6 +35,7 @@ from p2pledger.market.conditions.corporate_actions import (
     require_action,
     set_claim_days,
 )
+from p2pledger.market.conditions.exemptions import set_blocking_flag
 from p2pledger.market.conditions.instruments import circulating, is_mirror
 from p2pledger.market.conditions.late_seizures import record_former_holders, seizures_in
 from p2pledger.market.conditions.omnibus import is_being_seized
@@ -168,7 +169,7 @@ def _take_effect(books: Books, place: BlockContext, identifier: bytes, row: Acti
     elif row.terms.kind is ActionKind.REDEMPTION:
         due = payment_for(row.terms, circulating(books, asset))
         put_action(books, identifier, replace(row, status=ActionStatus.RECORDED, due=due))
-        set_asset_flag(books, asset, AssetFlag.MATURED, True)
+        set_blocking_flag(books, place, asset, AssetFlag.MATURED, True)
         if not books.is_empty(Table.ORDER_BOOKS):
             schedule(books, place.time_ms, DueKind.DELIST_BOOKS, asset.ljust(32, b"\0"))
         schedule(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier)

@@ -19,6 +19,7 @@ from p2pledger.market.conditions.corporate_actions import (
     require_action,
     vote_records_of,
 )
+from p2pledger.market.conditions.exemptions import set_blocking_flag
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.late_seizures import CLOSED_RULE, forget_seizures, is_spun_off_by
 from p2pledger.market.conditions.omnibus import Seizing, is_being_seized
@@ -236,7 +237,7 @@ def reopen_register(books: Books, place: BlockContext, row: Reorganisation) -> P
         note_reorganised(books, terms, row.circulating, action.record_ms)
         # The buyer in a drag-along has got new units.
         if not Change(books, terms, row.circulating).kept and not circulating(books, terms.asset):
-            set_asset_flag(books, terms.asset, AssetFlag.MATURED, True)
+            set_blocking_flag(books, place, terms.asset, AssetFlag.MATURED, True)
             schedule(books, place.time_ms, DueKind.DELIST_BOOKS, terms.asset.ljust(32, b"\0"))
     put_conversion(books, place, terms.id, replace(conversion, asset=b""))
     if place.has(Gate.EVENTS_IN_DATE_ORDER):

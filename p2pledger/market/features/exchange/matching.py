@@ -26,7 +26,6 @@ from p2pledger.market.conditions.concerns import (
     RULED_ACCOUNT,
     RULED_ASSET,
     account_flags,
-    asset_flags,
     is_concerned,
     trading_flags,
 )
@@ -52,6 +51,7 @@ from p2pledger.market.features.exchange.rows import (
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.flags import asset_flags
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.primitives.codec import U64_MAX

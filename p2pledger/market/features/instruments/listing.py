@@ -11,6 +11,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_as
 from p2pledger.engine.ledger.tables import AssetFlag, Party
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import require_authorised
+from p2pledger.market.conditions.exemptions import set_blocking_flag
 from p2pledger.market.conditions.instruments import (
     Accreditation,
     InstrumentRow,
@@ -98,7 +99,7 @@ class DescribeRule:
         else:
             free_name(books, NameKind.TICKER, present.ticker, asset[:12])
         take_name(books, NameKind.TICKER, operation.ticker, asset[:12], place.rules_version)
-        set_asset_flag(books, asset, AssetFlag.INACTIVE, True)
+        set_blocking_flag(books, place, asset, AssetFlag.INACTIVE, True)
         set_asset_flag(books, asset, AssetFlag.PERMISSIONED, permissions.is_permissioned(books, asset))
 
 
@@ -141,7 +142,7 @@ class SetStatusRule:
         if is_active and not is_accredited(books, place, holder_of(books, row.issuer)):
             raise Refused(Reason.NOT_ACCREDITED, rule=f"accreditation for {asset_text(asset)}")
         books.put(InstrumentRow, asset, present.with_status(operation.status))
-        set_asset_flag(books, asset, AssetFlag.INACTIVE, not is_active)
+        set_blocking_flag(books, place, asset, AssetFlag.INACTIVE, not is_active)
 
 
 class AccreditRule:

@@ -10,6 +10,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.exemptions import set_blocking_flag
 from p2pledger.market.conditions.money import (
     Attestation,
     Money,
@@ -19,7 +20,6 @@ from p2pledger.market.conditions.money import (
     slot_of,
 )
 from p2pledger.market.conditions.parties import has_role, holder_of
-from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.money import (
     Attest,
@@ -80,7 +80,7 @@ class AuthoriseMoneyRule:
         elif present is not None and present.greatest_age_ms != operation.greatest_age_ms:
             # Payments were dropped under the old maximum age, so any attestation as of an earlier time is too old.
             books.put(Attestation, asset, Attestation(0, place.time_ms, NOBODY, 0))
-        set_asset_flag(books, asset, AssetFlag.UNAPPROVED, False)
+        set_blocking_flag(books, place, asset, AssetFlag.UNAPPROVED, False)
 
     def _judge_base(self, books: Books, operation: AuthoriseMoney, issuer: bytes) -> None:
         if operation.reserve_asset or operation.reserve_account or operation.attestor or operation.greatest_age_ms:
@@ -169,7 +169,7 @@ class QuarantineRule:
         holds = operation.on and operation.locked_trades is LockedTrades.HOLD
         changed = replace(money, quarantined_ms=since_ms, document=operation.document, holds_locked=holds)
         books.put(Money, asset, changed)
-        set_asset_flag(books, asset, AssetFlag.QUARANTINED, operation.on)
+        set_blocking_flag(books, place, asset, AssetFlag.QUARANTINED, operation.on)
 
 
 class SetPaymentPolicyRule:
@@ -196,7 +196,7 @@ class SetPaymentPolicyRule:
         for asset, defined in list(books.rows(Asset, instrument)):
             if defined.kind is AssetKind.MONEY:
                 unapproved = operation.on and books.row(Money, asset) is None
-                set_asset_flag(books, asset, AssetFlag.UNAPPROVED, unapproved)
+                set_blocking_flag(books, place, asset, AssetFlag.UNAPPROVED, unapproved)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

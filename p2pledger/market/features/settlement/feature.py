@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
+from p2pledger.market.conditions.exemptions import PastExemption
 from p2pledger.market.conditions.limits import LimitRow, LimitUsage
 from p2pledger.market.conditions.parties import KeyedAccount, Rekeying
 from p2pledger.market.feature import (
@@ -30,11 +31,12 @@ from p2pledger.market.features.settlement.credit.indexes import CREDIT_BY_ASSET,
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.fails import rules as fail_rules
 from p2pledger.market.features.settlement.fails import views as fail_views
+from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffBalance
 from p2pledger.market.features.settlement.fails.corrections import collect_restated, restate_page
 from p2pledger.market.features.settlement.fails.outages import Outages, Watch, watch_cut_off
 from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.market.features.settlement.fails.penalties import assess_penalties
-from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
+from p2pledger.market.features.settlement.fails.penalty_rows import Debt, IndebtedCustomer, Mandate, Penalty
 from p2pledger.market.features.settlement.fails.retention import RETENTIONS
 from p2pledger.market.features.settlement.fails.retries import retry_funded
 from p2pledger.market.features.settlement.fails.reviews import Review, review_fails
@@ -93,6 +95,7 @@ SETTLEMENT: Final = Feature(
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
         *(Blocked, Review, Pass, *QUEUE_ROWS),
+        *(CoverCheck, CutOffBalance, IndebtedCustomer, PastExemption),
     ),
     rules={**instruction_rules.RULES, **settling.RULES, **fail_rules.RULES, **credit_rules.RULES},
     # SETTLE, RECYCLE and RETRY_QUEUED belong to netting, which passes gross trades on to ``settling.settle_due``.

@@ -16,7 +16,6 @@ from p2pledger.market.conditions.concerns import (
     RULED_ACCOUNT,
     RULED_ASSET,
     WATCHED_ASSET,
-    asset_flags,
     is_concerned,
     trading_flags,
 )
@@ -25,6 +24,7 @@ from p2pledger.market.conditions.orders import OrderOver
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key, legs_of
+from p2pledger.market.holdings.flags import asset_flags
 from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.reasons import Reason

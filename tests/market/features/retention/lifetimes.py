@@ -51,7 +51,7 @@ DELETED_WHEN_FINISHED = {
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
     " Pass QueuedTrade WaitByRank WaitBySize ExpectedReceipt WaitForRule HoldingQueue QueueTurn"
-    " Blocked Review NewSide Rejection Rekeying KeyedInstruction",
+    " CoverCheck CutOffBalance IndebtedCustomer Blocked Review NewSide Rejection Rekeying KeyedInstruction",
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate BidSweep",
     "board": "PostingRow Listed PostingOf Negotiation",

@@ -6,9 +6,9 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.settlement.fails import reviews
+from p2pledger.market.features.settlement.queue.turns import TURN_STEPS
 from p2pledger.market.features.settlement.rows import IsoReason, Settlement
 from p2pledger.market.holdings.movement import MovedInBulk
-from p2pledger.market.holdings.pacing import PAGE_ROWS
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
@@ -137,10 +137,11 @@ def test_cover_is_found_among_more_holdings_than_a_block_samples(monkeypatch, ru
         assert not idle(world, 60)
 
 
-@pytest.mark.quick_cases("expiry-8-97")
-@pytest.mark.parametrize(("rules_version", "page_cost"), [(7, 3 * reviews.BLOCKED_PAGE), (8, 6 * PAGE_ROWS + 1)])
+@pytest.mark.quick_cases("expiry-8-120")
+@pytest.mark.parametrize(("rules_version", "page_cost"), [(7, 3 * reviews.BLOCKED_PAGE), (8, 2 * 20 + 5 * TURN_STEPS)])
 @pytest.mark.parametrize("end", ["release", "expiry", "quarantine"])
 def test_blocked_trades_settle_page_by_page_when_the_obstacle_ends(end, rules_version, page_cost):
+    """Version 8 returns all 20 trades to their queues at once, and then tries them in turns."""
     world, end_ms = opened(rules_version=rules_version), at(TODAY, 15)
     if end == "quarantine":
         with_money(world).do(quarantine := Quarantine(account("regulator"), CASH, True, bytes(32)), "regulator")

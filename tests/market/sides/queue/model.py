@@ -187,9 +187,10 @@ class Model:
             if debtors := sorted(trade.holders):
                 cause = "hold" if len(debtors) == 1 else "both hold"
             else:
-                debtors = [trade.lacks[0][0]]
+                short = [account for account, _ in self._shortfalls([trade])]
+                debtors = [trade.terms.seller] if trade.terms.seller in short else short  # Securities come first.
                 side = "seller" if trade.terms.seller in debtors else "buyer"
-                cause = f"{side} short" if len(self._shortfalls([trade])) == 1 else f"both short and {side} pays"
+                cause = f"{side} short" if len(short) == 1 else f"both short and {side} pays"
             for debtor in debtors:
                 self.penalties.charge(self.now, self.today, trade.terms, debtor, cause)
 

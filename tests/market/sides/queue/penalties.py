@@ -101,8 +101,9 @@ class Penalties:
 
     def authorise(self, account, limit):
         self.limits[account] = limit
-        if limit:  # Assumption: the debts of its sub-accounts wait for the next cut-off.
+        if limit:
             self.due_debtors.add(account)
+            self.due_debtors.update(key.debtor for key in self.charged if firm_of(key.debtor) == account)
 
     def collect(self, today, balances, collection):
         self._validate(today, balances, collection)

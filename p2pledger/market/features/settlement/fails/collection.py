@@ -19,11 +19,11 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.parties import customer_of, holder_of, same_party
-from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty, mandate_id
+from p2pledger.market.features.settlement.fails.penalty_rows import Debt, IndebtedCustomer, Mandate, Penalty, mandate_id
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
-from p2pledger.market.holdings.pacing import SLOT_MS
+from p2pledger.market.holdings.pacing import SLOT_MS, SLOT_TASKS
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -88,13 +88,30 @@ def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> in
     if broker and debts:
         has_more |= _debit_broker(books, place, broker, reference, mandate, debts[-1][0])
     after = debts[-1][0] if has_more and len(debts) == DEBTS_AT_ONCE else b""
+    if mandate.after_customer:
+        mandate = replace(mandate, after_customer=_schedule_customers(books, place, reference, mandate.after_customer))
     books.put(Mandate, Mandate.key(reference), replace(mandate, after=after))
-    if any(debts_of(books, reference)):
+    has_debts = any(debts_of(books, reference))
+    if broker:
+        key = IndebtedCustomer.key(mandate_id(broker, mandate.calendar, mandate.money), reference)
+        books.put(IndebtedCustomer, key, IndebtedCustomer() if has_debts else None)
+    if has_debts:
         calendar = require_calendar(books, mandate.calendar)
         pause_ms = SLOT_MS if place.has(Gate.SETTLEMENT_QUEUE) else 0
         again_ms = place.time_ms + pause_ms if after else after_cut_off_ms(calendar, place.time_ms)
         schedule(books, again_ms, DueKind.COLLECT_PENALTIES, reference)
     return len(debts)
+
+
+def _schedule_customers(books: Books, place: BlockContext, mandate: bytes, after: bytes) -> bytes:
+    """Schedule the collection from a broker's next indebted sub-accounts. Return the cursor; empty after the last."""
+    keys = [key for key, _ in islice(books.rows(IndebtedCustomer, IndebtedCustomer.prefix(mandate), after), SLOT_TASKS)]
+    for key in keys:
+        schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, key[33:65])
+    if len(keys) < SLOT_TASKS:
+        return b""
+    schedule(books, place.time_ms + SLOT_MS, DueKind.COLLECT_PENALTIES, mandate)
+    return keys[-1]
 
 
 def _debit_broker(

@@ -18,20 +18,24 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from functools import partial
+from itertools import groupby
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, Table, instrument_of
+from p2pledger.engine.ledger.tables import Table, instrument_of
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
-from p2pledger.market.conditions.debts import unreserved
-from p2pledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
+from p2pledger.market.conditions.debts import reserved_for_debts, unreserved
+from p2pledger.market.conditions.exemptions import cannot_move, could_not_move, had_ended_freeze
+from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.conditions.orders import OrderRow, rows_over
 from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.description import opposing_parties
+from p2pledger.market.features.settlement.fails.blame import CoverCheck, checked_before, follow_balance, take_checks
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
 from p2pledger.market.features.settlement.fails.outages import (
     is_lost,
@@ -41,7 +45,7 @@ from p2pledger.market.features.settlement.fails.outages import (
 )
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
-from p2pledger.market.features.settlement.queue.listing import wait_for_rule
+from p2pledger.market.features.settlement.queue.listing import deliveries_of, wait_for_rule
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_trade
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
@@ -66,12 +70,10 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 __all__ = ["assess_penalties", "note_fail", "note_part"]
 
 _YEAR_DAYS: Final = 360
-_CANNOT_MOVE: Final = int(AssetFlag.INACTIVE | AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.MATURED)
-"""The flags under which nobody can obtain an asset, so that nobody is at fault for a fail in it."""
 
 
 def note_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
-    """Write today's pending penalties after a failed attempt. The last attempt before the cut-off decides them."""
+    """Write today's pending penalties after a failed attempt. Before version 8, the last attempt decides them."""
     rules = fail_rules_of(books, row.calendar)
     if rules is None or row.affirmed != row.participants:
         return
@@ -84,6 +86,8 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         return  # The cut-off was moved after it had passed. No day is charged twice.
     for key, _ in earlier:
         books.put(Penalty, key, None)
+    if earlier:
+        take_checks(books, identifier, day)
     legs = legs_of(books, identifier)
     if _is_blocked(books, place, legs):
         if queued_trade(books, identifier) is not None:  # The exemption may end before the cut-off.
@@ -93,11 +97,50 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         at_fault = [account for account, said in participants_of(books, identifier) if said.held]
     else:
         at_fault = [legs[short_leg].giver]
-    for penalty in penalties_for(books, place, rules, legs, at_fault, day):
+    penalties = list(penalties_for(books, place, rules, legs, at_fault, day))
+    for penalty in penalties:
         books.put(Penalty, penalty.key_under(identifier), penalty)
         _assess_after_cut_off(books, place, identifier, calendar.cut_off_ms(day) + 1)
         if place.has(Gate.NO_FAULT_NO_PENALTY):
             start_watch(books, place, calendar, day)
+    if penalties and short_leg is not None and place.has(Gate.PENALTIES_BY_DATE):
+        _add_checks(books, place, identifier, row, day, checked_before(books, legs, legs[short_leg]))
+
+
+def _add_checks(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, day: int, holdings: Sequence[bytes]
+) -> None:
+    """Note what each of these holdings pays if it is short at the cut-off. In a netted market the cycle decides."""
+    if not holdings or is_netted(books, row.calendar) or (rules := fail_rules_of(books, row.calendar)) is None:
+        return
+    legs, committed = legs_of(books, identifier), committed_to(books, identifier, row)
+    owed = deliveries_of(legs)
+    for position, holding in enumerate(holdings):
+        asset, account = holding[:16], holding[16:]
+        needed = owed[holding] - committed.get((account, asset), 0)
+        if needed > 0:
+            needed += allocated(books, account, asset) + reserved_for_debts(books, place, account, asset)
+            penalties = tuple(penalties_for(books, place, rules, legs, [account], day))
+            check = CoverCheck(follow_balance(books, holding, row.calendar, day), min(needed, U64_MAX), penalties)
+            books.put(CoverCheck, CoverCheck.key(identifier, day.to_bytes(4), bytes((position,))), check)
+
+
+def _apply_cut_offs(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Make a trade's pending penalties of past days follow the balances and exemptions at their cut-offs."""
+    penalties = books.rows(Penalty, Penalty.prefix(identifier))
+    pending = {key: each.day for key, each in penalties if each.status is PenaltyStatus.PENDING}
+    for day, keys in groupby(pending, pending.__getitem__):
+        cut_off_ms = require_calendar(books, row.calendar).cut_off_ms(day)
+        if place.as_of_ms <= cut_off_ms:
+            continue
+        short = [check for check, free in take_checks(books, identifier, day) if free < check.needed]
+        is_exempt = _was_blocked(books, replace(place, time_ms=cut_off_ms), legs_of(books, identifier))
+        if short or is_exempt:
+            for key in keys:
+                books.put(Penalty, key, None)
+        if short and not is_exempt:
+            for penalty in short[0].penalties:
+                books.put(Penalty, penalty.key_under(identifier), penalty)
 
 
 def penalties_for(
@@ -132,6 +175,7 @@ def add_late_penalty(books: Books, place: BlockContext, identifier: bytes, penal
 
 def keep_past_penalties(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
     """Before a trade is cancelled, confirm that it was late on the days that still await their assessment."""
+    _apply_cut_offs(books, place, identifier, row)
     for key, penalty in list(books.rows(Penalty, Penalty.prefix(identifier))):
         calendar = require_calendar(books, row.calendar)
         is_past = penalty.status is PenaltyStatus.PENDING and calendar.cut_off_ms(penalty.day) < place.as_of_ms
@@ -141,7 +185,7 @@ def keep_past_penalties(books: Books, place: BlockContext, identifier: bytes, ro
 
 def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
     """Return whether the trade could not settle now, whatever units its sides obtained."""
-    if any(require_asset(books, leg.asset).flags & _CANNOT_MOVE for leg in legs):
+    if any(cannot_move(books, leg.asset) for leg in legs):
         return True
     if books.is_empty(Table.ORDERS_OVER):
         return False
@@ -149,10 +193,20 @@ def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bo
     return place.has(Gate.NO_FAULT_NO_PENALTY) and any(_is_frozen(books, place, *each) for each in holdings)
 
 
+def _was_blocked(books: Books, then: BlockContext, legs: Sequence[LegRow]) -> bool:
+    """Return whether the trade was exempt at an earlier time."""
+    holdings = dict.fromkeys((leg.asset, leg.giver) for leg in legs)
+    if any(could_not_move(books, asset, then.time_ms) for asset, _ in holdings):
+        return True
+    if books.is_empty(Table.ORDERS):
+        return False
+    return any(_is_frozen(books, then, *each) or had_ended_freeze(books, *each, then.time_ms) for each in holdings)
+
+
 def _is_frozen(books: Books, place: BlockContext, asset: bytes, account: bytes) -> bool:
     """Return whether a regulatory order holds all free units of a holding, later credits included."""
     for identifier, _, _, over in rows_over(books, asset, account):
-        if EVERYTHING in (over.all_hold, min(over.holds, over.base)):
+        if over.holds_everything:
             order = books.row(OrderRow, identifier)
             if order is None or (place.has(Gate.PENALTIES_BY_DATE) and order.entered_ms > place.time_ms):
                 continue
@@ -197,6 +251,7 @@ def note_part(books: Books, place: BlockContext, identifier: bytes, row: Instruc
     for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):
         if penalty.status is PenaltyStatus.PENDING:
             books.put(Penalty, key, replace(penalty, quantity=legs[penalty.leg].amount))
+    _add_checks(books, place, identifier, row, day, [check.holding for check, _ in take_checks(books, identifier, day)])
 
 
 def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -204,12 +259,12 @@ def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int
     if (row := books.row(InstructionRow, reference)) is None:
         return 1  # It had no penalty left, and retired while this task was delayed.
     calendar = require_calendar(books, row.calendar)
+    is_blocked = False
+    if place.has(Gate.PENALTIES_BY_DATE):
+        _apply_cut_offs(books, place, reference, row)
+    elif place.has(Gate.NO_FAULT_NO_PENALTY):
+        is_blocked = _is_blocked(books, place, legs_of(books, reference))
     penalties = list(books.rows(Penalty, Penalty.prefix(reference)))
-    judged = place
-    if place.has(Gate.PENALTIES_BY_DATE):  # This task may run minutes after the cut-off.
-        pending_ms = [calendar.cut_off_ms(each.day) for _, each in penalties if each.status is PenaltyStatus.PENDING]
-        judged = replace(place, time_ms=min([place.time_ms, *pending_ms]))
-    is_blocked = place.has(Gate.NO_FAULT_NO_PENALTY) and _is_blocked(books, judged, legs_of(books, reference))
     for key, penalty in penalties:
         if penalty.matched_ms and penalty.status is PenaltyStatus.LATE:
             following = replace(penalty, day=calendar.business_day_from(penalty.day + 1))

@@ -7,6 +7,7 @@ from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import calendar_key
+from p2pledger.market.conditions.exemptions import PENALTY_KIND
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import AuthorisePenalties
 from p2pledger.primitives.names import object_id
@@ -36,7 +37,7 @@ class Penalty(PartRow):
     """
 
     table: ClassVar[Table] = Table.FAILS
-    kind: ClassVar[int] = 5
+    kind: ClassVar[int] = PENALTY_KIND
 
     day: int
     leg: int
@@ -93,6 +94,16 @@ class Mandate(PartRow):
     day: int = 0
     debited: int = 0
     after: bytes = b""
+    after_customer: Annotated[bytes, since(8)] = b""
+    """The cursor over a broker's rows ``IndebtedCustomer``, while its new mandate collects their debts."""
+
+
+@dataclass(frozen=True, slots=True)
+class IndebtedCustomer(PartRow):
+    """A sub-account with unpaid penalties. The key is its broker's mandate, and its own."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 23
 
 
 def mandate_id(account: bytes, calendar: str, money: bytes) -> bytes:

@@ -13,6 +13,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import MarketClaim, needs_of_action
+from p2pledger.market.conditions.exemptions import PastExemption
 from p2pledger.market.conditions.needed import EVERY_SUBJECT, Need, needed
 from p2pledger.market.conditions.published import name_digest
 from p2pledger.market.feature import LONG_AGO_MS, Retention
@@ -21,6 +22,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, Pen
 from p2pledger.market.features.settlement.former_legs import former_legs
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import DAY_MS
@@ -48,6 +50,12 @@ def _consent_finished_ms(books: Books, key: bytes, row: PartialConsent) -> int |
     A consent for a security or for all, whose scope has at most 16 bytes, is standing data and never finished.
     """
     return LONG_AGO_MS if any(key[49:65]) and not _is_open(books, key[33:65]) else None
+
+
+def _exemption_finished_ms(books: Books, key: bytes, row: PastExemption) -> int | None:
+    """Return when an exemption changed, once the next day's tasks have run. They assess every earlier cut-off."""
+    due_ms = next_due_ms(books.state)
+    return row.until_ms if due_ms is None or due_ms > row.until_ms + DAY_MS else None
 
 
 def _delete(books: Books, place: BlockContext, key: bytes, row: PartRow) -> int:
@@ -96,4 +104,5 @@ def needs_of_claim(books: Books, place: BlockContext, key: bytes, row: MarketCla
 RETENTIONS: Final = (
     Retention(Penalty, _penalty_finished_ms, _delete),
     Retention(PartialConsent, _consent_finished_ms, _delete),
+    Retention(PastExemption, _exemption_finished_ms, _delete, gate=Gate.PENALTIES_BY_DATE),
 )

@@ -25,7 +25,7 @@ from p2pledger.market.features.settlement.fails.parts import (
     require_consent,
     trade_of,
 )
-from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
+from p2pledger.market.features.settlement.fails.penalty_rows import IndebtedCustomer, Mandate, mandate_id
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.linking import require_no_conflict
@@ -140,6 +140,8 @@ class AuthorisePenaltiesRule:
         if mandate is None and operation.money != rules.money:
             raise Refused(Reason.BAD_FAIL_RULES, f"penalties are paid in {asset_text(rules.money)}")
         mandate = mandate or Mandate(operation.account, calendar.name, operation.money)
+        if any(books.rows(IndebtedCustomer, IndebtedCustomer.prefix(identifier))):
+            mandate = replace(mandate, after_customer=IndebtedCustomer.key(identifier))
         books.put(Mandate, Mandate.key(identifier), replace(mandate, daily_limit=operation.daily_limit, after=b""))
         schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, identifier)
 

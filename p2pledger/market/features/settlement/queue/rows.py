@@ -9,6 +9,7 @@ from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
+from p2pledger.market.conditions.exemptions import STOPPED_TRADE_KIND
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -78,7 +79,7 @@ class WaitForRule(PartRow):
     """A trade that may become able to settle without new units, keyed by its seniority."""
 
     table: ClassVar[Table] = Table.FAILS
-    kind: ClassVar[int] = 19
+    kind: ClassVar[int] = STOPPED_TRADE_KIND
 
     instruction: bytes
 

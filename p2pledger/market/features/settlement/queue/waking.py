@@ -12,8 +12,9 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.fails.blame import CutOffBalance, copy_balance
 from p2pledger.market.features.settlement.queue.listing import clear_entries, enqueue, missed_start_ms
 from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitForRule, has_covered_entry
 from p2pledger.market.features.settlement.queue.turns import is_contended, wake_if_covered
@@ -29,22 +30,23 @@ _RULE_TABLES: Final = (
     *(Table.ISSUER_SERVICES, Table.OBLIGATIONS),
 )
 """The tables that decide whether a funded trade may settle. A failed attempt changes none, so passes come to an end."""
-_QUEUES: Final = HoldingQueue.prefix()
 
 
 def wake_queues(parent: core.Version, version: core.Version, place: BlockContext) -> core.Version:
-    """Return the state after a block with the turns and passes that its changes call for."""
+    """Return the state after a block with the turns, passes and copied balances that its changes call for."""
     if not place.has(Gate.SETTLEMENT_QUEUE) or not version.scan(Table.FAILS, QueuedTrade.prefix(), limit=1):
         return version
     changed = set(version.changed_tables(parent))
-    # A trade may have failed on a balance that the block then restored. Only its queue has changed in that case.
-    holdings = sorted({*_changed_holdings(parent, version), *_changed_queues(parent, version)})
     books = Books(version)
-    holdings = [each for each in holdings if is_contended(books, each, place.time_ms)]
-    if not holdings and changed.isdisjoint((Table.CALENDARS, *_RULE_TABLES)):
+    holdings = [each for each in _touched(parent, version, HoldingQueue) if is_contended(books, each, place.time_ms)]
+    followed = _touched(parent, version, CutOffBalance)
+    if not holdings and not followed and changed.isdisjoint((Table.CALENDARS, *_RULE_TABLES)):
         return version
     with version.branch() as branch:
         books = Books(branch)
+        before = Books(parent)
+        for holding in followed:
+            copy_balance(before, books, place, holding)
         if Table.CALENDARS in changed:
             requeue_all(books, place)
         if not changed.isdisjoint(_RULE_TABLES) and any(books.rows(WaitForRule)):
@@ -59,14 +61,24 @@ def wake_queues(parent: core.Version, version: core.Version, place: BlockContext
     return woken
 
 
-def _changed_holdings(parent: core.Version, version: core.Version) -> Iterator[bytes]:
-    """Yield the changed holdings that have a queue. Each list skips to the other, so the shorter sets the cost."""
+def _touched(parent: core.Version, version: core.Version, kind: type[PartRow]) -> list[bytes]:
+    """Return the holdings with rows of this kind whose balance or rows have changed.
+
+    An attempt may have seen a balance that the block then restored. Only the rows have changed in that case.
+    """
+    if not version.scan(Table.FAILS, kind.prefix(), limit=1):
+        return []
+    return sorted({*_changed_holdings(parent, version, kind), *_changed_rows(parent, version, kind)})
+
+
+def _changed_holdings(parent: core.Version, version: core.Version, kind: type[PartRow]) -> Iterator[bytes]:
+    """Yield the changed holdings that have such a row. Each list skips to the other, so the shorter sets the cost."""
     after = None
     while changes := version.changes(parent, Table.HOLDINGS, after, 1):
         changed = changes[0][0]
-        if not (queues := version.scan(Table.FAILS, _QUEUES, _key_before(HoldingQueue.key(changed)), 1)):
+        if not (rows := version.scan(Table.FAILS, kind.prefix(), _key_before(kind.key(changed)), 1)):
             return
-        waiting = queues[0][0][1:49]
+        waiting = rows[0][0][1:49]
         if waiting == changed:
             yield changed
         after = changed if waiting == changed else _key_before(waiting)
@@ -76,9 +88,9 @@ def _key_before(key: bytes) -> bytes:
     return (int.from_bytes(key) - 1).to_bytes(len(key))
 
 
-def _changed_queues(parent: core.Version, version: core.Version) -> Iterator[bytes]:
-    key = HoldingQueue.key()
-    while (changes := version.changes(parent, Table.FAILS, key, 1)) and (key := changes[0][0]).startswith(_QUEUES):
+def _changed_rows(parent: core.Version, version: core.Version, kind: type[PartRow]) -> Iterator[bytes]:
+    key = kind.key()
+    while (changes := version.changes(parent, Table.FAILS, key, 1)) and (key := changes[0][0])[0] == kind.kind:
         yield key[1:49]
 
 
