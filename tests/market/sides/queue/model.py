@@ -163,6 +163,7 @@ class Model:
         return min(time for time in daily + attempts if time > self.now)
 
     def run_tasks(self):
+        self.penalties.restate()
         if not is_business_day(self.today):
             return
         self.serve_queue()
@@ -208,7 +209,7 @@ class Model:
     def _covered_pair(self):
         """A trade that cannot settle blocks nobody, so no two that cover each other may remain."""
         failing = sorted((trade for trade in self.open.values() if trade.lacks), key=Trade.seniority)
-        return next(filter(self._can_move_in_full, combinations(failing, 2)), None)
+        return next((pair for pair in combinations(failing, 2) if not self._stuck_trades(pair)), None)
 
     def _serve_holdings(self):
         while queues := self._covered_trades():
@@ -277,6 +278,7 @@ class Model:
     def _resolve_gridlock(self, first):
         group = [first]
         failing = sorted((trade for trade in self.open.values() if trade.lacks), key=Trade.seniority)
+        failing = [trade for trade in failing if self._shortfalls([trade])]  # The others are served by their rank.
         for holding in (holding for member in group for holding in self._shortfalls([member])):
             for trade in failing:
                 brings = any(leg.target == holding for leg in trade.legs)
@@ -285,15 +287,17 @@ class Model:
                     group.append(trade)
         if len(group) == 1:
             return
-        for candidates in group, *([first, other] for other in group[1:]):
-            covered = self._drop_uncovered(candidates)
-            if first not in covered:
-                continue
-            if self._can_move_in_full(covered):
+        for _ in range(3):
+            candidates = group, *([first, other] for other in group[1:])
+            covered = next((each for each in map(self._drop_uncovered, candidates) if first in each), [])
+            if not (stuck := self._stuck_trades(covered)):
                 for trade in covered:
                     self._settle(trade, "in a pair" if len(covered) == 2 else "in a larger group")
                 return
             self.counts["unsettled", "circle"] += 1
+            if stuck[-1] is first:
+                return
+            group.remove(stuck[-1])
 
     def _drop_uncovered(self, candidates):
         """Return the trades whose net debits are covered. The first candidate waits for each shortfall."""
@@ -306,12 +310,15 @@ class Model:
                     first.waits_for[leg.source] = min(needed, first.waits_for.get(leg.source, needed))
         return group
 
-    def _can_move_in_full(self, trades):
+    def _stuck_trades(self, trades):
+        """Return the trades with a leg that cannot move in full, even after the other legs."""
         balances, unmoved = self.balances.copy(), [leg for trade in trades for leg in trade.legs]
+        owners = [trade for trade in trades for _ in trade.legs]
         while leg := next((leg for leg in unmoved if balances[leg.source] >= leg.amount), None):
             balances.update({leg.source: -leg.amount, leg.target: leg.amount})
+            del owners[unmoved.index(leg)]
             unmoved.remove(leg)
-        return not unmoved
+        return owners
 
     def _shortfalls(self, trades):
         """Return the net debits that the balances do not cover, in the order of the legs."""

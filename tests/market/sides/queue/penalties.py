@@ -56,6 +56,7 @@ class Penalties:
         self.counts = counts
         self.charged, self.prices = {}, {}
         self.limits, self.debited = Counter(), Counter()
+        self.corrected = []
         self.due_debtors = set()
         """The accounts whose debts must be collected now."""
 
@@ -90,8 +91,13 @@ class Penalties:
 
     def correct(self, price, cents):
         price.cents = cents
+        self.corrected.append(price)
+
+    def restate(self):
+        """Apply the corrections of an instant. Nothing was collected between them, so the last counts."""
+        corrected, self.corrected = self.corrected, []
         for penalty in self.charged.values():
-            if penalty.price is not price:
+            if not any(penalty.price is price for price in corrected):
                 continue
             if penalty.paid and penalty.paid == penalty.amount:
                 self.counts["corrections", "paid penalty stands"] += 1

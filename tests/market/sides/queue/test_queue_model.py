@@ -118,6 +118,20 @@ def test_a_late_affirmation_waits_for_the_settlement_time(market):
     assert play(market, Scenario(GROSS, steps, 3 * DAY), Counter()) == {"LATE": 2 * DAY + SETTLEMENT}
 
 
+HARD_SEEDS = {
+    "a retry does not move a penalty": 324,
+    "a group does not override a priority": 501,
+    "a group settles without the trade that stops it": 939,
+    "a price is corrected twice in one block": 1280,
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("case", HARD_SEEDS)
+def test_a_rare_situation(market, case):
+    play_seeds(market, [HARD_SEEDS[case]])
+
+
 @pytest.mark.slow
 def test_seeded_days_reach_each_situation(market):
     counts = play_seeds(market, range(1, 1 + sized(100, full=2_000)))
