@@ -107,7 +107,7 @@ class Penalties:
 
     def authorise(self, account, limit):
         self.limits[account] = limit
-        if limit:
+        if limit or account != firm_of(account):  # Without its own mandate, a sub-account still has its broker's.
             self.due_debtors.add(account)
             self.due_debtors.update(key.debtor for key in self.charged if firm_of(key.debtor) == account)
 

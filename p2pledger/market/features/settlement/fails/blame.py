@@ -61,6 +61,8 @@ class CoverCheck(PartRow):
 
 def checked_before(books: Books, legs: Sequence[LegRow], short: LegRow) -> list[bytes]:
     """Return the delivering holdings that are checked before a leg's: securities first, then in the legs' order."""
+    if short is legs[0] and require_asset(books, short.asset).kind is not AssetKind.MONEY:
+        return []
     holdings = sorted(deliveries_of(legs), key=lambda each: require_asset(books, each[:16]).kind is AssetKind.MONEY)
     return holdings[: holdings.index(short.asset + short.giver)][:MAX_HOLDINGS]
 

@@ -27,7 +27,7 @@ from p2pledger.engine.ledger.tables import Table, instrument_of
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import reserved_for_debts, unreserved
-from p2pledger.market.conditions.exemptions import cannot_move, could_not_move, had_ended_freeze
+from p2pledger.market.conditions.exemptions import PastExemption, cannot_move, could_not_move, had_ended_freeze
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.orders import OrderRow, rows_over
 from p2pledger.market.conditions.published import Published
@@ -123,6 +123,15 @@ def _add_checks(
             penalties = tuple(penalties_for(books, place, rules, legs, [account], day))
             check = CoverCheck(follow_balance(books, holding, row.calendar, day), min(needed, U64_MAX), penalties)
             books.put(CoverCheck, CoverCheck.key(identifier, day.to_bytes(4), bytes((position,))), check)
+
+
+def _may_differ_from_cut_off(books: Books, identifier: bytes) -> bool:
+    """Return False if the present state is enough to assess a trade, which is cheaper."""
+    return not (
+        books.is_empty(Table.ORDERS_OVER)
+        and books.is_empty(Table.FAILS, PastExemption.prefix())
+        and books.is_empty(Table.FAILS, CoverCheck.prefix(identifier))
+    )
 
 
 def _apply_cut_offs(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
@@ -260,7 +269,7 @@ def assess_penalties(books: Books, place: BlockContext, reference: bytes) -> int
         return 1  # It had no penalty left, and retired while this task was delayed.
     calendar = require_calendar(books, row.calendar)
     is_blocked = False
-    if place.has(Gate.PENALTIES_BY_DATE):
+    if place.has(Gate.PENALTIES_BY_DATE) and _may_differ_from_cut_off(books, reference):
         _apply_cut_offs(books, place, reference, row)
     elif place.has(Gate.NO_FAULT_NO_PENALTY):
         is_blocked = _is_blocked(books, place, legs_of(books, reference))
