@@ -244,6 +244,16 @@ def test_a_circle_in_which_nobody_has_the_units_stays_open_and_idle():
     assert next_due_ms(world.version) > at(TODAY, 16)
 
 
+@pytest.mark.parametrize("funded", [BROKER, DAVE], ids=["holder", "other side"])
+def test_a_circle_without_money_settles_when_either_side_gets_it(funded):
+    world = opened()
+    world.do(Issue(BOND, BROKER, 100), "issuer")
+    trades = [trade(world, *sides, 100) for sides in (("broker", "dave"), ("dave", "broker"))]
+    assert settled(world, *trades) == [False, False]
+    world.do(Transfer(BOB, funded, CASH, 100), "bob")
+    assert settled(world, *trades) == [True, True]
+
+
 # Pace
 
 

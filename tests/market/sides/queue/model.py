@@ -209,7 +209,7 @@ class Model:
     def _covered_pair(self):
         """A trade that cannot settle blocks nobody, so no two that cover each other may remain."""
         failing = sorted((trade for trade in self.open.values() if trade.lacks), key=Trade.seniority)
-        return next((pair for pair in combinations(failing, 2) if not self._stuck_trades(pair)), None)
+        return next((pair for pair in combinations(failing, 2) if not self._stuck_legs(pair)), None)
 
     def _serve_holdings(self):
         while queues := self._covered_trades():
@@ -290,14 +290,16 @@ class Model:
         for _ in range(3):
             candidates = group, *([first, other] for other in group[1:])
             covered = next((each for each in map(self._drop_uncovered, candidates) if first in each), [])
-            if not (stuck := self._stuck_trades(covered)):
+            if not (stuck := self._stuck_legs(covered)):
                 for trade in covered:
                     self._settle(trade, "in a pair" if len(covered) == 2 else "in a larger group")
                 return
             self.counts["unsettled", "circle"] += 1
-            if stuck[-1] is first:
+            for _, holding, needed in stuck:
+                first.waits_for[holding] = min(needed, first.waits_for.get(holding, needed))
+            if (last := stuck[-1][0]) is first:
                 return
-            group.remove(stuck[-1])
+            group.remove(last)
 
     def _drop_uncovered(self, candidates):
         """Return the trades whose net debits are covered. The first candidate waits for each shortfall."""
@@ -310,15 +312,18 @@ class Model:
                     first.waits_for[leg.source] = min(needed, first.waits_for.get(leg.source, needed))
         return group
 
-    def _stuck_trades(self, trades):
-        """Return the trades with a leg that cannot move in full, even after the other legs."""
+    def _stuck_legs(self, trades):
+        """Return the trade, the holding and the balance needed for each leg that cannot move in full."""
         balances, unmoved = self.balances.copy(), [leg for trade in trades for leg in trade.legs]
         owners = [trade for trade in trades for _ in trade.legs]
         while leg := next((leg for leg in unmoved if balances[leg.source] >= leg.amount), None):
             balances.update({leg.source: -leg.amount, leg.target: leg.amount})
             del owners[unmoved.index(leg)]
             unmoved.remove(leg)
-        return owners
+        return [
+            (trade, leg.source, self.balances[leg.source] + leg.amount - balances[leg.source])
+            for trade, leg in zip(owners, unmoved, strict=True)
+        ]
 
     def _shortfalls(self, trades):
         """Return the net debits that the balances do not cover, in the order of the legs."""

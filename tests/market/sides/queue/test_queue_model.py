@@ -121,6 +121,7 @@ def test_a_late_affirmation_waits_for_the_settlement_time(market):
 HARD_SEEDS = {
     "a retry does not move a penalty": 324,
     "a group does not override a priority": 501,
+    "an unrelated change does not retry a circle": 765,
     "a group settles without the trade that stops it": 939,
     "a price is corrected twice in one block": 1280,
 }

@@ -38,6 +38,8 @@ from p2pledger.market.move import move
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
+_Shortfalls = dict[tuple[bytes, bytes], int]
+"""Missing units, by account and asset."""
 _MAX_GROUPS: Final = 3
 """The most groups that one search tries. Each leaves out the trade that stopped the one before."""
 
@@ -58,38 +60,41 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
     for _ in range(_MAX_GROUPS):
         group, shortfalls = _find_group(books, place, steps)
         if not group:
-            balances = {
-                asset + who: free_units(books, asset + who) + units for (who, asset), units in shortfalls.items()
-            }
-            wait_on(books, place, identifier, row, balances)
-            if any(
-                usable_units(books, place, who, asset) < free_units(books, asset + who) for who, asset in shortfalls
-            ):
-                wait_for_rule(books, identifier, row)
+            _wait_for_shortfalls(books, place, identifier, shortfalls)
             break
         debited = dict.fromkeys(asset + account for step in group for account, asset in step.debits())
         if gives_way(books, place, identifier, row, debited):
             break
         cost += sum(len(step.movements) for step in group)
         mark = books.savepoint()
-        if (stopped := _settle_group(books, place, group)) is None:
+        stopped, shortfalls = _settle_group(books, place, group)
+        if stopped is None:
             break
         books.roll_back_to(mark)
-        wait_for_rule(books, identifier, row)
+        if shortfalls:
+            _wait_for_shortfalls(books, place, identifier, shortfalls)
+        else:
+            wait_for_rule(books, identifier, row)
         if stopped is first:
             break
         steps.remove(stopped)
     return cost
 
 
-def _find_group(
-    books: Books, place: BlockContext, steps: Sequence[DueStep]
-) -> tuple[list[DueStep], dict[tuple[bytes, bytes], int]]:
+def _wait_for_shortfalls(books: Books, place: BlockContext, identifier: bytes, shortfalls: _Shortfalls) -> None:
+    row = require_instruction(books, identifier)
+    balances = {asset + who: free_units(books, asset + who) + units for (who, asset), units in shortfalls.items()}
+    wait_on(books, place, identifier, row, balances)
+    if any(usable_units(books, place, who, asset) < free_units(books, asset + who) for who, asset in shortfalls):
+        wait_for_rule(books, identifier, row)
+
+
+def _find_group(books: Books, place: BlockContext, steps: Sequence[DueStep]) -> tuple[list[DueStep], _Shortfalls]:
     """Return a covered group with the first step, or else the smallest shortfalls that prevented one.
 
     Pairs are tried too, because a trade that cannot settle may crowd a covered one out of the whole group.
     """
-    first, smallest = steps[0], dict[tuple[bytes, bytes], int]()
+    first, smallest = steps[0], _Shortfalls()
     for candidates in (steps, *([first, other] for other in steps[1:])):
         group, shortfalls = covered_steps(books, place, candidates)
         if group and group[0] is first:
@@ -140,8 +145,8 @@ def _step_of(books: Books, place: BlockContext, identifier: bytes) -> DueStep | 
     return DueStep(identifier, movements, record)
 
 
-def _settle_group(books: Books, place: BlockContext, group: Sequence[DueStep]) -> DueStep | None:
-    """Settle all trades, or return one that prevents it. The caller must then roll the books back."""
+def _settle_group(books: Books, place: BlockContext, group: Sequence[DueStep]) -> tuple[DueStep | None, _Shortfalls]:
+    """Settle all trades, or return one that prevents it and any missing units. The caller must then roll back."""
     unmoved = [(step, each) for step in group for each in step.movements if each.source_spot == FREE_SPOT]
     try:
         for step in group:
@@ -150,17 +155,26 @@ def _settle_group(books: Books, place: BlockContext, group: Sequence[DueStep]) -
             draw_commitments(books, place, step.id, row, 0)
         while unmoved:
             if (at := _first_funded(books, place, unmoved)) is None:
-                return unmoved[-1][0]
+                return unmoved[-1][0], _missing_units(books, place, [leg for _, leg in unmoved])
             step, movement = unmoved.pop(at)
             spot = Spot(Bucket.SETTLING, step.id)  # Statements name the instruction by it.
             require_not_held(books, movement.asset)
             move(books, place, replace(movement, target=movement.source, target_spot=spot, is_outturn=False))
             move(books, place, replace(movement, source_spot=spot))
     except Refused:
-        return step
+        return step, {}
     for step in group:
         step.record()
-    return None
+    return None, {}
+
+
+def _missing_units(books: Books, place: BlockContext, legs: Sequence[Movement]) -> _Shortfalls:
+    """Return the smallest credit to each holding that would let one of these legs move."""
+    missing = _Shortfalls()
+    for leg in legs:
+        if leg.source and (units := leg.amount - usable_units(books, place, leg.source, leg.asset)) > 0:
+            missing[leg.source, leg.asset] = min(units, missing.get((leg.source, leg.asset), units))
+    return missing
 
 
 def _first_funded(books: Books, place: BlockContext, unmoved: Sequence[tuple[DueStep, Movement]]) -> int | None:
