@@ -52,6 +52,7 @@ from p2pledger.market.features.settlement.credit.commitments import CommitmentRo
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.fails.settings import FailRulesRow
 from p2pledger.market.features.settlement.indexes import NewSide
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
@@ -141,6 +142,7 @@ def header() -> str:
         "RETIRED_PAGE_COST": PAGE_COST,
         "RETIRED_MAX_CYCLES": MAX_CYCLES,
         "FAILS_PIECES": Pieces.kind,
+        "FAILS_RULES": FailRulesRow.kind,
         "FAILS_QUEUED_TRADE": QueuedTrade.kind,
         "FAILS_HOLDING_QUEUE": HoldingQueue.kind,
         "HOLDING_QUEUE_FIELDS": len(HoldingQueue.form),

@@ -96,9 +96,20 @@ int p2l_spread_flood(struct p2l_dealings *dealings, const uint8_t id[32], uint64
            p2l_instruction_due(&dealings->journal, &row, DUE_RECYCLE, due_ms) && p2l_instruction_write(&dealings->journal, &row);
 }
 
+/* _is_imported_history in fails/late_matching.py. The row's calendar has been found, so its name fits the key. */
+static int is_imported_history(const struct p2l_dealings *dealings, const struct p2l_instruction *row)
+{
+    uint8_t key[KEY] = {FAILS_RULES};
+    struct p2l_span rules;
+    if (row->origin != ORIGIN_PARTY || row->own_reference_size != 0 || row->entry.height != dealings->height)
+        return 0;
+    memcpy(key + 1, row->calendar.data, row->calendar.size);
+    return !may_have_queue(dealings) || !p2l_state_get(dealings->journal.state, FAILS, key, &rules);
+}
+
 int p2l_is_overdue(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar, const struct p2l_instruction *row)
 {
     return dealings->rules_version >= GATE_PENALTIES_BY_DATE && row->affirmed == row->participants &&
            (int64_t)dealings->time_ms > p2l_calendar_cut_off_ms(calendar, (int64_t)row->settle_day) &&
-           p2l_calendar_day_of(calendar, dealings->time_ms) > (int64_t)row->trade_day;
+           p2l_calendar_day_of(calendar, dealings->time_ms) > (int64_t)row->trade_day && !is_imported_history(dealings, row);
 }

@@ -277,7 +277,10 @@ def trade(world: World, settle_day: int, legs: Sequence[Leg] = (), **terms: str)
     return sold
 
 
-def test_what_is_due_settles_in_bulk(world: World) -> None:
+@pytest.mark.parametrize(("rules_version", "retried"), [(7, (2, 0)), (NEWEST_RULES, (0, 2))])
+def test_what_is_due_settles_in_bulk(rules_version: int, retried: tuple[int, int]) -> None:
+    """The settlement queue retries a fail in Python."""
+    world = founded(rules_version=rules_version)
     sold = trade(world, TODAY + 1)
     hers = leg("alice", "bob", BOND, 1_010)
     back = instruct("bob", [hers], "alice", settle_day=TODAY + 2)
@@ -288,7 +291,7 @@ def test_what_is_due_settles_in_bulk(world: World) -> None:
     assert due_in_bulk(world, at(TODAY + 2)) == (0, 0), "she has not so many"
     assert state(world, back.id).reason is IsoReason.LACK
     world.do(Transfer(account("bob"), account("alice"), BOND, 1_010), "bob")
-    assert due_in_bulk(world, at(TODAY + 3)) == (2, 0), "what failed is tried again"
+    assert due_in_bulk(world, at(TODAY + 3)) == retried, "what failed is tried again"
 
 
 def test_no_more_settles_in_a_block_than_it_may() -> None:

@@ -20,6 +20,16 @@ from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
+
+
+def _is_imported_history(books: Books, place: BlockContext, row: InstructionRow) -> bool:
+    """Return whether a trade has entered for both sides at once, in a market without penalties.
+
+    An import settles such trades as it enters them, so they need no rank, and stay on the bulk path.
+    """
+    is_for_both = row.origin is Origin.PARTY and not row.own_reference and row.entry.height == place.height
+    return is_for_both and fail_rules_of(books, row.calendar) is None
 
 
 def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
@@ -31,6 +41,8 @@ def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: In
         return
     calendar = require_calendar(books, row.calendar)
     if place.time_ms <= calendar.cut_off_ms(row.settle_day) or calendar.day_of(place.time_ms) <= row.trade_day:
+        return
+    if _is_imported_history(books, place, row):
         return
     place.effort.is_unusual = True
     if not is_netted(books, row.calendar):
