@@ -82,7 +82,10 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "instructions": records["instruction"],
         "drafts": records["draft"],
         "symbol": ["BOND"],
-        "reference": [VARIANTS[0].reference],
+        **dict.fromkeys(("reference", "own_reference", "common_reference"), (VARIANTS[0].reference,)),
+        "side": records["instruction"],
+        "first_day": ["2000-01-01"],
+        "last_day": ["2099-12-31"],
         "kind": list(KINDS),
         "digits": [*every, HIDDEN.hex()[:4], HIDDEN.hex()[:15]],
         "settlement": ["settled"],
@@ -122,8 +125,11 @@ def questions(planted: Planted, look: ReadContext, reader: str) -> Iterator[tupl
         elif resource.path == "/views/trade_votes":
             yield resource.path, partial(resource.respond, look, trades=tuple(planted.records["trade"]))
         elif any(isinstance(each, ListOf) and each.name == "operations" for each in resource.form):
-            for number, probe in enumerate(planted.probes):
-                yield f"{resource.path} {number}", partial(resource.respond, look, operations=(encode(probe.values()),))
+            has_party = any(each.name == "party" for each in resource.form)
+            parties = [{"party": each} for each in ACCOUNTS] if has_party else [{}]
+            for number, (probe, party) in enumerate(product(planted.probes, parties)):
+                operations = (encode(probe.values()),)
+                yield f"{resource.path} {number}", partial(resource.respond, look, operations=operations, **party)
         elif not resource.is_errand and resource.path not in OF_THE_MACHINE:
             for given in requests(resource, planted):
                 yield f"{resource.path} {given}", partial(get, resource, given)
