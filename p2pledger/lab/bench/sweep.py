@@ -70,7 +70,7 @@ def plot_rows(rows: Iterable[Mapping[str, Any]], x: str, *columns: str, by: str 
     """
     points = defaultdict[str, list[tuple[float, float]]](list)
     for row in rows:
-        if isinstance(row, str):  # A DataFrame yields the names of its columns.
+        if not hasattr(row, "keys"):  # A DataFrame yields the names of its columns.
             raise InvalidInput("each row must be a dict", hint='Pass a DataFrame as .to_dict("records")', code="usage")
         for name in (x, *columns, by or x):
             if name not in row:
