@@ -35,6 +35,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.market.holdings.due import DueItem, DueKind
+from p2pledger.market.holdings.pacing import pass_of
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS, CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.market.instructions import (
@@ -252,6 +253,9 @@ def look_through(world: World) -> None:
     for key, _ in world.version.scan(Table.DUE, limit=10_000):
         item = DueItem.of(key)
         if item.kind is DueKind.WATCH_CUT_OFF:
+            continue
+        if (under_way := pass_of(books, item.kind)) is not None:
+            assert item.time_ms == under_way.due_ms
             continue
         assert item.reference not in queue, "one item for each object"
         queue[item.reference] = item
