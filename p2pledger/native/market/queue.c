@@ -101,7 +101,7 @@ static int is_imported_history(const struct p2l_dealings *dealings, const struct
 {
     uint8_t key[KEY] = {FAILS_RULES};
     struct p2l_span rules;
-    if (row->origin != ORIGIN_PARTY || row->own_reference_size != 0 || row->entry.height != dealings->height)
+    if (row->origin != ORIGIN_PARTY || row->own_reference_size != 0 || row->has_pair || row->entry.height != dealings->height)
         return 0;
     memcpy(key + 1, row->calendar.data, row->calendar.size);
     return !may_have_queue(dealings) || !p2l_state_get(dealings->journal.state, FAILS, key, &rules);

@@ -17,7 +17,8 @@ REASONS = {
         "obligations": "Payable",
     },
     "the follower of its record rewrites, cancels or retries it": {
-        "settlement": "InstructionRow Statement UseRow LimitUsage Waiting WaitByRank HoldingQueue",
+        "settlement": "InstructionRow Statement UseRow LimitUsage Waiting WaitByRank HoldingQueue"
+        " CoverCheck CutOffBalance",
         "exchange": "OpenOrder Level Ticker Uncrossing Interest",
         "orders": "OrderRow Restated",
         "offerings": "BidLevel",

@@ -28,8 +28,8 @@ def _is_imported_history(books: Books, place: BlockContext, row: InstructionRow)
 
     An import settles such trades as it enters them, so they need no rank, and stay on the bulk path.
     """
-    is_for_both = row.origin is Origin.PARTY and not row.own_reference and row.entry.height == place.height
-    return is_for_both and fail_rules_of(books, row.calendar) is None
+    for_both = row.origin is Origin.PARTY and not (row.own_reference or row.pair) and row.entry.height == place.height
+    return for_both and fail_rules_of(books, row.calendar) is None
 
 
 def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
