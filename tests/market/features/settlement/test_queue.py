@@ -137,8 +137,10 @@ def test_a_late_match_goes_before_the_first_attempts_of_a_later_date():
     world = opened(real_time=False)
     newer = [trade(world, "alice", "bob", 600 + extra, day=TODAY + 1) for extra in range(5)]
     run(world, at(TODAY + 1, 9))
-    overdue = trade(world, "alice", "carol", 600)
-    assert settled(world, overdue, *newer, until_ms=at(TODAY + 1, 15)) == [True] + [False] * 5
+    overdue = instruct("alice", dvp("alice", "carol", 600, 100), "carol", calendar="TARGET", settle_day=TODAY)
+    world.do(overdue, "alice")
+    world.do(affirm(overdue, "carol"), "carol")
+    assert settled(world, overdue.id, *newer, until_ms=at(TODAY + 1, 15)) == [True] + [False] * 5
 
 
 def test_a_late_affirmation_waits_for_the_settlement_time():
