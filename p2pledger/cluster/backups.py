@@ -42,6 +42,7 @@ from p2pledger.engine.signers.files import PROTECTED_SCHEMA
 from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
 from p2pledger.engine.signers.passphrases import passphrase_for_new_key
 from p2pledger.engine.signers.session_keys import SESSION_KEY_FILE
+from p2pledger.engine.storage.batch_files import FILE_PATTERN, list_batch_files
 from p2pledger.engine.storage.copies import copy_database, read_anchor_height, reassign_store, verify_block_log
 from p2pledger.engine.storage.damage_reports import report_damage
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
@@ -60,7 +61,7 @@ _SCHEMA: Final = "p2pledger.backup/1"
 _KEPT: Final = re.compile(
     r"card\.toml|genesis\.bin|network\.json|audit-exceptions\.db|messages/(settings\.toml|\w+\.db)"
     r"|nodes/[^./][^/]*/(genesis\.bin|(config|contacts|rules)\.json|network\.toml|chain\.db"
-    r"|snapshots/\d+\.snapshot|drafts/\w+/\w+\.draft)"
+    rf"|{FILE_PATTERN}|snapshots/\d+\.snapshot|drafts/\w+/\w+\.draft)"
 )
 """A pattern of the only paths that are written to a backup, or accepted from one."""
 
@@ -79,7 +80,7 @@ def back_up(institution: Institution, path: Path) -> int:
         scratch = Path(stack.enter_context(TemporaryDirectory(prefix=f"{path.name}.partial-", dir=path.parent)))
         files = copy_chain(folder, scratch, stack)
         if (scratch / CHAIN_FILE).exists():
-            height = verify_block_log(scratch, partial(_is_beyond_repair, folder))
+            height = verify_block_log(scratch, partial(_is_beyond_repair, folder), folder)
             _require_anchor(scratch, network_id)
             files[folder / CHAIN_FILE] = stack.enter_context((scratch / CHAIN_FILE).open("rb"))
         with (scratch / "backup").open("wb") as out:
@@ -89,6 +90,9 @@ def back_up(institution: Institution, path: Path) -> int:
                 archive.writestr(_MANIFEST, json.dumps(about))
                 for source, file in files.items():
                     _add(archive, source.relative_to(directory), file)
+                for source in list_batch_files(folder):
+                    with source.open("rb") as file:
+                        _add(archive, source.relative_to(directory), file)
                 for source in _small_files(directory):
                     copy = source
                     if source.suffix == ".db":
@@ -129,7 +133,7 @@ def _require_anchor(scratch: Path, network_id: bytes) -> None:
 def _small_files(directory: Path) -> Iterator[Path]:
     for pattern in ("*", "messages/*", "nodes/*/*", "nodes/*/drafts/*/*"):
         for path in sorted(directory.glob(pattern)):
-            if path.name != CHAIN_FILE and _KEPT.fullmatch(path.relative_to(directory).as_posix()):
+            if not path.name.startswith(CHAIN_FILE) and _KEPT.fullmatch(path.relative_to(directory).as_posix()):
                 yield path
 
 

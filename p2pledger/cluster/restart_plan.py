@@ -155,7 +155,7 @@ class Plan:
         if genesis.restarted(restart).excludes(final.block.header):
             raise PeerFault(
                 f"this node holds block {final.block.height} as final, and the restart abandons it",
-                hint="Propose again with a restart report from this node. To give that block up, move chain.db away",
+                hint="Propose again with a restart report from this node. To give that block up, move chain.db* away",
                 code="abandoned_block",
             )
         last = restart.blocks[-2] if len(restart.blocks) > 1 else record.base

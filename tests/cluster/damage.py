@@ -21,7 +21,7 @@ def damage(folder: Path, height: int, chance: random.Random) -> None:
             places += [("batches", "data", "digest", block.digests[0]), ("receipts", "codes", "height", height)]
         for table, column, key, value in places:
             [(data,)] = file.execute(f"SELECT {column} FROM {table} WHERE {key} = ?", (value,))
-            changed = bytearray(data)
+            changed = bytearray(data.encode() if isinstance(data, str) else data)  # A location in a batch file is text.
             changed[chance.randrange(len(data))] ^= 1 << chance.randrange(8)
             file.execute(f"UPDATE {table} SET {column} = ? WHERE {key} = ?", (bytes(changed), value))
 

@@ -17,6 +17,7 @@ votes.db-records    the newest votes and blocks; present while the node runs, an
 votes.db-newest     a list of the last votes, which reveals an overwritten votes.db; present likewise
 scrub.json    the progress and findings of the integrity check
 damaged-N/    damaged files that the node has replaced, and keeps
+chain.db-batches-*    the batches of a busy node; chain.db refers to them, so copy and move chain.db* only together
 chain.db-rebuild, damage_report    ask the node to rebuild chain.db at its next start, or to check a block
 chain.db-rescued    a chain.db that was deleted while the node ran, until it is put back
 state/    the pages and the checkpoint of the state; the node can rebuild them

@@ -140,7 +140,7 @@ class HistoryGaps(PeerProtocol):
             f"this node needs block {wanted}, and its peers keep only later ones: {kept}. Add an archive as a peer"
         )
         if node.genesis.engine == "simplex":
-            sentence += ", or move chain.db away (never votes.db) and set from_snapshot in config.json"
+            sentence += ", or move chain.db* away (never votes.db) and set from_snapshot in config.json"
         if self._failed_polls % _POLLS_BETWEEN_WARNINGS == 1:
             host.emit(Log("error", "blocks_pruned", (("height", wanted), ("sentence", sentence))))
         is_new = wanted == 1 and len(ahead) == len(host.nodes) and not node.is_validator(node.keypair.public_key)

@@ -98,7 +98,7 @@ def _check_against_next_header(block_id: bytes, outcome: Outcome, following: Blo
         raise NodeStopped(
             f"replaying the stored blocks gives a different state after height {following.height - 1}",
             why=f"root {outcome.state_root.hex()} here, {header.parent_state_root.hex()} in the next header",
-            hint="Move chain.db and snapshots away, and keep them until the node has synced again from its peers",
+            hint="Move chain.db* and snapshots away, and keep them until the node has synced again from its peers",
             code="foreign_state_root",
         )
 

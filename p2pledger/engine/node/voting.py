@@ -82,7 +82,7 @@ class SimplexFamily(ConsensusFamily):
         if home.genesis.excludes(home.final_block.header):
             raise NodeStopped(
                 f"the final block of height {home.final_height} is on a chain that a restart has abandoned",
-                hint="Move chain.db, snapshots and index away (never votes.db), and start the node again",
+                hint="Move chain.db*, snapshots and index away (never votes.db), and start the node again",
                 code="abandoned_block",
             )
         self._make_engine()

@@ -7,6 +7,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, load_genesis, load_keypair
+from p2pledger.engine.storage.batch_files import FILE_PREFIX
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.scratch import SCRATCH_PREFIX
 from p2pledger.engine.storage.snapshots import Snapshots
@@ -45,12 +46,14 @@ def usage_of(directory: Path) -> DiskUsage:
 
 
 def bytes_on_disk(directory: Path) -> dict[str, int]:
-    """Return the allocated bytes of each file or folder. A database's figure includes its logs."""
+    """Return the allocated bytes of each file or folder. A database's figure includes its logs and batch files."""
     sizes: Counter[str] = Counter()
     entries = [entry for entry in directory.glob("*") if not entry.name.startswith(SCRATCH_PREFIX)]
     nested = [path for entry in entries if not entry.is_symlink() for path in entry.rglob("*")]
     for path in sorted(entries + nested):
         name = path.relative_to(directory).parts[0].removesuffix("-wal").removesuffix("-shm").removesuffix("-records")
+        if name.startswith(FILE_PREFIX):
+            name = CHAIN_FILE
         with suppress(FileNotFoundError):  # A running node replaces files.
             sizes[name] += path.stat().st_blocks * 512 if path.is_file() else 0
     return dict(sizes)

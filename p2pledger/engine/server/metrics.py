@@ -27,6 +27,9 @@ from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, Progress
 from p2pledger.engine.server.state_store import StateStore
+from p2pledger.engine.storage.batch_files import list_batch_files
+from p2pledger.engine.storage.scratch import total_bytes
+from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.chain.blocks import Header
 
 __all__ = ["Sample", "serve_metrics"]
@@ -153,7 +156,8 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
     add("memory_limit_bytes", "Memory of the machine, or the limit of the control group.", limit_bytes)
     with suppress(OSError):
         add("disk_free_bytes", "Free space on the disk of its directory.", shutil.disk_usage(sample.directory).free)
-        add("chain_bytes", "Size of chain.db.", (sample.directory / "chain.db").stat().st_size)
+        chain_bytes = (sample.directory / CHAIN_FILE).stat().st_size + total_bytes(list_batch_files(sample.directory))
+        add("chain_bytes", "Size of chain.db and its batch files.", chain_bytes)
 
 
 def _add_peer_performance(metrics: Metrics, health: Health) -> None:

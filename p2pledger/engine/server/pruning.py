@@ -34,6 +34,7 @@ from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.damaged_rows import is_structural, request_rebuild
 from p2pledger.engine.storage.database import translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.engine.storage.file_pruning import delete_unused_files
 from p2pledger.engine.storage.holds import lowest_hold
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -99,6 +100,7 @@ class Pruner:
                 store.prune(below, anchor)
                 self._pause()
                 time.sleep(_BETWEEN_SLICES_S)  # Locks are not fair: a vote that waits must get its turn.
+            delete_unused_files(store, self._pause)
         except DamagedStore as error:
             if is_structural(error):
                 request_rebuild(store.directory, error.why)

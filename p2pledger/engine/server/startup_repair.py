@@ -38,7 +38,7 @@ _REPORT_DELAY_S: Final = 5.0
 _REPORT_INTERVAL_S: Final = 60.0
 _HINT: Final = "Add a peer that has a good copy. Keep this directory: it may hold the last copy of other blocks"
 NO_SNAPSHOT_HINT: Final = (
-    "If the network cannot write a new snapshot without this node, stop it, move chain.db to a safe place (never "
+    "If the network cannot write a new snapshot without this node, stop it, move chain.db* to a safe place (never "
     "votes.db), and start it with an archive as a peer"
 )
 

@@ -13,13 +13,14 @@ from typing import IO
 
 from p2pledger.engine import system
 from p2pledger.engine.directory.config import CONFIG_FILE, SNAPSHOTS_FOLDER
+from p2pledger.engine.storage.batch_files import link_batch_files, lock_batch_files
 from p2pledger.engine.storage.copies import copy_database
 from p2pledger.engine.storage.database import VOTES_LOG, Connection, translate_errors
 from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import apply_log_entries, logged_entries
 from p2pledger.engine.storage.pruning import clear_logging_format
-from p2pledger.engine.storage.scratch import SCRATCH_HINT, scratch_directory, total_bytes
+from p2pledger.engine.storage.scratch import SCRATCH_HINT, database_bytes, scratch_directory
 from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 
 
@@ -27,21 +28,23 @@ def copy_chain(folder: Path, target: Path, stack: ExitStack) -> dict[Path, IO[by
     """Copy all durable data of a node's block log, and link its snapshots. Return the open snapshot files by path.
 
     A pruned block log needs its snapshot, which the running node may delete. The links stay valid regardless,
-    until ``stack`` closes.
+    until ``stack`` closes. The batch files are not copied: until then, the node does not delete them.
     """
     held: dict[Path, IO[bytes]] = {}
     (target / SNAPSHOTS_FOLDER).mkdir()
 
-    def hold_snapshots() -> None:
+    def hold_files() -> None:
+        with translate_errors(str(folder)):
+            stack.enter_context(lock_batch_files(folder))
         for found in set((folder / SNAPSHOTS_FOLDER).glob("*.snapshot")) - held.keys():
             with suppress(FileNotFoundError):
                 held[found] = stack.enter_context(found.open("rb"))
                 system.link_open_file(held[found], target / SNAPSHOTS_FOLDER / found.name)
 
-    hold_snapshots()
+    hold_files()
     if (folder / CHAIN_FILE).exists():
         entries = logged_entries(folder)
-        copy_database(folder / CHAIN_FILE, target / CHAIN_FILE, hold_snapshots)
+        copy_database(folder / CHAIN_FILE, target / CHAIN_FILE, hold_files)
         apply_log_entries(target, entries)
     return held
 
@@ -63,7 +66,7 @@ def readable_store_directory(folder: Path, name: str) -> Iterator[Path]:
 def _temporary_copy(folder: Path, stack: ExitStack) -> Path:
     try:
         with translate_errors(str(folder)):
-            copy = stack.enter_context(scratch_directory(folder, total_bytes(folder.glob("*.db*"))))
+            copy = stack.enter_context(scratch_directory(folder, database_bytes(folder)))
             with suppress(FileNotFoundError, PermissionError):  # A replay reads the cache setting from it.
                 shutil.copyfile(folder / CONFIG_FILE, copy / CONFIG_FILE)
             # Votes first: a vote is never newer than its block.
@@ -71,6 +74,7 @@ def _temporary_copy(folder: Path, stack: ExitStack) -> Path:
             with closing(Connection(copy, VOTES_LOG)) as votes, votes.transaction():
                 clear_logging_format(votes)
             copy_chain(folder, copy, stack)
+            link_batch_files(folder, copy)
     except StorageFailed as error:
         error.hint = f"The store of a running node is read from a copy. {SCRATCH_HINT}"
         raise

@@ -222,7 +222,7 @@ class ContactExchange:
                 f"the state of this node differs from that of {', '.join(sorted(seat.name for seat in seats))}",
                 where=str(self._config.directory),
                 why="its files were changed, or its software or hardware is at fault",
-                hint="Move chain.db and snapshots away, and keep them until the node has synced again from its peers",
+                hint="Move chain.db* and snapshots away, and keep them until the node has synced again from its peers",
                 code="foreign_state_root",
             )
 

@@ -8,8 +8,9 @@ from contextlib import closing
 from pathlib import Path
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.storage.batch_files import batch_of_row
 from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection, is_present, translate_errors
-from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS, RECEIPTS, Column, Table
 
@@ -33,20 +34,27 @@ def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = la
             raise StorageFailed(what, where=str(target.parent), why=str(error), hint=hint) from None
 
 
-def verify_block_log(directory: Path, may_be_damaged: Callable[[int | bytes], bool] = lambda item: False) -> int:
+def verify_block_log(
+    directory: Path, may_be_damaged: Callable[[int | bytes], bool] = lambda item: False, original: Path | None = None
+) -> int:
     """Check a closed block log, and return its newest final height. Raises DamagedStore if a row is damaged.
 
-    ``may_be_damaged`` can excuse a row by its block's height, or a batch by its digest.
+    ``may_be_damaged`` can excuse a row by its block's height, or a batch by its digest. A copy without batch
+    files reads those in the directory ``original``.
     """
     with closing(Connection(directory, CHAIN, alone=True)) as chain:
         chain.check_pages()
         for table in CHAIN.tables:
             for rows in chain.walk(table, 64):
-                for row in rows:
-                    if not table.is_intact(row[1:]) and not may_be_damaged(
-                        _row_height_or_digest(chain, table, row[1:])
-                    ):
-                        table.verify_row(row[1:])
+                for _, *row in rows:
+                    try:
+                        if table is BATCHES:
+                            batch_of_row(original or directory, row)
+                        else:
+                            table.verify_row(row)
+                    except DamagedStore:
+                        if not may_be_damaged(_row_height_or_digest(chain, table, row)):
+                            raise
         [height] = chain.row(f"SELECT coalesce(max(height), 0) FROM {FINALS.name}") or (0,)
         return int(height)
 

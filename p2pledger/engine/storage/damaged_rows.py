@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine.storage.batch_files import find_entry_damage
 from p2pledger.engine.storage.database import Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
@@ -109,6 +110,10 @@ def drop_finalisation(chain: Connection, block_id: bytes) -> None:
     chain.run("DELETE FROM certificates WHERE block = ? AND kind = ?", (block_id, int(VoteKind.FINALISE)))
 
 
+def _is_damaged(chain: Connection, table: Table, row: Sequence[Column]) -> bool:
+    return not table.is_intact(row) or (table is BATCHES and find_entry_damage(chain, row) is not None)
+
+
 def drop_damaged_tail(chain: Connection, view: int) -> int:
     """Delete the damaged rows that are not final, as of the final block of this view, and return their number.
 
@@ -123,7 +128,7 @@ def drop_damaged_tail(chain: Connection, view: int) -> int:
                     raise damage_error(
                         CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"{listing.row_name(listed)} has changed"
                     )
-                if row is None or not table.is_intact(row):
+                if row is None or _is_damaged(chain, table, row):
                     dropped += chain.run(f"DELETE FROM {listing.name} WHERE rowid = ?", (number,))
                     chain.delete(table, listed[:1])
     select = f"SELECT rowid, {CERTIFICATES.names} FROM certificates WHERE kind = ? "
@@ -163,7 +168,7 @@ def check_rows(
             raise damage_error(
                 CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"table {table.name} disagrees with its index"
             )
-        if has_contents and not table.is_intact(row):
+        if has_contents and _is_damaged(chain, table, row):
             damaged.append((number, *row))
         after = number
     return after if rows else None, damaged

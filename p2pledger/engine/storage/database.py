@@ -41,6 +41,8 @@ PRUNED_FORMAT: Final = 2
 """The format of a file that does not begin at the genesis (``pruning.py``)."""
 LOGGING_FORMAT: Final = 3
 """The format of a ``votes.db`` whose newest votes may be in the record log (``log_recovery.py``)."""
+BATCH_FILES_FORMAT: Final = 3
+"""The format of a ``chain.db`` whose rows may refer to batch files (``batch_files.py``)."""
 CHECKPOINT_PAGES: int = 1000
 """The size of the write-ahead log, in pages, that triggers a checkpoint (4 MiB). The crash tests lower it."""
 _PAGE_BYTES: Final = 4_096
@@ -161,16 +163,20 @@ class Connection:
             raise UnknownFormat(
                 f"{self.kind.name} was not written by p2pledger", why=f"its application id is {application_id:#010x}"
             )
-        is_votes = self.kind.name == VOTES_FILE
-        if not FORMAT_VERSION <= version <= (LOGGING_FORMAT if is_votes else PRUNED_FORMAT):
-            known = f"{FORMAT_VERSION} to {LOGGING_FORMAT}" if is_votes else f"{FORMAT_VERSION} and {PRUNED_FORMAT}"
+        newest = LOGGING_FORMAT if self.kind.name == VOTES_FILE else BATCH_FILES_FORMAT
+        if not FORMAT_VERSION <= version <= newest:
             raise UnknownFormat(
-                f"{self.kind.name} has format version {version}; this release supports {known}",
+                f"{self.kind.name} has format version {version}; this release supports {FORMAT_VERSION} to {newest}",
                 hint="Use the version of p2pledger that wrote it",
             )
 
     def format_version(self) -> int:
         return int(self.rows("PRAGMA user_version")[0][0])
+
+    def raise_format(self, version: int) -> None:
+        """Make releases that lack this format refuse the file. Inside the caller's transaction."""
+        if self.format_version() < version:
+            self.run(f"PRAGMA user_version = {version}")
 
     def close(self) -> None:
         with self.lock:

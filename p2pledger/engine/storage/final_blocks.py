@@ -10,12 +10,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.storage.batch_files import read_batch
 from p2pledger.engine.storage.damage_reports import report_damage
 from p2pledger.engine.storage.database import CHAIN, Connection
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.pruning import read_meta_number
 from p2pledger.engine.storage.record_log import untransferred_entries
-from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS, validator_proof_key
+from p2pledger.engine.storage.tables import BLOCKS, CERTIFICATES, FINALS, validator_proof_key
 from p2pledger.primitives.responses.storage import Pruned
 
 __all__: list[str] = []
@@ -98,13 +99,11 @@ class FinalBlockReader:
     def batch(self, digest: bytes) -> bytes:
         """Return a final block's signed batch by its digest. Raises Pruned or StorageFailed if it is missing."""
         with self._report_damage_on_error(digest):
-            row = self._chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
-            if row is None:
+            if (batch := read_batch(self._chain, digest)) is None:
                 if self.anchor_height() and self._chain.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)):
                     raise Pruned(f"batch {digest.hex()}", self.first_height())
                 raise StorageFailed(f"batch {digest.hex()} of a final block is not in the block log")
-            data: bytes = BATCHES.verify_row(row)[3]
-            return data
+            return batch.data
 
     @contextmanager
     def _report_damage_on_error(self, item: int | bytes) -> Iterator[None]:

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.storage.batch_files import BatchReference
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.digest_filter import DigestFilter
 from p2pledger.engine.storage.tables import (
@@ -110,6 +111,8 @@ class GroupWriter:
         self._chain = chain
         self.digests: DigestFilter | None = None
         """The filter that gets each batch's digest before the batch can be read."""
+        self.rules_version = 0
+        """The rules version of the last final block that was written; 0 before the first."""
         self.reset()
 
     def reset(self) -> None:
@@ -134,7 +137,7 @@ class GroupWriter:
             self.digests.load_page()
         for record in records:
             match record:
-                case BatchRecord(digest, maker, sequence, data):
+                case BatchRecord(digest, maker, sequence, data) | BatchReference(digest, maker, sequence, data):
                     if digest not in self._open_batches:
                         self._batches.append(BATCHES.add_checksum(digest, maker, to_u64(sequence), data))
                         self._open_batches.add(digest)
@@ -239,6 +242,7 @@ class GroupWriter:
         self._final_blocks.append(block_id)
         self._final_batches += block.digests
         self._newest_final = height, block_id
+        self.rules_version = block.header.protocol_version
 
     def _delete_stale_rows(self, batches: tuple[bytes, ...], below_view: int) -> None:
         chain, below = self._chain, to_u64(below_view)

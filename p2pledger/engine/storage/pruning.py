@@ -49,7 +49,7 @@ def read_meta_number(file: Connection, name: str) -> int:
 def set_anchor(chain: Connection, height: int) -> None:
     """Record the anchor's height, in the caller's transaction."""
     chain.run("CREATE TABLE IF NOT EXISTS pruned_batches (digest BLOB PRIMARY KEY) WITHOUT ROWID")
-    chain.run(f"PRAGMA user_version = {PRUNED_FORMAT}")
+    chain.raise_format(PRUNED_FORMAT)
     chain.set_meta("anchor", to_u64(height))
 
 
@@ -116,7 +116,7 @@ def delete_votes(votes: Connection, below_view: int) -> None:
     with votes.transaction():
         promise = votes.row("SELECT max(view) FROM votes WHERE kind = ? AND view < ?", (SEAL_KIND, below))
         if votes.run("DELETE FROM votes WHERE view < ?", (promise[0] if promise and promise[0] else below,)):
-            votes.run(f"PRAGMA user_version = {max(PRUNED_FORMAT, votes.format_version())}")
+            votes.raise_format(PRUNED_FORMAT)
             votes.set_meta("floor", below)
             _shrink(votes)
 

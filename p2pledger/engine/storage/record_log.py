@@ -32,6 +32,7 @@ from typing import Any, Final, NamedTuple
 from zlib import crc32
 
 from p2pledger.engine import system
+from p2pledger.engine.storage.batch_files import BatchReference
 from p2pledger.engine.storage.database import Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.engine.storage.files import sync_directory
@@ -75,6 +76,7 @@ _RECORD_TYPES: Final[tuple[type[Record], ...]] = (
     ReceiptsRecord,
     ValidatorProofRecord,
     DeletionRecord,
+    BatchReference,
 )
 """The record types. A record is stored as its type's index here, followed by its fields."""
 _LAYOUTS: Final = {

@@ -4,9 +4,9 @@
     votes.db, or the record log              the node cannot know what it voted, and only observes
     pages or own entries of chain.db         every readable row is copied into a new file
 
-The new ``chain.db`` ends with the newest final block whose entry is readable. It may have holes below, which are
-repaired like any damaged block. It is built in a folder of its own, whose renaming marks it as complete, so a crash
-either repeats the work or finishes the exchange of the files.
+The new ``chain.db`` ends with the newest final block whose entry is readable. The batch files stay in place, and supply
+the lost rows of their batches. Other holes are repaired like any damaged block. It is built in a folder of its own,
+whose renaming marks it as complete, so a crash either repeats the work or finishes the exchange of the files.
 """
 
 from __future__ import annotations
@@ -19,13 +19,15 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.engine.storage import pruning
+from p2pledger.engine.storage.batch_files import list_batch_files, scan_batch_file
 from p2pledger.engine.storage.damaged_rows import REBUILD_FILE, request_rebuild
-from p2pledger.engine.storage.database import CHAIN, Connection, translate_errors
+from p2pledger.engine.storage.database import BATCH_FILES_FORMAT, CHAIN, Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably, set_aside, sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.store import Store
 from p2pledger.engine.storage.tables import (
+    BATCHES,
     BLOCKS,
     CHAIN_FILE,
     FINALS,
@@ -172,6 +174,9 @@ def _copy_readable(directory: Path, owner: dict[str, bytes]) -> bool:
                 has_finals = _make_consistent(new)
                 if not knows_open_batches:
                     _drop_orphan_batches(new)
+                if paths := list_batch_files(directory):
+                    new.raise_format(BATCH_FILES_FORMAT)
+                    _restore_batch_rows(new, paths)
             new.truncate_wal()
     except BaseException:
         shutil.rmtree(folder, ignore_errors=True)  # The disk may be full.
@@ -258,11 +263,34 @@ def _make_consistent(chain: Connection) -> bool:
             chain.insert(OPEN_BATCHES, [OPEN_BATCHES.add_checksum(digest) for digest in held])
     # A damaged index may have kept a batch open that is final. The node would wait for ever to have it ordered.
     open_batches = {digest for [digest] in chain.rows("SELECT digest FROM open_batches")}
-    open_blocks = {block_id for [block_id] in chain.rows("SELECT id FROM open_blocks")}
-    for rows in chain.walk(BLOCKS, _WINDOW_ROWS) if open_batches else ():
-        for block in (verify_block_row(row[1:]) for row in rows if row[1] not in open_blocks):
-            chain.delete(OPEN_BATCHES, [digest for digest in block.digests if digest in open_batches])
+    if open_batches:
+        chain.delete(OPEN_BATCHES, [digest for digest in _final_digests(chain) if digest in open_batches])
     return True
+
+
+def _final_digests(chain: Connection) -> Iterator[bytes]:
+    """Yield the digests in all stored blocks that are not listed as open."""
+    open_blocks = {block_id for [block_id] in chain.rows("SELECT id FROM open_blocks")}
+    for rows in chain.walk(BLOCKS, _WINDOW_ROWS):
+        for row in rows:
+            if row[1] not in open_blocks:
+                yield from verify_block_row(row[1:]).digests
+
+
+def _restore_batch_rows(chain: Connection, paths: list[Path]) -> None:
+    """Rebuild the lost rows of final blocks' batches from the batch files. They are read only if a row is lost."""
+    chain.run("CREATE TEMP TABLE lost (digest BLOB PRIMARY KEY) WITHOUT ROWID")
+    lost_rows = 0
+    for digest in _final_digests(chain):
+        if not chain.row("SELECT 1 FROM batches WHERE digest = ?", (digest,)):
+            lost_rows += chain.run("INSERT OR IGNORE INTO lost VALUES (?)", (digest,))
+    for path in paths:
+        with suppress(OSError):  # The peers supply the batches of an unreadable file.
+            for batch in scan_batch_file(path) if lost_rows else ():
+                if chain.run("DELETE FROM lost WHERE digest = ?", (batch.digest,)):
+                    row = BATCHES.add_checksum(batch.digest, batch.maker, to_u64(batch.sequence), batch.location)
+                    lost_rows -= chain.insert(BATCHES, [row])
+    chain.run("DROP TABLE lost")
 
 
 def _drop_orphan_batches(chain: Connection) -> None:
@@ -271,12 +299,8 @@ def _drop_orphan_batches(chain: Connection) -> None:
     They would count as ordered, and the node would refuse each block that orders one.
     """
     chain.run("CREATE TEMP TABLE known (digest BLOB PRIMARY KEY) WITHOUT ROWID")
-    open_blocks = {block_id for [block_id] in chain.rows("SELECT id FROM open_blocks")}
-    for rows in chain.walk(BLOCKS, _WINDOW_ROWS):
-        for digest in (
-            digest for row in rows if row[1] not in open_blocks for digest in verify_block_row(row[1:]).digests
-        ):
-            chain.run("INSERT OR IGNORE INTO known VALUES (?)", (digest,))
+    for digest in _final_digests(chain):
+        chain.run("INSERT OR IGNORE INTO known VALUES (?)", (digest,))
     chain.run("INSERT OR IGNORE INTO known SELECT digest FROM open_batches")
     chain.run("DELETE FROM batches WHERE digest NOT IN (SELECT digest FROM known)")
     chain.run("DROP TABLE known")

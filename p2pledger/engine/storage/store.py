@@ -38,6 +38,7 @@ from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage import damaged_rows, pruning
+from p2pledger.engine.storage.batch_files import link_batch_files, list_batch_files, read_batch
 from p2pledger.engine.storage.database import (
     CHAIN,
     VOTES_LOG,
@@ -49,16 +50,12 @@ from p2pledger.engine.storage.database import (
     translate_errors,
 )
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.engine.storage.files import remove_durably, sync_directory
+from p2pledger.engine.storage.files import remove_durably, set_aside, sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import inspect_log, recover_log
 from p2pledger.engine.storage.lost_files import restore_rescued_chain
 from p2pledger.engine.storage.record_log import untransferred_entries
-from p2pledger.engine.storage.scratch import (
-    SCRATCH_HINT,
-    scratch_directory,
-    total_bytes,
-)
+from p2pledger.engine.storage.scratch import SCRATCH_HINT, database_bytes, scratch_directory
 from p2pledger.engine.storage.tables import (
     BATCHES,
     BLOCKS,
@@ -162,11 +159,6 @@ def _block_from_row(row: Sequence[Column]) -> BlockRecord:
     return BlockRecord(block_id, from_u64(height), from_u64(view), parent, data)
 
 
-def _batch_from_row(row: Sequence[Column]) -> BatchRecord:
-    digest, maker, sequence, data = BATCHES.verify_row(row)
-    return BatchRecord(digest, maker, from_u64(sequence), data)
-
-
 class Store:
     """The open block log and vote log. It is thread-safe: one commit runs at a time, and reads do not wait for it.
 
@@ -254,6 +246,7 @@ class Store:
                 if has_chain:
                     notes.append("votes.db is missing although chain.db exists")
             if not has_chain:
+                notes += _set_aside_batch_files(directory)
                 connections.append(Connection(directory, CHAIN, create=True))
                 connections[1].create_tables(owner)
                 sync_directory(directory)
@@ -408,11 +401,9 @@ class Store:
                     CHAIN_FILE, BLOCKS.name, f"block {block_id.hex()} at height {height} is damaged", why
                 )
             for digest in block.digests:
-                found = self._chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
-                if found is None:
+                if read_batch(self._chain, digest) is None:
                     what = f"batch {digest.hex()} of final block {block_id.hex()} at height {height} is missing"
                     raise damage_error(CHAIN_FILE, BATCHES.name, what, "there is no such row")
-                BATCHES.verify_row(found)
 
     # Writing
 
@@ -511,6 +502,10 @@ class Store:
         """Delete a batch that is not open. The caller has checked that no kept block names it."""
         with self._writer.lock_for_writing(), self._chain.transaction():
             pruning.delete_batch(self._chain, digest)
+
+    def close_batch_files(self) -> list[Path]:
+        """Return the batch files, none of which gets further batches or rows. The next batch begins a new file."""
+        return self._writer.close_batch_files()
 
     def allow_shrinking(self) -> None:
         """Let both files give freed space back from here on. The first call rewrites them; no node may run on them."""
@@ -684,11 +679,10 @@ class Store:
             batches = []
             for row in chain.rows(OPEN_BATCHES.select + "ORDER BY rowid"):
                 [digest] = OPEN_BATCHES.verify_row(row)
-                found = chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
-                if found is None:
+                if (found := read_batch(chain, digest)) is None:
                     what = f"batch {digest.hex()} is missing although it is listed as pending"
                     raise damage_error(CHAIN_FILE, BATCHES.name, what, "there is no such row")
-                batches.append(_batch_from_row(found))
+                batches.append(found)
         # The newest promise of a producer sums up all before it, and binds also where others have gone on since.
         # A producer's log holds only promises. The inner limit keeps the search out of a long log that holds none.
         promises = self._votes.rows(
@@ -757,8 +751,8 @@ class Store:
         """Return the signed batch with this digest, if it is stored."""
         if self._was_never_stored(digest):
             return None
-        row = self._reader.row(BATCHES.select + "WHERE digest = ?", (digest,))
-        return None if row is None else _batch_from_row(row).data
+        batch = read_batch(self._reader, digest)
+        return None if batch is None else batch.data
 
     def receipts(self, height: int) -> ReceiptsRecord | None:
         """Return the receipts of the final block at a height; None if they are not stored."""
@@ -796,15 +790,24 @@ class Store:
         yield from findings_of(self._reader)
 
 
+def _set_aside_batch_files(directory: Path) -> list[str]:
+    """Keep the batch files of a ``chain.db`` that is gone, since it is useless without them. Return a note."""
+    with translate_errors(CHAIN_FILE):
+        if not (names := [path.name for path in list_batch_files(directory)]):
+            return []
+        return [f"The batch files of the former {CHAIN_FILE} are kept in {set_aside(directory, names).name}"]
+
+
 @contextmanager
 def _replayed_copy(directory: Path) -> Iterator[Path]:
     """Yield a temporary copy of a crashed node's databases, into which its record log has been replayed."""
     with ExitStack() as stack:
         try:
-            copy = stack.enter_context(scratch_directory(directory, total_bytes(directory.glob("*.db*"))))
+            copy = stack.enter_context(scratch_directory(directory, database_bytes(directory)))
             for name in (VOTES_FILE, f"{VOTES_FILE}-wal", CHAIN_FILE, f"{CHAIN_FILE}-wal", LOG_FILE):
                 if (directory / name).exists():
                     shutil.copyfile(directory / name, copy / name)
+            link_batch_files(directory, copy)
         except OSError as error:
             raise StorageFailed(
                 "the store of a crashed node cannot be copied to replay its record log",

@@ -8,6 +8,8 @@ rebuilt without losing the votes.
     votes.db    votes
     both        meta (network, node, and what the file remembers about itself)
 
+A row of ``batches`` holds the batch, or as text its location in a file (``batch_files.py``).
+
 A row's last column is the first 8 bytes of SHA-256 over the table's name and all other columns, so a row that was
 changed, or moved to another key or table, is found when it is read. Unsigned 64-bit numbers that a peer can choose are
 8 bytes big-endian, because SQLite's integers are signed; as blobs they sort in the same order. Heights of final

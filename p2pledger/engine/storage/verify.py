@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.storage.batch_files import find_entry_damage
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.tables import (
@@ -100,6 +101,8 @@ def _table_findings(connection: Connection, table: Table) -> Iterator[Finding]:
                     _describe_row(connection, table, row),
                     "the checksum does not match",
                 )
+            elif table is BATCHES and (damage := find_entry_damage(connection, row)):
+                yield Finding(connection.kind.name, table.name, _describe_row(connection, table, row), damage.why)
             elif table is BLOCKS:
                 try:
                     verify_block_row(row)

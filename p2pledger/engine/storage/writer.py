@@ -5,6 +5,9 @@ in one transaction for each, chain before votes; then their part of the ring is 
 further records after those of the log. A crash between the two transactions loses only votes that no other node can
 have seen or can get from this one.
 
+Under load, batches go into append-only files (``batch_files.py``), and only references to them into the log and
+``chain.db``. A large group's batches are written there at once, and those of smaller groups by their transfer.
+
 Appends take ``_append_lock`` and transfers take ``_write_lock``, so a transfer does not hold up a vote. A thread that
 needs both takes them in this order. After the first error of the disk nothing is written any more.
 """
@@ -15,10 +18,11 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
+from p2pledger.engine.storage.batch_files import FILE_PREFIX, BatchFileWriter, list_batch_files
 from p2pledger.engine.storage.damaged_rows import request_rebuild
-from p2pledger.engine.storage.database import LOGGING_FORMAT, Connection, translate_errors
+from p2pledger.engine.storage.database import BATCH_FILES_FORMAT, LOGGING_FORMAT, Connection, translate_errors
 from p2pledger.engine.storage.digest_filter import DigestFilter
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import remove_durably
@@ -46,6 +50,23 @@ Once the pause is over, a new final block is transferred at once, because other 
 _TRANSFER_THRESHOLD_DIVISOR: Final = 4
 """A transfer starts at once when the ring is at least 1 / ``_TRANSFER_THRESHOLD_DIVISOR`` full."""
 _MAX_RECENT_VOTES: Final = 2_048
+_BATCH_FILES: Final = f"{FILE_PREFIX}*"
+MIN_TRANSFER_FILE_BYTES: int = 65_536
+"""The batches of one transfer go into a file if they have this many bytes. Fewer are not worth a sync."""
+MIN_APPEND_FILE_BYTES: int = 262_144
+"""The batches of one group bypass the log if they have this many bytes. Its votes then wait for two syncs."""
+_MAX_REFERENCED_BYTES: Final = 64 * 1_048_576
+"""The most bytes of batches to which the log may refer. The node keeps them in memory until their transfer."""
+_FIRST_RULES_WITH_FILES: Final = 8
+"""Releases without batch files cannot run this rules version. Until it is active, a node can go back to them."""
+
+
+class _LoggedGroup(NamedTuple):
+    """A group in the log. ``referenced_bytes`` sums the batches that bypassed the log, up to and including it."""
+
+    end: Cursor
+    records: tuple[Record, ...]
+    referenced_bytes: int
 
 
 def _split_after_votes(records: Sequence[Record]) -> Iterator[Sequence[Record]]:
@@ -79,9 +100,13 @@ class Writer:
         self._is_closed = False
         self._watch: FileWatch | None = None
         self._log: LogWriter | None = None
-        self._backlog: list[tuple[Cursor, tuple[Record, ...]]] = []
+        self._backlog: list[_LoggedGroup] = []
         """The groups not yet transferred. Appends add at the end and transfers delete at the front, each atomically."""
         self._cursor = Cursor()
+        self._files: BatchFileWriter | None = None
+        self._has_file_format = False
+        """Whether ``chain.db`` has the format for batch files, so that the log may refer to them."""
+        self._referenced_bytes = self._transferred_bytes = 0
         self._final_height = self._stored_height = 0
         """The heights of the newest final block that this writer has put into the log, and into ``chain.db``."""
         self._expedites_final_block = False
@@ -121,7 +146,9 @@ class Writer:
     def start_log(self) -> None:
         with self._append_lock, self.lock_for_writing():
             self.group_writer.digests = DigestFilter(self._chain)
+            self._has_file_format = self._chain.format_version() >= BATCH_FILES_FORMAT
             with translate_errors(LOG_FILE):
+                self._files = BatchFileWriter(self._directory)
                 log = self._log = LogWriter(self._directory, Cursor.load_from(self._votes).sequence)
             self._cursor = log.end
             with self._chain.transaction():
@@ -150,9 +177,10 @@ class Writer:
 
     def _find_lost_files(self) -> list[str]:
         with self._write_lock:
-            if self._log is None or self._watch is None:
+            if self._log is None or self._watch is None or self._files is None:
                 return []
-            lost = self._watch.lost_files()
+            with translate_errors(_BATCH_FILES):
+                lost = self._watch.lost_files() + self._files.lost_files()
             overwritten = [name for name in self._watch.overwritten_files() if name not in lost]
             if CHAIN_FILE in overwritten:  # It is now a mix of old and new pages.
                 request_rebuild(self._directory, "it was overwritten while the node ran")
@@ -170,6 +198,9 @@ class Writer:
                 return
             log, self._log = self._log, None
             log.close()
+            if self._files is not None:
+                self._files.close_file()
+                self._files = None
             self._skip_pause.set()
             self._wake.set()
             self._write(())
@@ -209,6 +240,11 @@ class Writer:
                     final_height = max(final_height, record.height)
                 elif type(record) is ValidatorProofRecord:
                     is_direct = True  # The node reads epoch changes from chain.db.
+            referenced_bytes = self._referenced_bytes
+            if batch_bytes >= MIN_APPEND_FILE_BYTES and self._has_file_format:
+                records = self._write_batches_to_file(records)
+                referenced_bytes, batch_bytes = referenced_bytes + batch_bytes, 0
+                is_direct |= referenced_bytes - self._transferred_bytes > _MAX_REFERENCED_BYTES
             if log is None or is_direct or batch_bytes > log.max_group_bytes:
                 self._commit(records)
                 return
@@ -221,7 +257,8 @@ class Writer:
             except OSError:
                 with self._record_failure(), translate_errors(LOG_FILE):
                     raise
-            self._backlog.append((end, tuple(records)))
+            self._backlog.append(_LoggedGroup(end, tuple(records), referenced_bytes))
+            self._referenced_bytes = referenced_bytes
             self.appended_groups += 1
             self._remember_votes(votes)
             is_filling = log.used_bytes(self._cursor) >= log.size_bytes // _TRANSFER_THRESHOLD_DIVISOR
@@ -255,6 +292,30 @@ class Writer:
             middle = sorted(self._recent_votes)[_MAX_RECENT_VOTES // 2][0]
             self._recent_view = max(self._recent_view, middle + 1)
             self._recent_votes = {key: block for key, block in self._recent_votes.items() if key[0] > middle}
+
+    # The batch files
+
+    def _write_batches_to_file(self, records: Sequence[Record]) -> Sequence[Record]:
+        """Make the batches durable in a file, and return the records with references in their place."""
+        if self._files is None:
+            return records
+        with self._record_failure(), translate_errors(_BATCH_FILES):
+            references = iter(self._files.append([record for record in records if type(record) is BatchRecord]))
+        return [next(references) if type(record) is BatchRecord else record for record in records]
+
+    def _belong_in_file(self, records: Sequence[Record]) -> bool:
+        """Return whether the batches among the records of a transfer go into a file."""
+        is_allowed = self._has_file_format or self.group_writer.rules_version >= _FIRST_RULES_WITH_FILES
+        batch_bytes = sum(len(record.data) for record in records if type(record) is BatchRecord)
+        return self._files is not None and is_allowed and batch_bytes >= MIN_TRANSFER_FILE_BYTES
+
+    def close_batch_files(self) -> list[Path]:
+        with self._append_lock, self.lock_for_writing(), translate_errors(_BATCH_FILES):
+            if self._files is not None:
+                self._files.close_file()
+            paths = list_batch_files(self._directory)
+        self.transfer_log()
+        return paths
 
     # The databases
 
@@ -302,16 +363,22 @@ class Writer:
         """Store the backlog and then these records, or nothing if they break an invariant."""
         self._require_usable()
         backlog = self._backlog[:]
-        logged = [record for _, group in backlog for record in group]
+        logged = [record for group in backlog for record in group.records]
         votes = [record for record in (*logged, *records) if isinstance(record, VoteRecord)]
-        chain = [record for record in (*without_superseded(logged), *records) if not isinstance(record, VoteRecord)]
+        chain: Sequence[Record] = [
+            record for record in (*without_superseded(logged), *records) if not isinstance(record, VoteRecord)
+        ]
+        if uses_file := self._belong_in_file(chain):
+            chain = self._write_batches_to_file(chain)
         files = [file for file, rows in ((self._chain, chain), (self._votes, votes)) if rows or backlog]
         with self._chain.lock, self._votes.lock:
             try:
                 for file in files:
                     file.begin()
                     if backlog:
-                        backlog[-1][0].store_in(file)
+                        backlog[-1].end.store_in(file)
+                if uses_file and not self._has_file_format:
+                    self._chain.raise_format(BATCH_FILES_FORMAT)
                 self._write_chain(chain)
                 write_votes(self._votes, votes)
                 for file in files:
@@ -325,11 +392,12 @@ class Writer:
                 self._votes.rollback()
                 self.group_writer.reset()
                 raise
+        self._has_file_format |= uses_file
         if votes and self._watch is not None:
             self._watch.newest_votes.add(votes)
         if backlog:
             del self._backlog[: len(backlog)]
-            self._cursor = backlog[-1][0]
+            self._cursor, self._transferred_bytes = backlog[-1].end, backlog[-1].referenced_bytes
             self.transferred_groups += len(backlog)
         if height := max((record.height for record in chain if type(record) is FinalRecord), default=0):
             self._stored_height, self._expedites_final_block = max(height, self._stored_height), False

@@ -23,7 +23,7 @@ from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server import checkpoints, scrubbing, startup_repair
 from p2pledger.engine.server.state_store import CHECKPOINT_FILE
-from p2pledger.engine.storage import database, pruning, record_log
+from p2pledger.engine.storage import batch_files, database, pruning, record_log, writer
 from p2pledger.engine.storage.store import verify_directory
 from p2pledger.lab.sim import runtime
 from p2pledger.lab.sim.evidence import StoreAudit
@@ -50,6 +50,12 @@ _SETTINGS: Final = (
 
 Small values make the record log wrap around and fill up, and the database checkpoint, within seconds.
 """
+_FILE_SETTINGS: Final = (
+    (writer, "MIN_TRANSFER_FILE_BYTES", (1, 1, 2_048, 65_536)),
+    (writer, "MIN_APPEND_FILE_BYTES", (1, 1_024, 262_144)),
+    (batch_files, "FILE_BYTES", (8_192, 65_536)),
+)
+"""The same for the batch files, which a simulated load would otherwise never need."""
 _SCRUB_US: Final = 150_000_000
 """Time for the last scrub pass to begin, and for a failed repair to be tried again."""
 _LOOK_S: Final = 30.0
@@ -68,6 +74,7 @@ class RealStorage:
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world, self._chance = world, stream(scenario.seed, "real storage")
+        self._file_chance = stream(scenario.seed, "batch files")
         self._healed_us, self._faulty = scenario.healed_us, scenario.faulty
         self._folder = TemporaryDirectory(prefix="p2pledger-sim-")
         honest = [machine for machine in world.machines.values() if machine.is_honest]
@@ -110,6 +117,10 @@ class RealStorage:
             stack.enter_context(runtime.replaced(record_log, "os", seeded))
             for module, name, values in _SETTINGS:
                 stack.enter_context(runtime.replaced(module, name, self._chance.choice(values)))
+            tokens = SimpleNamespace(**vars(os) | {"urandom": self._file_chance.randbytes})
+            stack.enter_context(runtime.replaced(batch_files, "os", tokens))
+            for module, name, values in _FILE_SETTINGS:
+                stack.enter_context(runtime.replaced(module, name, self._file_chance.choice(values)))
             # A scrub pass that ends before the faults do is followed by one after them.
             early_passes = stack.enter_context(ExitStack())
             early_passes.enter_context(runtime.replaced(scrubbing, "_BETWEEN_PASSES_S", self._healed_us / 1e6))

@@ -52,6 +52,7 @@ EXPECTED: Final = (
     *(f"fault: {kind}" for kind in STORAGE_FAULTS),
     *(f"fault: {fate}" for fate in ("killed process", "lost write", "torn write")),
     *(f"fault: power cut in {path}" for path in ("votes.db-records", "chain.db-wal", "votes.db-wal", "snapshots")),
+    "fault: power cut in chain.db-batches",
     "fault: power cut in state",
     "fault: power cut at start",
     "recovery: start from snapshot",

@@ -1,4 +1,4 @@
-"""Reads a node's files with SQLite alone, for the checkers, and finds the bytes of a row in order to damage them."""
+"""Reads a node's files without the store, for the checkers, and finds the bytes of a row in order to damage them."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger.engine.storage.batch_files import HEADER_BYTES, Location
 from p2pledger.lab.sim.evidence import StoreContents
 from p2pledger.lab.sim.volume import Volume
 
@@ -41,6 +42,15 @@ def read_snapshots(volume: Volume) -> dict[int, bool]:
     return {height: sha256(data[:-32]).digest() == data[-32:] for height, data in files.items()}
 
 
+def _batch_bytes(directory: Path, column: Any) -> Any:
+    """Return the bytes that a batch's row holds or refers to, without any check."""
+    if (location := Location.parse(column)) is None or not (directory / location.file).exists():
+        return column
+    with (directory / location.file).open("rb") as file:
+        file.seek(location.offset + HEADER_BYTES)
+        return file.read(location.size_bytes)
+
+
 def read_store(volume: Volume, *, has_damage: bool = False) -> StoreContents:
     """Return the rows of the databases as they are. The record log must have been transferred.
 
@@ -63,7 +73,7 @@ def read_store(volume: Volume, *, has_damage: bool = False) -> StoreContents:
         return StoreContents(
             finals=dict(scan("SELECT height, block FROM finals")),
             blocks=dict(scan("SELECT id, data FROM blocks")),
-            batches=dict(scan("SELECT digest, data FROM batches")),
+            batches={name: _batch_bytes(directory, data) for name, data in scan("SELECT digest, data FROM batches")},
             receipts=dict(scan("SELECT height, codes FROM receipts")),
             certificates=tuple(data for [data] in scan("SELECT data FROM certificates")),
             votes=tuple(data for [data] in votes.execute("SELECT data FROM votes")),
@@ -85,13 +95,21 @@ def damage_pages(volume: Volume, chance: random.Random) -> None:
 
 
 def damage_row(volume: Volume, file: str, table: str, column: str, key: object, chance: random.Random) -> bool:
-    """Flip a bit in the last column or the checksum of a row of an open database. False if the row is not found."""
+    """Flip a bit in the last column or the checksum of a row of an open database, or in a batch file's entry.
+
+    Return False if the row is not found.
+    """
     path, share, bit = volume.directory / file, chance.random(), chance.randrange(8)
     _checkpoint(volume, path)
     found = _rows(path, f"SELECT * FROM {table} WHERE {column} = ? ORDER BY rowid DESC LIMIT 1", key)
     if not found:
         return False
     (*_, value, checksum), content = found[0], path.read_bytes()
+    if (location := Location.parse(value)) is not None and chance.randrange(3):
+        offset = location.offset + int(share * (HEADER_BYTES + location.size_bytes))
+        volume.flip(volume.directory / location.file, offset, bit)
+        return True
+    value = value.encode() if isinstance(value, str) else value
     is_damaged, at = False, -1
     while (at := content.find(checksum, at + 1)) >= 0:  # Free space may hold old copies.
         end = at + len(checksum)

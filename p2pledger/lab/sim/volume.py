@@ -15,6 +15,7 @@ from __future__ import annotations
 import errno
 import os
 import random
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,6 +24,7 @@ from pathlib import Path
 from typing import Final
 
 _SECTOR_BYTES: Final = 512
+_FILE_NUMBER: Final = re.compile(r"-[0-9]+-[0-9a-f]+$")
 _VOLATILE: Final = ("-shm", "lock")
 """The name endings of files whose contents do not matter once their process has ended."""
 
@@ -107,7 +109,7 @@ class Volume:
                 self._trap = prefix, count - 1
                 if not count:
                     self.freeze(loses_power=True)
-                    self.cut_in = where.parts[0] if where.parts else "directory"
+                    self.cut_in = _FILE_NUMBER.sub("", where.parts[0]) if where.parts else "directory"
         if self.is_frozen:
             raise OSError(errno.EIO, os.strerror(errno.EIO))
         if self.lies:

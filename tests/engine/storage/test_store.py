@@ -234,8 +234,7 @@ def test_unknown_formats_are_refused_with_a_reason(tmp_path: Path, file: str) ->
     with sqlite3.connect(tmp_path / file) as database:
         database.execute("PRAGMA user_version = 7")
     database.close()
-    known = "1 to 3" if file == "votes.db" else "1 and 2"
-    with pytest.raises(UnknownFormat, match=f"{file} has format version 7; this release supports {known}"):
+    with pytest.raises(UnknownFormat, match=f"{file} has format version 7; this release supports 1 to 3"):
         open_store(tmp_path)
     with sqlite3.connect(tmp_path / file) as database:
         database.execute("PRAGMA application_id = 1234")

@@ -16,7 +16,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from p2pledger import core
-from p2pledger.engine.storage import database, record_log
+from p2pledger.engine.storage import batch_files, database, record_log, writer
 from p2pledger.engine.storage.files import remove_durably, write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import RecoveredRecords, Store
@@ -68,7 +68,7 @@ def open_store(directory: Path, *, fresh: bool = True, network_id: bytes = NETWO
     return Store.open(directory, network_id=network_id, node_key=node_key, name="node-1", fresh=fresh)
 
 
-def make_block(height: int, view: int, parent: bytes, digests: tuple[bytes, ...]) -> Block:
+def make_block(height: int, view: int, parent: bytes, digests: tuple[bytes, ...], rules: int = 1) -> Block:
     header = Header(
         network_id=NETWORK,
         epoch=1,
@@ -81,6 +81,7 @@ def make_block(height: int, view: int, parent: bytes, digests: tuple[bytes, ...]
         parent_state_root=sha256(b"state%d" % height).digest(),
         parent_receipts_root=sha256(b"receipts%d" % height).digest(),
         validators_hash=sha256(b"validators").digest(),
+        protocol_version=rules,
     )
     return Block(header, digests)
 
@@ -105,8 +106,8 @@ def vote(kind: int, view: int, block: bytes) -> VoteRecord:
 class Chain:
     """The groups one after the other; ``most_bytes`` bounds a batch."""
 
-    def __init__(self, most_bytes: int = 9000) -> None:
-        self.most_bytes = most_bytes
+    def __init__(self, most_bytes: int = 9000, rules: int = 1) -> None:
+        self.most_bytes, self.rules = most_bytes, rules
         self.blocks: list[Block] = []
 
     def group(self) -> list[Record]:
@@ -118,7 +119,7 @@ class Chain:
             make_batch(10 * index + nth, sizes.randrange(1, self.most_bytes)) for nth in range(sizes.randrange(4))
         ]
         parent = self.blocks[-1].id if self.blocks else GENESIS
-        block = make_block(height, view, parent, tuple(batch.digest for batch in batches))
+        block = make_block(height, view, parent, tuple(batch.digest for batch in batches), self.rules)
         stray = make_block(height, view - 1, parent, ())
         self.blocks.append(block)
         return [
@@ -198,18 +199,50 @@ SMALL_LOG_BYTES, SMALL_GROUP_BYTES = 32 * record_log.PAGE_BYTES, 3 * record_log.
 """The ring comes round within twenty groups, and the largest of them bypass it."""
 
 
-def run_appends(directory: Path, count: int) -> None:
+def run_appends(directory: Path, count: int, rules: int = 1) -> None:
     """Append groups to the record log, and transfer them now and then."""
     database.CHECKPOINT_PAGES = 64
     record_log.LOG_BYTES, record_log.MAX_GROUP_BYTES = SMALL_LOG_BYTES, SMALL_GROUP_BYTES
     with open_store(directory) as store:
         store.start_log()
-        chain = Chain(APPENDED_BYTES)
+        chain = Chain(APPENDED_BYTES, rules)
         while len(chain.blocks) < count:
             store.append(chain.group())
             os.write(1, b"%d\n" % len(chain.blocks))
             if len(chain.blocks) % 7 == 0:
                 store.transfer_log()
+
+
+SMALL_FILE_SETTINGS = (
+    (writer, "MIN_TRANSFER_FILE_BYTES", 2_000),
+    (writer, "MIN_APPEND_FILE_BYTES", 5_000),
+    (batch_files, "FILE_BYTES", 30_000),
+)
+"""Batches then take every way: into their rows, through the log into a file, and straight into a file."""
+
+
+def run_appends_with_files(directory: Path, count: int) -> None:
+    for setting in SMALL_FILE_SETTINGS:
+        setattr(*setting)
+    run_appends(directory, count, rules=8)
+
+
+def run_files_until_full(directory: Path, limit_bytes: int) -> None:
+    """Append groups whose batches go into one file, until it may not grow. Say that error, and the next one."""
+    writer.MIN_TRANSFER_FILE_BYTES = writer.MIN_APPEND_FILE_BYTES = 1
+    record_log.LOG_BYTES = SMALL_LOG_BYTES
+    resource.setrlimit(resource.RLIMIT_FSIZE, (limit_bytes, limit_bytes))
+    with open_store(directory) as store:
+        store.start_log()
+        chain, errors = Chain(200_000, rules=8), 0
+        while errors < 2:
+            try:
+                store.append(chain.group())
+                os.write(1, b"%d\n" % len(chain.blocks))
+                store.transfer_log()
+            except P2PLedgerError as error:
+                os.write(1, b"%s\n" % error.code.encode())
+                errors += 1
 
 
 def run_recovery(directory: Path, _: int) -> None:

@@ -24,6 +24,7 @@ from p2pledger.engine.directory.config import (
     write_node_directory,
 )
 from p2pledger.engine.server.disk_usage import usage_of
+from p2pledger.engine.storage.batch_files import list_batch_files
 from p2pledger.engine.storage.copies import copy_database
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
@@ -45,10 +46,11 @@ def copy_node(source: Path, target: Path, *, with_index: bool) -> None:
         copy_database(source / name, target / name)
     newest = Snapshots(source / SNAPSHOTS_FOLDER, network_id=genesis.network_id).paths()[0]
     (target / SNAPSHOTS_FOLDER).mkdir()
-    try:
-        os.link(newest, target / SNAPSHOTS_FOLDER / newest.name)
-    except OSError:  # The file system has no hard links.
-        shutil.copy(newest, target / SNAPSHOTS_FOLDER)
+    for path in (newest, *list_batch_files(source)):
+        try:
+            os.link(path, target / path.relative_to(source))
+        except OSError:  # The file system has no hard links.
+            shutil.copy(path, target / path.relative_to(source))
 
 
 @asynccontextmanager

@@ -1,0 +1,54 @@
+"""A busy institution's batch files, at their default sizes: backups, checks, repair and pruning."""
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.engine.storage.batch_files import list_batch_files
+from tests.cluster.damage import events
+from tests.cluster.institutions.market import CASH, KEEPER, Market, issue_cash, pay
+from tests.polling import wait_until
+
+PAYMENTS = 1_500
+
+
+def pay_many(market: Market) -> None:
+    with sync.connect(market.home / "A") as ledger:
+        outcomes = ledger.each_of([("transfer", {"source": "A", "target": "B", "asset": CASH, "amount": 1})] * PAYMENTS)
+    assert all(outcome.ok for outcome in outcomes)
+
+
+@pytest.mark.slow
+def test_batch_files_are_backed_up_verified_repaired_and_pruned(market: Market) -> None:
+    market.init("A", *KEEPER)
+    market.init("B", "--role", "bank")
+    market.found(["A", "B"])
+    market.start("A", "B")
+    assert [market.healthy(name)["state"] for name in "AB"]
+    issue_cash(market)
+    market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", PAYMENTS)
+    pay_many(market)
+    folder = market.folder("B")
+    [file] = wait_until(lambda: list_batch_files(folder))
+
+    assert market.at("B", "verify")["ok"]
+    market.at("B", "node", "backup", backup := market.home / "b.backup")
+    market.at("B2", "node", "restore", backup)
+    assert [path.name for path in list_batch_files(market.folder("B2"))] == [file.name]
+    assert market.at("B2", "verify")["ok"]
+
+    market.stop("B")
+    file.unlink()
+    assert file.name in (damaged := market.tried("B", "verify")).data + damaged.talk
+    (folder / "state" / "checkpoint").unlink()  # The start then replays every block.
+    market.start("B")
+    market.healthy("B")
+    assert events(folder, "repaired")
+    assert market.at("B", "verify")["ok"]
+
+    market.stop("A")
+    market.set("A", snapshot_every=2, keep_blocks=2)
+    market.start("A")
+    market.healthy("A")
+    assert list_batch_files(market.folder("A"))
+    wait_until(lambda: pay(market, "B", "B", "A", 1) or not list_batch_files(market.folder("A")))
+    assert market.at("A", "verify")["ok"]
