@@ -31,9 +31,9 @@ from p2pledger.market.features.settlement.credit.indexes import CREDIT_BY_ASSET,
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.fails import rules as fail_rules
 from p2pledger.market.features.settlement.fails import views as fail_views
-from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffBalance
+from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffBalance, check_cover_checks, close_day
 from p2pledger.market.features.settlement.fails.corrections import collect_restated, restate_page
-from p2pledger.market.features.settlement.fails.outages import Outages, Watch, watch_cut_off
+from p2pledger.market.features.settlement.fails.outages import Outages, Watch
 from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.market.features.settlement.fails.penalties import assess_penalties
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, IndebtedCustomer, Mandate, Penalty
@@ -112,7 +112,7 @@ SETTLEMENT: Final = Feature(
         DueKind.REQUEUE_ALL: requeue_page,
         DueKind.RETRY_FUNDED: retry_funded,
         DueKind.REVIEW_FAILS: review_fails,
-        DueKind.WATCH_CUT_OFF: watch_cut_off,
+        DueKind.WATCH_CUT_OFF: close_day,
         DueKind.REINDEX_UNMATCHED: reindex_unmatched,
         DueKind.UNAFFIRMED_TIMEOUT: time_out_unaffirmed,
         DueKind.UNMATCHED_TIMEOUT: time_out_unmatched,
@@ -166,7 +166,7 @@ SETTLEMENT: Final = Feature(
         indexes.CONSENTS_BY_ASSET,
         *CREDIT_BY_ASSET,
     ),
-    invariants=(check_settlement, check_queue),
+    invariants=(check_settlement, check_queue, check_cover_checks),
     encumbrancers=(
         Encumbrancer("instruction", Bucket.SETTLING, Table.INSTRUCTIONS, takers=takers_of),
         Encumbrancer("venue", Bucket.COMMITTED, Table.CREDIT, withdraw=end_for_order, key=Position.key),

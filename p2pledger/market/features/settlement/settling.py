@@ -25,7 +25,8 @@ both in sync.
 
 The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
 version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is evaluated as of that cut-off
-(``BlockContext.as_of_ms``). From version 6 on, so is one that any delay would carry past a reorganisation.
+(``BlockContext.as_of_ms``). From version 6 on, so is one that any delay would carry past a reorganisation, and from
+version 8 on, one that the last block before the cut-off has scheduled.
 """
 
 from __future__ import annotations

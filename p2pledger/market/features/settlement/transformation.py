@@ -20,6 +20,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payable, redeeming_action
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.features.settlement.credit.usage import committed_to, transform_usage
+from p2pledger.market.features.settlement.fails.blame import take_checks
 from p2pledger.market.features.settlement.fails.parts import write_legs
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.former_legs import FormerLeg, former_legs, put_former_legs
@@ -113,6 +114,7 @@ def _drop_pending_penalties(books: Books, place: BlockContext, identifier: bytes
     for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):
         if penalty.status is PenaltyStatus.PENDING and place.time_ms <= calendar.cut_off_ms(day):
             books.put(Penalty, key, None)
+            take_checks(books, identifier, day)
 
 
 def with_redemptions(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:

@@ -46,7 +46,7 @@ FAULTS = {
     "time of entry is ignored": (listing, "seniority", lambda right, key, row: right(key, row)[:4] + bytes(8) + key),
     "gridlock stays": (attempts, "resolve_gridlock", lambda *_: 0),
     "price is 0.1% high": (penalties, "with_amount", lambda right, row, price: right(row, price * Fraction("1.001"))),
-    "the last attempt decides": (penalties, "checked_before", lambda *_: []),
+    "the last attempt decides": (penalties, "checked_holdings", lambda *_: []),
     "late matching is free": (late_matching, "add_late_penalty", lambda *_: None),
     "corrections are ignored": (corrections, "with_amount", lambda right, row, price: row),
 }

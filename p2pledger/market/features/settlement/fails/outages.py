@@ -123,7 +123,21 @@ def with_another_day(calendar: CalendarRow, place: BlockContext, row: Instructio
 def as_of_cut_off(books: Books, place: BlockContext, name: str, due_ms: int) -> BlockContext:
     """Return the block context for a settlement task that was due at ``due_ms``.
 
-    If a backlog made the task miss a cut-off, the context has it evaluated as of that cut-off.
+    If the task has missed a cut-off through no fault of the sides, the context has it evaluated as of that cut-off.
+    The last block before a cut-off can only schedule its attempts. They run before the next block's transactions, and
+    thus on the state at the cut-off. A longer or earlier pause than this allows is an outage (``note_delay``).
+    """
+    if place.has(Gate.PENALTIES_BY_DATE) and due_ms < place.time_ms <= due_ms + MAX_DELAY_MS:
+        calendar = require_calendar(books, name)
+        cut_off_ms = calendar.cut_off_ms(calendar.day_of(due_ms))
+        is_last = cut_off_ms - MIN_PAUSE_MS < due_ms <= cut_off_ms < place.time_ms
+        if is_last and open_day(calendar, due_ms) is not None and (calendar.real_time or fail_rules_of(books, name)):
+            return replace(place, cut_off_ms=cut_off_ms)
+    return after_backlog(books, place, name, due_ms)
+
+
+def after_backlog(books: Books, place: BlockContext, name: str, due_ms: int) -> BlockContext:
+    """Like ``as_of_cut_off``, but only for a task that a backlog has delayed.
 
     Anybody can cause a backlog, so it must not decide who pays a penalty. Without penalties the cut-off stays strict.
     """

@@ -26,7 +26,7 @@ from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.engine.ledger.tables import Table, instrument_of
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
-from p2pledger.market.conditions.debts import reserved_for_debts, unreserved
+from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.conditions.exemptions import PastExemption, cannot_move, could_not_move, had_ended_freeze
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.orders import OrderRow, rows_over
@@ -35,7 +35,7 @@ from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.description import opposing_parties
-from p2pledger.market.features.settlement.fails.blame import CoverCheck, checked_before, follow_balance, take_checks
+from p2pledger.market.features.settlement.fails.blame import CoverCheck, checked_holdings, follow_balance, take_checks
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
 from p2pledger.market.features.settlement.fails.outages import (
     is_lost,
@@ -97,14 +97,28 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         at_fault = [account for account, said in participants_of(books, identifier) if said.held]
     else:
         at_fault = [legs[short_leg].giver]
-    penalties = list(penalties_for(books, place, rules, legs, at_fault, day))
+    penalties = list(_pending_penalties(books, place, rules, row, legs, at_fault, day))
     for penalty in penalties:
         books.put(Penalty, penalty.key_under(identifier), penalty)
         _assess_after_cut_off(books, place, identifier, calendar.cut_off_ms(day) + 1)
         if place.has(Gate.NO_FAULT_NO_PENALTY):
             start_watch(books, place, calendar, day)
     if penalties and short_leg is not None and place.has(Gate.PENALTIES_BY_DATE):
-        _add_checks(books, place, identifier, row, day, checked_before(books, legs, legs[short_leg]))
+        _add_checks(books, place, identifier, row, day, checked_holdings(books, place, legs, legs[short_leg]))
+
+
+def _pending_penalties(
+    books: Books,
+    place: BlockContext,
+    rules: SetFailRules,
+    row: InstructionRow,
+    legs: Sequence[LegRow],
+    at_fault: Sequence[bytes],
+    day: int,
+) -> Iterator[Penalty]:
+    for penalty in penalties_for(books, place, rules, legs, at_fault, day):
+        is_transformed = row.transformed_ms and place.has(Gate.PENALTIES_BY_DATE)
+        yield replace(penalty, transformed_ms=row.transformed_ms) if is_transformed else penalty
 
 
 def _add_checks(
@@ -117,12 +131,11 @@ def _add_checks(
     owed = deliveries_of(legs)
     for position, holding in enumerate(holdings):
         asset, account = holding[:16], holding[16:]
-        needed = owed[holding] - committed.get((account, asset), 0)
-        if needed > 0:
-            needed += allocated(books, account, asset) + reserved_for_debts(books, place, account, asset)
-            penalties = tuple(penalties_for(books, place, rules, legs, [account], day))
-            check = CoverCheck(follow_balance(books, holding, row.calendar, day), min(needed, U64_MAX), penalties)
-            books.put(CoverCheck, CoverCheck.key(identifier, day.to_bytes(4), bytes((position,))), check)
+        needed = min(max(0, owed[holding] - committed.get((account, asset), 0)), U64_MAX)
+        penalties = tuple(_pending_penalties(books, place, rules, row, legs, [account], day))
+        balance = follow_balance(books, place, holding, row.calendar, day)
+        check = CoverCheck(balance, needed, penalties, is_complete=len(holdings) == len(owed))
+        books.put(CoverCheck, CoverCheck.key(identifier, day.to_bytes(4), bytes((position,))), check)
 
 
 def _may_differ_from_cut_off(books: Books, identifier: bytes) -> bool:
@@ -142,9 +155,10 @@ def _apply_cut_offs(books: Books, place: BlockContext, identifier: bytes, row: I
         cut_off_ms = require_calendar(books, row.calendar).cut_off_ms(day)
         if place.as_of_ms <= cut_off_ms:
             continue
-        short = [check for check, free in take_checks(books, identifier, day) if free < check.needed]
+        checks = take_checks(books, identifier, day)
+        short = [check for check, available in checks if available < check.needed]
         is_exempt = _was_blocked(books, replace(place, time_ms=cut_off_ms), legs_of(books, identifier))
-        if short or is_exempt:
+        if short or is_exempt or any(check.is_complete for check, _ in checks):
             for key in keys:
                 books.put(Penalty, key, None)
         if short and not is_exempt:
@@ -382,15 +396,16 @@ def reference_price(
     assert rules is not None, "a penalty in a market without rules"
     told = Published(books=books, publishers=rules.publishers, greatest_age=rules.greatest_age)
 
-    if penalty.matched_ms:  # Its quantity is in the units at the match, not in those of its day.
-        told = replace(told, until_ms=penalty.matched_ms)
+    # The quantity may be in other units than the day's price: those at a late match, or after a transformation.
+    if until_ms := penalty.matched_ms or (penalty.transformed_ms and penalty.transformed_ms + 1):
+        told = replace(told, until_ms=until_ms)
 
     def price(fixed: Published) -> tuple[Fraction, bool]:
         assert fixed.cut_off is not None, "a fixing has a cut-off"
         fixed.cut_off.shows_corrections = place.has(Gate.PENALTIES_BY_DATE)
         valuation = Valuation(
             *(books, fixed, penalty.money, penalty.day),
-            is_historic=not penalty.matched_ms,
+            is_historic=not until_ms,
             rules_version=place.rules_version,
             assumed_currency=currency_of(penalty.money),  # The rules declare that currency.
         )

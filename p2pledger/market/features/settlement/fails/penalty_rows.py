@@ -55,6 +55,8 @@ class Penalty(PartRow):
     paid: int = 0
     matched_ms: Annotated[int, since(8)] = 0
     """The time of the late match for which it is charged; 0 for a day on which a matched trade failed."""
+    transformed_ms: Annotated[int, since(8)] = 0
+    """The record time of the trade's last transformation before the fail. ``quantity`` is in the new units."""
 
     @property
     def cause(self) -> str:

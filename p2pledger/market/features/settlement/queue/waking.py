@@ -14,7 +14,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.fails.blame import CutOffBalance, copy_balance
+from p2pledger.market.features.settlement.fails.blame import CutOffBalance, copy_balance, reclaimed_holdings
 from p2pledger.market.features.settlement.queue.listing import clear_entries, enqueue, missed_start_ms
 from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitForRule, has_covered_entry
 from p2pledger.market.features.settlement.queue.turns import is_contended, wake_if_covered
@@ -39,13 +39,13 @@ def wake_queues(parent: core.Version, version: core.Version, place: BlockContext
     changed = set(version.changed_tables(parent))
     books = Books(version)
     holdings = [each for each in _touched(parent, version, HoldingQueue) if is_contended(books, each, place.time_ms)]
-    followed = _touched(parent, version, CutOffBalance)
+    followed = {*_touched(parent, version, CutOffBalance), *reclaimed_holdings(parent, version)}
     if not holdings and not followed and changed.isdisjoint((Table.CALENDARS, *_RULE_TABLES)):
         return version
     with version.branch() as branch:
         books = Books(branch)
         before = Books(parent)
-        for holding in followed:
+        for holding in sorted(followed):
             copy_balance(before, books, place, holding)
         if Table.CALENDARS in changed:
             requeue_all(books, place)
