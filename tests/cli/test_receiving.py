@@ -2,6 +2,7 @@
 
 import csv
 from concurrent.futures import ThreadPoolExecutor
+from threading import Event
 
 import pytest
 import trio
@@ -9,6 +10,7 @@ import trio
 from p2pledger import InvalidInput, Reason, Transfer, asset_id, connect, sync
 from p2pledger.client.api.account_statement import account_statement
 from p2pledger.engine.node.ledger_clock import LedgerClock
+from p2pledger.engine.node.node import Node
 from p2pledger.primitives.names import genesis_account_id
 from tests.client.api.market_calls import CASH
 
@@ -79,6 +81,49 @@ def test_a_payment_that_overtakes_the_opening_query_is_not_missed(cluster, monke
             return [each.payment_reference async for each in events]
 
     assert trio.run(follow) == ["after"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["ages", "restart", "block times"])
+def test_a_payment_that_is_in_flight_at_the_opening_is_not_missed(cluster, monkeypatch, source):
+    """Its block is proposed before the opening, and becomes final before the client's first query."""
+    monkeypatch.setattr("p2pledger.client.api.stream_start._MARGIN_MS", 0)  # As if finality had stalled for longer.
+    if source == "block times":
+        monkeypatch.setattr("p2pledger.client.api.stream_start.BLOCK_AGES_QUERY", "unknown")
+    payer, is_proposed, is_opened = cluster.ledger("broker-1"), Event(), Event()
+
+    def stall(name):
+        step = getattr(Node, name)
+
+        def step_unless_stalled(node):
+            if not is_opened.is_set() and (entry := node.chain.next_final()) and entry.block.digests:
+                is_proposed.set()
+            return (is_opened.is_set() or not is_proposed.is_set()) and step(node)
+
+        monkeypatch.setattr(Node, name, step_unless_stalled)
+
+    def finish(payment):
+        is_opened.set()
+        cluster.ledger("broker-3").transfer("broker-3", "broker-4", CASH, 1).check()  # It wakes the node.
+        payment.result().check()
+        if source == "restart":
+            cluster.kill(cluster.nodes[0])
+            cluster.restart(cluster.nodes[0])
+
+    async def follow():
+        async with connect(cluster.directory, member="broker-2") as payee:
+            await payee.transfer(*PAYMENT, reference="before")
+            stall("_try_finalise")
+            stall("_try_build")
+            with ThreadPoolExecutor(2) as threads:
+                payment = threads.submit(payer.transfer, *PAYMENT, reference="in flight")
+                assert is_proposed.wait(30)
+                await trio.sleep(0.3)
+                events = payee.events("broker-2", after="now", until="now")
+                threads.submit(finish, payment).result()
+            return [each.payment_reference async for each in events]
+
+    assert trio.run(follow) == ["in flight"]
 
 
 @pytest.mark.slow

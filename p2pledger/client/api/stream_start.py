@@ -2,9 +2,10 @@
 
 The node is asked as soon as the stream is opened. A blocking caller waits for the answer, which is then exact. An event
 loop cannot wait there, and may be busy or cut off while a payment becomes final. So the answer moves back to the last
-block that the node had seen before the opening. That compares only durations, so no wrong clock can hide a payment.
+block that was final at the node before the opening. That compares only durations, so no wrong clock can hide a payment.
 
-Block times decide if the node does not remember that block, with a margin, or if its release reports no ages.
+Block times decide if the node does not remember that block, or if its release reports no ages. They date proposals,
+not finality, so the stream then starts early: it may show an older payment, rather than miss a newer one.
 """
 
 from __future__ import annotations
@@ -27,9 +28,8 @@ from p2pledger.primitives.responses.queries import BLOCK_AGES_QUERY, BlockAgesAn
 
 _MAX_READINGS: Final = 3
 """A block that came within a round trip of the opening counts as later, unless a quicker reading tells."""
-_PROMPT_MS: Final = 1_000
 _MARGIN_MS: Final = 60_000
-"""After an answer that was not prompt, how far a leader's clock may be behind the node's."""
+"""How long a block may take to become final, plus how far its leader's clock may be behind the node's."""
 
 
 class StreamStart:
@@ -62,30 +62,31 @@ class StreamStart:
 
     async def _find_height(self) -> int:
         height = await self._client.final_height()
+        earlier: list[int] = []
+        for _ in range(_MAX_READINGS):
+            asked_ms = self._elapsed_ms()
+            ages_ms = await self._read_ages()
+            answered_ms = self._elapsed_ms()
+            earlier += [each for each, age_ms in ages_ms.items() if age_ms > answered_ms]
+            if not any(asked_ms <= age_ms <= answered_ms for age_ms in ages_ms.values()):
+                break
+        if earlier:
+            return max(min(max(earlier), height), self._seen_height)
+        clock = await read_node_clock(self._client)
+        opened_ms = (clock.time_ms if clock else time.time_ns() // 1_000_000) - self._elapsed_ms()
+        last_old = await self._last_block_by(opened_ms - _MARGIN_MS, height)
+        # The last old block may have waited through an outage. On an idle network it is empty.
+        return max(min([last_old - 1, *ages_ms]), self._seen_height)
+
+    async def _read_ages(self) -> dict[int, int]:
+        """Return, by height, how long the node's last blocks have been final there. Release 0.5.0 reports none."""
         try:
-            if (known_height := await self._last_block_seen(height)) is not None:
-                return max(known_height, self._seen_height)
-            is_prompt = False
+            answer = await self._client.query(BLOCK_AGES_QUERY)
         except RequestFailed as refusal:
             if refusal.code != "unknown_query":
                 raise
-            is_prompt = self._elapsed_ms() <= _PROMPT_MS
-        clock = await read_node_clock(self._client)
-        opened_ms = (clock.time_ms if clock else time.time_ns() // 1_000_000) - self._elapsed_ms()
-        return await self._last_block_by(opened_ms if is_prompt else opened_ms - _MARGIN_MS, height)
-
-    async def _last_block_seen(self, height: int) -> int | None:
-        """Return the last height up to this one whose block the node had before the opening, if it remembers one."""
-        found: list[int] = []
-        for _ in range(_MAX_READINGS):
-            asked_ms = self._elapsed_ms()
-            answer = await self._client.query(BLOCK_AGES_QUERY)
-            answered_ms = self._elapsed_ms()
-            ages_ms = dict(decode_reply(BlockAgesAnswer, BLOCK_AGES_QUERY, answer).lines)
-            found += [min(each, height) for each, age_ms in ages_ms.items() if age_ms >= answered_ms]
-            if not any(asked_ms <= age_ms < answered_ms for age_ms in ages_ms.values()):
-                break
-        return max(found, default=None)
+            return {}
+        return dict(decode_reply(BlockAgesAnswer, BLOCK_AGES_QUERY, answer).lines)
 
     def _elapsed_ms(self) -> int:
         return ceil(1_000 * (time.monotonic() - self._opened_s))

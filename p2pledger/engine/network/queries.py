@@ -173,7 +173,7 @@ def answer_clock(query: Query, node: Node, now_ms: int) -> Answer:
 
 def answer_block_ages(query: Query, node: Node, now_ms: int) -> Answer:
     """Return the ages of the last final blocks by the node's steady clock, which no leader can falsify."""
-    lines = tuple((height, max(0, now_ms - seen_ms)) for height, seen_ms in node.final_arrivals)
+    lines = tuple((height, max(0, now_ms - final_ms)) for height, final_ms in node.final_arrivals)
     return Answer(query.request, "", answers.BlockAgesAnswer(lines).values())
 
 

@@ -142,7 +142,7 @@ class Node:
         """Until when blocks run in a thread, because the core has left many transactions to Python."""
         self.transactions_final = 0
         self.final_arrivals: deque[tuple[int, int]] = deque(maxlen=MAX_BLOCK_AGES)
-        """The heights of the last final blocks, and when this run of the node first saw each."""
+        """The heights of the last final blocks, and when each became final in this run of the node."""
         self.faults_contained = 0
         self.is_read_only = False
         """Whether the node refuses submissions and reports no evidence, even if peers would accept its batches."""
@@ -806,7 +806,7 @@ class Node:
         records = (FinalRecord(block.height, block.id), ReceiptsRecord(block.height, block.id, outcome.codes))
         self.out.put(Persist((*records, *turns)))
         self.transactions_final += len(outcome)
-        self.final_arrivals.append((block.height, entry.seen_ms or self.out.now_ms))
+        self.final_arrivals.append((block.height, self.out.now_ms))
         batches = [self.pool.open[digest].columns for digest in block.digests]
         self.recent_streams.on_finalised(block, self.certified[0].version, outcome, batches)
         if held_since_ms := min((self.pool.open[digest].received_ms for digest in block.digests), default=0):

@@ -134,7 +134,7 @@ class ClockAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class BlockAgesAnswer(Reply):
-    """The heights of a node's last final blocks, ascending, each with the milliseconds since the node first saw it."""
+    """The heights of a node's last final blocks, ascending, each with the milliseconds for which it has been final."""
 
     lines: Annotated[tuple[tuple[int, int], ...], within(0, MAX_BLOCK_AGES)]
 
