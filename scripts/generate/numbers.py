@@ -29,13 +29,7 @@ from p2pledger.market.execution.surcharges import FREE_REFUSALS, FREE_TRADING_RE
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.channels.rows import ChannelRow
 from p2pledger.market.features.exchange import order_rules, rows, uncrossing
-from p2pledger.market.features.idempotency.rules import (
-    MAX_COMPARED,
-    MAX_COMPARED_WITH_EXPIRY,
-    KeyPeriod,
-    UsedContent,
-    UsedKey,
-)
+from p2pledger.market.features.idempotency.rules import MAX_COMPARED_WITH_EXPIRY, KeyPeriod, UsedContent, UsedKey
 from p2pledger.market.features.links.indexes import CROSSINGS
 from p2pledger.market.features.netting import cycles
 from p2pledger.market.features.netting.defaults import DefaultRow
@@ -74,6 +68,7 @@ from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
+from p2pledger.primitives.chain.idempotency import MAX_COMPARED
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS, Parameters
 from p2pledger.primitives.chain.transactions import MAX_REFERENCE_BYTES
 from p2pledger.primitives.chain.versions import Gate

@@ -82,6 +82,26 @@ def test_other_arguments_are_refused_only_on_request(cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.slow
+def test_version_7_refuses_a_call_that_may_repeat_an_uncompared_one():
+    """Version 7 compares only 8 calls of a key by content, so a ninth could be paid again in another spelling."""
+    with sync.Cluster(1, seed=7, processes=False, index=False, rules=7) as cluster:
+
+        def pay(amount):
+            with sync.connect(cluster.directory) as worker:
+                return worker.transfer("broker-1", "broker-2", CASH, amount, once="shared").check()
+
+        before = cluster.ledger().holdings("broker-2")[CASH]
+        firsts = {amount: pay(amount) for amount in range(1, 9)}
+        with pytest.raises(InvalidInput, match="may repeat") as refusal:
+            pay(9)
+        assert refusal.value.code == "name_reused"
+        items = [transfer_call(amount=9, asset=CASH, once=key) for key in ("shared", "own")]
+        assert [each.reason for each in cluster.ledger().each_of(items)] == [Reason.KEY_REUSED, Reason.OK]
+        assert all(pay(amount) == pay(f"{amount}.00") == first for amount, first in firsts.items())
+        assert cluster.ledger().holdings("broker-2")[CASH] == before + sum(range(1, 10))
+
+
 def test_a_worker_that_was_refused_learns_of_the_later_success(cluster):
     ledger = cluster.ledger()
     terms = "broker-5", "broker-6", CASH, ledger.holdings("broker-5")[CASH] + 1

@@ -35,6 +35,7 @@ from p2pledger.client.api.idempotency import (
     are_keys_enforced,
     attach_key,
     find_first_of_refused,
+    find_full_keys,
     is_use_live,
     warn_of_old_repeat,
 )
@@ -390,7 +391,7 @@ class ReliableSubmitter(Submissions):
         for at, kept in signed.items():
             intents[at].outcome = found[kept.id]
             if kept.is_enforced and intents[at].item is None and found[kept.id].code == Reason.KEY_REUSED:
-                raise idempotency_conflict_error(kept.name)
+                raise idempotency_conflict_error(kept.name) if self._is_once_strict else _full_key_error(kept.name)
 
     async def _sign(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
         """Sign and store each intent, unless it already has a transaction that may settle."""
@@ -400,6 +401,7 @@ class ReliableSubmitter(Submissions):
         fee: int | None = None
         is_enforced: bool | None = None
         times_ms = 0, 0
+        full_keys: set[tuple[bytes, str]] = set()
         for at, intent in enumerate(intents):
             once = intent.once
             if intent.outcome is not None and not intent.operations:  # The ledger had its first outcome.
@@ -429,6 +431,9 @@ class ReliableSubmitter(Submissions):
                 is_enforced = await self._check_key_enforcement()
                 if is_enforced:
                     times_ms = await read_with_retry([self], self.signing_clock.signing_times, inf)
+                if is_enforced and times_ms == (0, 0) and not self._is_once_strict:  # Rules version 7
+                    keys = [(each.payer, each.once) for each in intents[at:] if each.once and each.operations]
+                    full_keys = await read_with_retry([self], partial(find_full_keys, self, keys), inf)
             operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
@@ -438,7 +443,7 @@ class ReliableSubmitter(Submissions):
                 body = attach_key(
                     body,
                     *call,
-                    is_strict=self._is_once_strict,
+                    is_strict=self._is_once_strict or (intent.payer, once) in full_keys,
                     signers=len(keypairs),
                     max_bytes=limit,
                     times_ms=self._keep_first_time(intent, *times_ms),
@@ -741,6 +746,15 @@ def idempotency_conflict_error(once: str) -> InvalidInput:
     hint = "Give each transaction its own idempotency key"
     return InvalidInput(
         f"the idempotency key {once!r} was already used for a different transaction", hint=hint, code="name_reused"
+    )
+
+
+def _full_key_error(once: str) -> InvalidInput:
+    return InvalidInput(
+        f"the idempotency key {once!r} was already used, and this call may repeat one of its uses",
+        why="the ledger cannot compare it with all of them",
+        hint="Write a retry exactly as its first attempt. Give a new transaction its own key",
+        code="name_reused",
     )
 
 

@@ -3,6 +3,10 @@
 A call is signed and sent without a lookup, since only the ledger can order concurrent repeats. The first outcome is
 looked up after a refusal, and when a call cannot be built, perhaps because the first one has ended its subject.
 
+Rules version 7 is the exception. It compares only a key's first calls by content, and would pay a later one again in
+another spelling. So the client counts the key's uses first, and signs a call that may exceed them as *strict*: the
+ledger then answers a repeat that it recognises, and refuses anything else.
+
 Workers of different releases must recognise each other's calls, so the digests must never change.
 """
 
@@ -21,7 +25,7 @@ from p2pledger.client.api.outcomes import Outcome, created_record_id
 from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.shared_reads import ReadRequest, SharedReads
 from p2pledger.engine.rpc.staleness import allow_stale
-from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once, key_digest
+from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, MAX_COMPARED, Once, key_digest
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Value, encode
@@ -103,6 +107,21 @@ async def find_outcomes(client: SharedReads, account: bytes, key: str, at_ms: in
     """Return an account's successes with an idempotency key that have not expired at ``at_ms``, the earliest first."""
     [(_, uses)] = await _read_uses(client, [_query(account, Once(key_digest(key), b"", b"", earliest_ms=at_ms))])
     return [_to_outcome(line, is_repeat=False) for line in uses.lines] if uses else []
+
+
+async def find_full_keys(client: SharedReads, keys: Sequence[tuple[bytes, str]]) -> set[tuple[bytes, str]]:
+    """Return the pairs of account and key that may have as many uses as rules version 7 compares by content.
+
+    That includes those for which the node is not current, or refuses to tell.
+    """
+    queries = [_query(account, Once(key_digest(key), b"", b"")) for account, key in keys]
+    with allow_stale() as marks:
+        replies = await client.read_shared(ViewAnswer, queries)
+    return {
+        each
+        for each, reply in zip(keys, replies, strict=True)
+        if marks or not isinstance(reply, ViewAnswer) or len(unpack(KeyUses, reply.statement).lines) >= MAX_COMPARED
+    }
 
 
 async def find_first_of_call(

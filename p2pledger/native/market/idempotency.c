@@ -36,6 +36,7 @@ struct use {
 struct page {
     size_t count, live;
     struct p2l_once_entry last; /* only if the page is full */
+    int has_more;               /* likewise */
 };
 
 /* Python has decoded this row at the start of the block. */
@@ -146,6 +147,7 @@ static struct page compare_page(struct search *search, const uint8_t *prefix, si
         if (++page.count == USED_KEYS_COMPARED_WITH_EXPIRY)
             page.last = make_entry(found.data + PREFIX, use.content, use.height);
     }
+    page.has_more = page.last.is_set && p2l_cursor_next(&cursor, &found, &value);
     return page;
 }
 
@@ -186,6 +188,14 @@ static int has_uses(const struct p2l_state *state, const uint8_t prefix[PREFIX])
     return p2l_cursor_next(&cursor, &found, &value);
 }
 
+static int has_index(const struct p2l_state *state, const uint8_t prefix[PREFIX])
+{
+    uint8_t key[PREFIX];
+    memcpy(key, prefix, PREFIX);
+    key[0] = USED_CONTENT;
+    return has_uses(state, key);
+}
+
 static uint64_t live_from_ms(const struct p2l_state *state, const uint8_t *once, const struct p2l_place *place)
 {
     const uint64_t earliest_ms = is_dated(once) ? p2l_load64(once + P2L_ONCE_HEAD) : 0;
@@ -223,8 +233,10 @@ int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *colu
         search.live_from_ms = live_from_ms(state, once, place);
         const struct page same_request = compare_page(&search, key, PREFIX + DIGEST, NULL);
         const struct page page = compare_page(&search, key, PREFIX, once + 2 * DIGEST);
-        if (page.last.is_set)
+        if (page.last.is_set) {
             compare_indexed(&search, key, once + 2 * DIGEST);
+            is_reused |= page.has_more && !has_index(state, key);
+        }
         if (age == 0)
             *page_end = page.last;
         is_reused |= is_strict && (page.live > 0 || page.count == USED_KEYS_COMPARED_WITH_EXPIRY);

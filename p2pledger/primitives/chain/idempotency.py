@@ -10,6 +10,8 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import IDEMPOTENCY_TAG, tagged_hash
 
 DIGEST_BYTES: Final = 16
+MAX_COMPARED: Final = 8
+"""How many of a period's calls with one key rules version 7 compares by content. Any number are compared by request."""
 _HEAD_BYTES: Final = 3 * DIGEST_BYTES + 1
 _STRICT: Final = 1
 _DATED: Final = 2

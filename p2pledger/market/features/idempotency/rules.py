@@ -13,7 +13,8 @@ an idle network. So a use ages from its block's time or from a second one, which
 dated, and else that of the next block, if that reveals a jump.
 
 Uses sort by request, and only a key's first page of them is compared by content. From version 8 on, each use that may
-lie beyond that page is therefore indexed by its content. Keys with fewer uses need no index.
+lie beyond that page is therefore indexed by its content. Keys with fewer uses need no index. Version 7 wrote none, so a
+key that it has filled beyond the page takes no further call, which might repeat an unindexed one.
 
 A repeat pays no fee, but is recorded in REPLAY. Otherwise anybody could submit it again once the key has expired.
 
@@ -29,7 +30,7 @@ from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once
+from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, MAX_COMPARED, Once
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
@@ -43,8 +44,6 @@ from p2pledger.primitives.text.dates import DAY_MS
 if TYPE_CHECKING:
     from p2pledger import core
 
-MAX_COMPARED: Final = 8
-"""How many of a period's calls with one key are compared by content. Any number are compared by request."""
 MAX_COMPARED_WITH_EXPIRY: Final = 64
 """The size of a page from rules version 8 on, when the expired uses of a recurring key take some of the places."""
 CONTENT_SUFFIX_BYTES: Final = 12
@@ -145,7 +144,9 @@ def find_first(books: Books, place: BlockContext, owner: bytes, once: Once, at_m
         matches += drop_expired(books, place, same_request, at_ms)
         matches += [use for use in live if use.content == once.content]
         if len(page) == MAX_COMPARED_WITH_EXPIRY:
-            matches += drop_expired(books, place, _read_indexed(books, place, period + once.key + owner, once), at_ms)
+            prefix = period + once.key + owner
+            matches += drop_expired(books, place, _read_indexed(books, place, prefix, once), at_ms)
+            is_reused |= _has_unindexed_uses(books, prefix)
         # A full page may hide a live use.
         is_reused |= once.is_strict and (bool(live) or len(page) == MAX_COMPARED_WITH_EXPIRY)
         is_reused |= len(same_request) == MAX_COMPARED_WITH_EXPIRY
@@ -160,6 +161,13 @@ def _read_indexed(books: Books, place: BlockContext, prefix: bytes, once: Once) 
         return []
     request = UsedContent.decode(newest[0][1]).request
     return [use for use in read_uses(books, place, prefix, request) if use.content == once.content]
+
+
+def _has_unindexed_uses(books: Books, prefix: bytes) -> bool:
+    if books.state.scan(Table.SHARED, UsedContent.prefix(prefix), None, 1):
+        return False
+    uses = books.state.scan(Table.SHARED, UsedKey.prefix(prefix), None, MAX_COMPARED_WITH_EXPIRY + 1)
+    return len(uses) > MAX_COMPARED_WITH_EXPIRY
 
 
 def check_key(state: Readable, place: BlockContext, account: bytes, once: Once) -> tuple[Reason, str] | None:

@@ -11,7 +11,6 @@ from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.market.execution.transition import execute_block, simulate
 from p2pledger.market.features.idempotency.rules import (
-    MAX_COMPARED,
     MAX_COMPARED_WITH_EXPIRY,
     KeyPeriod,
     UsedContent,
@@ -20,7 +19,7 @@ from p2pledger.market.features.idempotency.rules import (
 )
 from p2pledger.market.overview import views
 from p2pledger.market.reading.access import NoView
-from p2pledger.primitives.chain.idempotency import Once, key_digest
+from p2pledger.primitives.chain.idempotency import MAX_COMPARED, Once, key_digest
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.chain.work import COSTS
@@ -112,6 +111,19 @@ def test_each_call_of_a_shared_key_is_recognised_in_another_spelling(step, is_da
         assert not repeats.told
         run(world)
         at_ms = world.now_ms + 6 * DAY_MS
+
+
+@pytest.mark.parametrize("count", [MAX_COMPARED_WITH_EXPIRY, MAX_COMPARED_WITH_EXPIRY + 1])
+def test_no_call_of_version_7_is_paid_again_after_the_upgrade(count):
+    world, digests = founded(rules_version=7), [bytes([number]) * 16 for number in range(count)]
+    assert set(run(world, *(keyed(world, request=each, content=each) for each in digests))) == {"ok"}
+    world.rules_version = 8
+    is_indexed = count == MAX_COMPARED_WITH_EXPIRY
+    new = [keyed(world, request=each, content=each) for each in (b"y" * 16, b"z" * 16)]
+    assert run(world, *new) == ["ok" if is_indexed else "key_reused"] * 2
+    respelled = run(world, *(keyed(world, content=each) for each in digests))
+    assert respelled == ["already_done"] * MAX_COMPARED_WITH_EXPIRY + ([] if is_indexed else ["key_reused"])
+    assert run(world, keyed(world, request=digests[-1])) == ["already_done"]
 
 
 def test_the_index_of_a_shared_key_lasts_as_long_as_its_uses():
