@@ -57,7 +57,7 @@ from p2pledger.market.features.governance import progress
 from p2pledger.market.features.obligations.collection import claimed_action
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
-from p2pledger.market.features.settlement.fails.outages import note_stop
+from p2pledger.market.features.settlement.fails.corrections import upgrade_penalties
 from p2pledger.market.features.settlement.market_claims import claims_of
 from p2pledger.market.features.settlement.rekeying import begin_matching_upgrade
 from p2pledger.market.features.settlement.searches import schedule_reindexing
@@ -109,13 +109,12 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> Sched
     run = _Run(branch, place, in_bulk and is_compiled(branch))
     books = Books(branch)
     if begin_matching_upgrade(books, place):  # Also in a stop, which a transaction of this block may end.
+        upgrade_penalties(books, place)
         books.post(branch)
         books = Books(branch)
     if (stop := current_stop(books)) is not None:
         has_ended = stop.until_ms < place.time_ms
         is_resumed = has_ended and resume_market(books, place, stop)
-        if is_resumed:
-            note_stop(books, place, stop.began_ms, stop.until_ms)
         books.post(branch)
         if not is_resumed:
             return _run_in_stop(branch, place, run, is_resuming=has_ended)

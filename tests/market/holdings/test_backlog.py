@@ -95,7 +95,8 @@ def test_a_delayed_first_attempt_still_costs_its_day(mode, end_ms):
     delay(world, at(TODAY, 13, 59), end_ms)
     busy(world, at(TODAY + 1, 17), 1_000)
     assert [each[:3] for each in fails.charges(world)] == [(day, fails.ALICE, 50_00) for day in (0, 1)]
-    assert not [row for kind in (Outages, Waiting, Watch) for row in world.books.rows(kind)]
+    assert not [row for kind in (Outages, Waiting) for row in world.books.rows(kind)]
+    assert [row.due_ms > world.now_ms for _, row in world.books.rows(Watch)] == [True]
 
 
 def test_a_cycle_that_confirms_after_the_cut_off_still_costs_its_day():

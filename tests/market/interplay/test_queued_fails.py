@@ -114,7 +114,8 @@ def waiting_purchase(world):
 @pytest.mark.parametrize(("hour", "days"), [(7, [2]), (17, [0, 2])])
 def test_a_late_side_does_not_pay_for_the_days_of_a_market_stop(hour, days):
     sale = waiting_purchase(world := market())
-    stopped(world, at(TODAY + 2, 9), at_ms=at(TODAY, hour))
+    run(world, at(TODAY, hour))
+    stopped(world, at(TODAY + 2, 9))
     run(world, at(TODAY + 3, 9))
     world.do(sale, "alice")
     run(world, at(TODAY + 4))
@@ -125,6 +126,7 @@ def test_a_late_match_after_a_split_pays_on_the_same_value():
     sale = waiting_purchase(world := market())
     reorganise(world, MANDATORY["split"])
     world.do(price("25", TODAY + 1), "sse", at_ms=at(TODAY + 1, 12))
-    world.do(sale, "alice", at_ms=at(TODAY + 2, 9))
+    run(world, at(TODAY + 2, 9))
+    world.do(sale, "alice")
     run(world, at(TODAY + 3))
     assert charges(world) == [(day, ALICE, 5_00, "paid") for day in (0, 1)]

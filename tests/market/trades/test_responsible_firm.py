@@ -204,6 +204,20 @@ def test_the_broker_sees_an_unpaid_penalty_and_its_mandate_pays_it_later(rules_v
     assert [line.paid for line in penalties.lines] == [5_000, 5_000]
 
 
+@pytest.mark.parametrize("mandates", [{"broker": 9_000}, {}], ids=["old mandate", "new mandate"])
+def test_a_brokers_mandate_pays_its_customers_debts_of_version_7_after_the_upgrade(mandates):
+    world, gains = fail_for_a_day("carol", "bob", mandates, 7)
+    assert not gains
+    world.rules_version = 8
+    world.wait_until(world.now_ms + 1)
+    if not mandates:
+        fails.run(world, world.now_ms + 1_000)
+        world.do(fails.mandate(BROKER), "broker")
+    fails.run(world, world.now_ms + 1_000)
+    assert [line.paid for line in read(world, Penalties, "penalties", BROKER, b"", reader="broker").lines] == [5_000]
+    assert not any(world.books.rows(IndebtedCustomer))
+
+
 @pytest.mark.parametrize("page", [1, 8])
 def test_a_brokers_new_mandate_collects_its_customers_debts_at_once(page, monkeypatch):
     monkeypatch.setattr(collection, "SLOT_TASKS", page)

@@ -85,5 +85,6 @@ def chain(names, asset, amount, calendars=("TARGET",) * 3):
 
 
 def is_idle(world) -> bool:
-    """Return whether nothing is scheduled, except to forget the affirmations."""
-    return all(DueItem.of(key).kind is DueKind.FORGET_AFFIRMED for key, _ in world.books.rows(Due))
+    """Return whether nothing is scheduled, except to forget the affirmations and to watch the next cut-off."""
+    kinds = [DueItem.of(key).kind for key, _ in world.books.rows(Due)]
+    return [kind for kind in kinds if kind is not DueKind.FORGET_AFFIRMED] in ([], [DueKind.WATCH_CUT_OFF])

@@ -57,7 +57,8 @@ def test_a_funded_chain_settles_at_once_in_any_order(order):
     run(world, at(TODAY, 17))
     assert {state(world, each).final.time_ms for each in trades} == {at(TODAY, 14)}
     assert (debtors(world), is_idle(world)) == (set(), True)
-    assert not [*world.books.rows(Waiting), *world.books.rows(Watch)]
+    assert not any(world.books.rows(Waiting))
+    assert [row.day for _, row in world.books.rows(Watch)] == [TODAY + 1]
 
 
 def test_under_version_4_the_order_decides():

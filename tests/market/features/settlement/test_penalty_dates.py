@@ -11,9 +11,9 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_text
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.actions import announced
-from tests.market.features.settlement.fails import ALICE, BOB, SSE, charges, mandate, market, price, run, sold
-from tests.market.market_world import CASH, SHARE
-from tests.market.trading import TODAY, affirm, at, instruct, leg
+from tests.market.features.settlement.fails import ALICE, BOB, RULES, SSE, charges, mandate, market, price, run, sold
+from tests.market.market_world import CASH, SHARE, founded
+from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg
 
 LEGS = leg("alice", "bob", SHARE, 1_000), leg("bob", "alice", CASH, 5_000_000)
 
@@ -36,7 +36,8 @@ def test_the_last_side_pays_for_each_business_day_at_its_price(step):
         "affirmation": affirm(purchase, "alice"),
         "correction": CorrectInstruction(mistyped.id, ALICE, "", TODAY, TODAY, "TARGET", LEGS),
     }
-    world.do(last[step], "alice", at_ms=at(TODAY + 8, 9))
+    run(world, at(TODAY + 8, 9))
+    world.do(last[step], "alice")
     run(world, at(TODAY + 9))
     assert charges(world) == [(day, ALICE, 6_00 if day else 5_00, "paid") for day in (0, 1, 2, 3, 4, 7)]
 
@@ -48,7 +49,8 @@ def test_a_late_buyer_pays_the_cash_rate(rules_version, day, expected):
     world = market()
     world.rules_version = rules_version
     world.do(side("alice"), "alice")
-    world.do(side("bob"), "bob", at_ms=at(TODAY + day, 15))
+    run(world, at(TODAY + day, 15))
+    world.do(side("bob"), "bob")
     run(world, at(TODAY + 3))
     assert charges(world) == expected
 
@@ -120,4 +122,64 @@ def test_a_change_between_the_cut_off_and_the_assessment_saves_nothing(change):
     world.do(steps[change], "alice", "bob", "issuer", "regulator", "court", at_ms=world.now_ms + 1)
     assert charges(world) == [(0, ALICE, 0, "pending")]
     run(world, at(TODAY, 17))
+    assert charges(world) == [(0, ALICE, 50_00, "paid")]
+
+
+@pytest.mark.quick_cases("a whole day-False", "the last hour-True")
+@pytest.mark.parametrize("has_waited", [False, True])
+@pytest.mark.parametrize(
+    ("down_ms", "up_ms", "days"),
+    [
+        pytest.param(at(TODAY + 1, 7), at(TODAY + 2, 7), [0, 2], id="a whole day"),
+        pytest.param(at(TODAY + 1, 15, 20), at(TODAY + 1, 16, 10), [0, 2], id="the last hour"),
+        pytest.param(at(TODAY, 9), at(TODAY + 1, 15, 10), [1, 2], id="until an hour before the cut-off"),
+        pytest.param(at(TODAY, 17), at(TODAY + 1, 14), [0, 1, 2], id="between two cut-offs"),
+    ],
+)
+def test_an_outage_excuses_a_late_match_although_no_trade_was_due(down_ms, up_ms, days, has_waited):
+    world = market()
+    if has_waited:
+        world.do(side("bob"), "bob")
+    run(world, down_ms)
+    world.wait_until(up_ms)
+    run(world, at(TODAY + 3, 9))
+    world.do([*[side("bob")] * (not has_waited), side("alice")], "alice", "bob")
+    run(world, at(TODAY + 4))
+    assert charges(world) == [(day, ALICE, 5_00, "paid") for day in days]
+
+
+def test_an_outage_after_the_upgrade_excuses_a_late_match():
+    world = founded()
+    world.rules_version = 7
+    world.do([calendar(), RULES, price("50"), side("bob")], "operator", "sse", "bob")
+    world.rules_version = 8
+    world.wait_until(at(TODAY, 9))
+    run(world, at(TODAY, 17))
+    world.wait_until(at(TODAY + 2, 9))
+    world.do(side("alice"), "alice")
+    run(world, at(TODAY + 2, 10))
+    assert charges(world) == [(0, ALICE, 5_00, "owed")]
+
+
+def test_days_before_a_markets_first_rules_cost_a_late_side_nothing():
+    world = founded()
+    world.do([calendar(), price("50"), side("bob")], "operator", "sse", "bob")
+    for day in (1, 2):
+        run(world, at(TODAY + day, 9))
+        world.do(replace(RULES, buy_in_days=day), "operator")
+    world.do(side("alice"), "alice")
+    run(world, at(TODAY + 2, 10))
+    assert charges(world) == [(1, ALICE, 5_00, "owed")]
+
+
+@pytest.mark.parametrize("is_matched", [False, True])
+def test_a_cut_off_that_is_brought_forward_is_no_outage(is_matched):
+    world = market()
+    world.do(side("bob", (replace(LEGS[0], amount=10_000), LEGS[1])), "bob")
+    sale = side("alice", (replace(LEGS[0], amount=10_000), LEGS[1]))
+    world.do(calendar(settlement=11 * 60, cut_off=12 * 60), "operator")
+    if not is_matched:
+        run(world, at(TODAY + 1, 9))
+    world.do(sale, "alice")
+    run(world, at(TODAY, 12, 1) if is_matched else at(TODAY + 1, 10))
     assert charges(world) == [(0, ALICE, 50_00, "paid")]

@@ -59,6 +59,15 @@ def responsible_broker(books: Books, place: BlockContext, account: bytes) -> byt
     return holder_of(books, account) if place.has(Gate.FIRMS_ARE_RESPONSIBLE) and customer_of(books, account) else None
 
 
+def present_to_broker(books: Books, place: BlockContext, identifier: bytes) -> None:
+    """Schedule the collection from an indebted sub-account that its broker's mandate does not list yet."""
+    mandate = books.row(Mandate, Mandate.key(identifier))
+    if mandate is not None and (broker := responsible_broker(books, place, mandate.account)):
+        key = IndebtedCustomer.key(mandate_id(broker, mandate.calendar, mandate.money), identifier)
+        if books.row(IndebtedCustomer, key) is None:
+            schedule(books, place.time_ms, DueKind.COLLECT_PENALTIES, identifier)
+
+
 def payers_of(books: Books, place: BlockContext, calendar: str, penalty: Penalty) -> list[bytes]:
     """Return the accounts whose mandates pay a penalty, in that order; the debtor if there is no mandate."""
     accounts = [penalty.debtor]

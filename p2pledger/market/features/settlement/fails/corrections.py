@@ -1,6 +1,8 @@
 """A corrected reference price restates the penalties that are not paid in full, but never below their paid part.
 
 A correction starts a pass over the unpaid penalties. Until it ends, a collection restates its own debts first.
+
+The upgrade to rules version 8 starts that pass too, to present the old debts of sub-accounts to their brokers.
 """
 
 from __future__ import annotations
@@ -10,7 +12,13 @@ from itertools import islice
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.fails.collection import DEBTS_AT_ONCE, collect_penalties, debts_of
+from p2pledger.market.features.settlement.fails.collection import (
+    DEBTS_AT_ONCE,
+    collect_penalties,
+    debts_of,
+    present_to_broker,
+)
+from p2pledger.market.features.settlement.fails.outages import watch_earlier_markets
 from p2pledger.market.features.settlement.fails.penalties import reference_price, with_amount
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
 from p2pledger.market.features.settlement.rows import require_instruction
@@ -25,11 +33,18 @@ def note_correction(books: Books, place: BlockContext) -> None:
         request_pass(books, place, DueKind.RESTATE_PENALTIES)
 
 
+def upgrade_penalties(books: Books, place: BlockContext) -> None:
+    """Bring the markets and debts of earlier rules under version 8."""
+    watch_earlier_markets(books, place)
+    note_correction(books, place)
+
+
 def restate_page(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: restates a page of the unpaid penalties. Each costs 2."""
 
     def visit(key: bytes, debt: Debt) -> int:
         _restate(books, place, key, debt)
+        present_to_broker(books, place, key[1:33])
         return 2
 
     return advance_pass(books, place, DueKind.RESTATE_PENALTIES, Debt, visit)

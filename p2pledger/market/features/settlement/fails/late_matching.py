@@ -14,10 +14,9 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.features.settlement.fails.penalties import add_late_penalty, penalties_for
 from p2pledger.market.features.settlement.fails.penalty_rows import PenaltyStatus
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of
+from p2pledger.market.features.settlement.fails.settings import fail_rules_of, fail_rules_row
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
-from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
@@ -47,10 +46,11 @@ def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: In
     place.effort.is_unusual = True
     if not is_netted(books, row.calendar):
         enqueue(books, place, identifier, row)
-    rules = fail_rules_of(books, row.calendar)
-    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
-    day = calendar.open_day_from(row.settle_day, upgrade.time_ms)  # Days under earlier rules cost nothing.
-    if rules is not None and last and calendar.cut_off_ms(day) < place.time_ms:
-        for each in penalties_for(books, place, rules, legs_of(books, identifier), [last], day):
+    rules = fail_rules_row(books, row.calendar)
+    if rules is None or not rules.watched_from_ms or not last:
+        return
+    day = calendar.open_day_from(row.settle_day, rules.watched_from_ms)  # Days under earlier rules cost nothing.
+    if calendar.cut_off_ms(day) < place.time_ms:
+        for each in penalties_for(books, place, rules.terms, legs_of(books, identifier), [last], day):
             late = replace(each, status=PenaltyStatus.LATE, is_delivery=False, matched_ms=place.time_ms)
             add_late_penalty(books, place, identifier, late)

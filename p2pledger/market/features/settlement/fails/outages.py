@@ -6,6 +6,9 @@ become final much later, with its old time. But its child is proposed only after
 
 While a penalty or an expiry depends on a day, a *watch* therefore runs every 15 minutes of the day's last hour, and
 once more in the block after the cut-off. A lost day bears no penalty, and counts toward neither expiry nor buy-in.
+
+From rules version 8 on, a late match can cost a penalty for a day on which the ledger knew nothing of the trade. A
+market with rules for fails is therefore watched on every business day.
 """
 
 from __future__ import annotations
@@ -17,10 +20,10 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
-from p2pledger.market.features.settlement.fails.settings import FailRulesRow, fail_rules_of, open_day
+from p2pledger.market.features.settlement.fails.settings import FailRulesRow, fail_rules_of, fail_rules_row, open_day
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, backlog_of, pauses_since
-from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
+from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule, unschedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -171,16 +174,6 @@ def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> boo
     return has_lost
 
 
-def note_stop(books: Books, place: BlockContext, began_ms: int, until_ms: int) -> None:
-    """Record the days that markets with penalties lost to a stop. Unmatched sides have no task that would show it."""
-    if not place.has(Gate.PENALTIES_BY_DATE):
-        return
-    for _, rules in list(islice(books.rows(FailRulesRow), _MAX_CALENDARS)):
-        calendar = require_calendar(books, rules.terms.calendar)
-        watched_ms = calendar.cut_off_ms(calendar.open_day_from(0, began_ms)) - WATCHED_MS
-        note_delay(books, replace(place, time_ms=until_ms), calendar.name, max(began_ms, watched_ms))
-
-
 def _add_outage(books: Books, calendar: CalendarRow, first: int, last: int) -> None:
     kept = []
     for each in _outages_of(books, calendar):
@@ -198,8 +191,33 @@ def _watch_id(calendar: CalendarRow, day: int) -> bytes:
 
 def start_watch(books: Books, place: BlockContext, calendar: CalendarRow, day: int) -> None:
     """Schedule the checks for an outage in the last hour before a day's cut-off, unless they are scheduled already."""
-    if books.row(Watch, Watch.key(_watch_id(calendar, day))) is None:
+    identifier = _watch_id(calendar, day)
+    if (watch := books.row(Watch, Watch.key(identifier))) is None:
         _schedule_watch(books, place, calendar, Watch(calendar.name, day, 0))
+    elif _is_overtaken(place, calendar, watch):
+        unschedule(books, watch.due_ms, DueKind.WATCH_CUT_OFF, identifier)
+        _schedule_watch(books, place, calendar, watch)
+
+
+def _is_overtaken(place: BlockContext, calendar: CalendarRow, watch: Watch) -> bool:
+    """Return whether a change of the calendar has moved the cut-off before the next check."""
+    return place.has(Gate.PENALTIES_BY_DATE) and not watch.is_last and watch.due_ms > calendar.cut_off_ms(watch.day)
+
+
+def watch_daily(books: Books, place: BlockContext, row: FailRulesRow) -> None:
+    """Write a market's rules, and have it watched on every business day from now on."""
+    calendar = require_calendar(books, row.terms.calendar)
+    if place.has(Gate.PENALTIES_BY_DATE):
+        row = replace(row, watched_from_ms=row.watched_from_ms or place.time_ms)
+        start_watch(books, place, calendar, calendar.open_day_from(0, place.time_ms))
+    books.put(FailRulesRow, FailRulesRow.key(calendar_key(calendar.name)), row)
+
+
+def watch_earlier_markets(books: Books, place: BlockContext) -> None:
+    """Begin to watch the markets that have their rules from before version 8."""
+    for _, row in list(islice(books.rows(FailRulesRow), _MAX_CALENDARS)):
+        if not row.watched_from_ms:
+            watch_daily(books, place, row)
 
 
 def watch_due_ms(books: Books, calendar: CalendarRow, day: int) -> int | None:
@@ -223,9 +241,12 @@ def watch_cut_off(books: Books, place: BlockContext, reference: bytes) -> int:
     if watch is None:
         return 1
     calendar = require_calendar(books, watch.calendar)
-    since_ms = watch.due_ms if watch.was_queued else min(watch.due_ms, calendar.cut_off_ms(watch.day))
-    if note_delay(books, place, watch.calendar, since_ms) or watch.is_last:
+    is_overtaken = _is_overtaken(place, calendar, watch)
+    since_ms = watch.due_ms if watch.was_queued or is_overtaken else min(watch.due_ms, calendar.cut_off_ms(watch.day))
+    if note_delay(books, place, watch.calendar, since_ms) or watch.is_last or is_overtaken:
         books.put(Watch, Watch.key(reference), None)
+        if (rules := fail_rules_row(books, watch.calendar)) is not None and rules.watched_from_ms:
+            start_watch(books, place, calendar, calendar.open_day_from(watch.day + 1, place.time_ms))
     else:
         _schedule_watch(books, place, calendar, replace(watch, was_queued=backlog_of(books) is not None))
     return 1

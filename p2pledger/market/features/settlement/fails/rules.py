@@ -16,6 +16,7 @@ from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import holder_of, same_party, side_of
 from p2pledger.market.features.settlement.agreement import terminate, with_participant
 from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit, use_allocated
+from p2pledger.market.features.settlement.fails.outages import watch_daily
 from p2pledger.market.features.settlement.fails.parts import (
     PartialConsent,
     Pieces,
@@ -26,7 +27,7 @@ from p2pledger.market.features.settlement.fails.parts import (
     trade_of,
 )
 from p2pledger.market.features.settlement.fails.penalty_rows import IndebtedCustomer, Mandate, mandate_id
-from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of
+from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of, fail_rules_row
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.linking import require_no_conflict
 from p2pledger.market.features.settlement.queue.listing import requeue
@@ -93,8 +94,8 @@ class SetFailRulesRule:
             raise Refused(Reason.NOT_PERMITTED, calendar.title)
         if require_asset(books, operation.money).kind is not AssetKind.MONEY:
             raise Refused(Reason.BAD_FAIL_RULES, "penalties are paid in money")
-        before = fail_rules_of(books, operation.calendar)
-        if before is not None and instrument_of(before.money) != instrument_of(operation.money):
+        before = fail_rules_row(books, operation.calendar)
+        if before is not None and instrument_of(before.terms.money) != instrument_of(operation.money):
             raise Refused(Reason.BAD_FAIL_RULES, "a market keeps the currency of its reference prices")
         for publisher in operation.publishers:
             require_account(books, publisher)
@@ -113,7 +114,8 @@ class SetFailRulesRule:
                 raise Refused(Reason.BAD_FAIL_RULES, f"category {named.category} has no rate")
             key = CategoryRow.key(market, named.asset)
             books.put(CategoryRow, key, CategoryRow(named.category) if named.category else None)
-        books.put(FailRulesRow, FailRulesRow.key(market), FailRulesRow(replace(operation, securities=())))
+        terms = replace(operation, securities=())
+        watch_daily(books, place, FailRulesRow(terms, before.watched_from_ms if before else 0))
 
 
 class AuthorisePenaltiesRule:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -12,6 +12,7 @@ from p2pledger.market.conditions.markets import LAST_ATTEMPT_MS, market_of, next
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.schema.forms import since
 
 __all__ = ["CategoryRow", "FailRulesRow", "daily_rate", "fail_rules_of", "next_attempt_ms"]
 
@@ -26,6 +27,8 @@ class FailRulesRow(PartRow):
     kind: ClassVar[int] = 1
 
     terms: SetFailRules
+    watched_from_ms: Annotated[int, since(8)] = 0
+    """The time from which each cut-off is watched for outages, and can cost a late side a penalty; 0 if none is."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +39,10 @@ class CategoryRow(PartRow):
     kind: ClassVar[int] = 2
 
     category: str
+
+
+def fail_rules_row(books: Books, calendar: str) -> FailRulesRow | None:
+    return books.row(FailRulesRow, FailRulesRow.key(calendar_key(calendar)))
 
 
 def fail_rules_of(books: Books, calendar: str) -> SetFailRules | None:
