@@ -127,11 +127,11 @@ class ReplicaState:
         """The checkpoints of the backlog that a replay may not skip."""
         self._last_applied = 0
         """The position of the last entry that reached the machine."""
-        self._results: dict[bytes, dict[bytes, Result]] = {}
+        self._results: dict[bytes, BoundedMap[bytes, Result]] = {}
         """The remembered results, by author and header, the oldest first."""
 
     def result_of(self, author: bytes, header: bytes) -> Result | None:
-        return self._results.get(author, {}).get(header)
+        return self._results[author].get(header) if author in self._results else None
 
     def disagreeing_authors(self) -> list[bytes]:
         """Return the authors whose newest digest differs. It iterates over copies, so any thread may call it."""
@@ -174,10 +174,10 @@ class ReplicaState:
     def _apply(self, entry: Entry, end_position: int) -> Result:
         result = Result(fingerprint_of(entry.data, entry.transfers), self._call_machine("apply", entry))
         if entry.header[:1] == IDEMPOTENT_COMMAND_TAG:
-            results = self._results.setdefault(entry.author, {})
-            results.setdefault(entry.header, result)
-            if len(results) > MAX_KEYS_PER_AUTHOR:
-                del results[next(iter(results))]
+            if entry.author not in self._results:
+                self._results[entry.author] = BoundedMap(limit=MAX_KEYS_PER_AUTHOR)
+            if entry.header not in self._results[entry.author]:
+                self._results[entry.author].put(entry.header, result)
         # The ledger confirms positions. A count of commands could be false in a snapshot, and shift all checkpoints.
         before, self._last_applied = self._last_applied, entry.position
         is_due = before // self._checkpoint_every != entry.position // self._checkpoint_every
@@ -262,7 +262,10 @@ class ReplicaState:
     def restore(self, exported: bytes) -> None:
         checkpoints, (cursor, self._last_applied, results, snapshot), version = self._decode_snapshot(exported)
         self.cursor = Cursor(*cursor)
-        self._results = {author: {header: Result(*each) for header, *each in own} for author, *own in results}
+        self._results = {
+            author: BoundedMap(((header, Result(*each)) for header, *each in own), limit=MAX_KEYS_PER_AUTHOR)
+            for author, *own in results
+        }
         if version == self.version:
             self.checkpoints.extend(Checkpoint(at, digest, dict(pairs), version) for at, digest, pairs in checkpoints)
         else:
