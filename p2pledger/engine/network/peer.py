@@ -92,6 +92,7 @@ from p2pledger.engine.network.queries import (
     answer_clock,
     answer_or_fail,
     effort_of,
+    refuse_undecodable_batch,
     session_access,
 )
 from p2pledger.engine.network.read_index import CLAIM_QUERY, ReadIndex
@@ -621,8 +622,12 @@ class Peer:
         elif (effort := effort_of(query, self.node)) is not QueryEffort.LIGHT:
             self._heavy_queries.schedule(HeavyQuery(session, query, finish, effort))
         else:
-            work = partial(answer, query, self.node, self.status(), session.key, session.identity.name)
-            self._send_answer(session, finish(answer_or_fail(query, work)))
+            self._send_answer(session, finish(answer_or_fail(query, partial(self._answer_light, session, query))))
+
+    def _answer_light(self, session: PeerSession, query: Query) -> Answer:
+        identity = session.identity
+        reply = answer(query, self.node, self.status(), session.key, identity.name)
+        return refuse_undecodable_batch(self.node, identity.wire_version, reply) if query.kind == "batch" else reply
 
     def _send_answer(self, session: PeerSession, reply: Answer | MarkedAnswer, *, overtakes: bool = False) -> None:
         if reply.code == FAILED_CODE:

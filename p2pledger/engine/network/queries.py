@@ -31,6 +31,7 @@ from p2pledger.engine.network.storage_queries import (
 from p2pledger.engine.node.archive import Damaged, read_if_intact
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -45,6 +46,8 @@ if not TYPE_CHECKING:
 
 _MAX_LOOKUPS: Final = 4_096
 _MAX_PROOFS: Final = 64
+_RULES_8_WIRE_VERSION: Final = 4
+_LAST_RULES_OF_OLDER_CLIENTS: Final = 7
 _HEAVY_KINDS: Final = ("transactions", "snapshot", LOG_QUERY)
 """Queries whose answers read a whole block, or from the disk."""
 PIPELINED_KINDS: Final = ("snapshot", LOG_QUERY)
@@ -175,6 +178,18 @@ def answer_block_ages(query: Query, node: Node, now_ms: int) -> Answer:
     """Return the ages of the last final blocks by the node's steady clock, which no leader can falsify."""
     lines = tuple((height, max(0, now_ms - final_ms)) for height, final_ms in node.final_arrivals)
     return Answer(query.request, "", answers.BlockAgesAnswer(lines).values())
+
+
+def refuse_undecodable_batch(node: Node, wire_version: int, reply: Answer) -> Answer:
+    """Replace the answer to ``batch`` if the client's release cannot decode it, and would report an internal error."""
+    if reply.code or wire_version >= _RULES_8_WIRE_VERSION or node.next_rules_version <= _LAST_RULES_OF_OLDER_CLIENTS:
+        return reply
+    genesis, (data,) = node.genesis, reply.result
+    rules_version = core.scan_batch(data, genesis.network_id, limits_of(genesis.parameters)).rules_version
+    if rules_version <= _LAST_RULES_OF_OLDER_CLIENTS:
+        return reply
+    sentence = f"a block has transactions of rules version {rules_version}: upgrade p2pledger here to read them"
+    return Answer(reply.request, "client_too_old", (sentence,))
 
 
 def _dispatch_query(node: Node, query: Query, reader: Access) -> answers.Reply | answers.ForksAnswer:
