@@ -42,7 +42,7 @@ from p2pledger.engine.signers.files import PROTECTED_SCHEMA
 from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
 from p2pledger.engine.signers.passphrases import passphrase_for_new_key
 from p2pledger.engine.signers.session_keys import SESSION_KEY_FILE
-from p2pledger.engine.storage.batch_files import FILE_PATTERN, list_batch_files
+from p2pledger.engine.storage.batch_files import FILE_PATTERN, list_batch_files, read_file_parts
 from p2pledger.engine.storage.copies import copy_database, read_anchor_height, reassign_store, verify_block_log
 from p2pledger.engine.storage.damage_reports import report_damage
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
@@ -91,8 +91,7 @@ def back_up(institution: Institution, path: Path) -> int:
                 for source, file in files.items():
                     _add(archive, source.relative_to(directory), file)
                 for source in list_batch_files(folder):
-                    with source.open("rb") as file:
-                        _add(archive, source.relative_to(directory), file)
+                    _add_batch_file(archive, source.relative_to(directory), source)
                 for source in _small_files(directory):
                     copy = source
                     if source.suffix == ".db":
@@ -140,6 +139,12 @@ def _small_files(directory: Path) -> Iterator[Path]:
 def _add(archive: zipfile.ZipFile, name: Path, file: IO[bytes]) -> None:
     with archive.open(name.as_posix(), "w", force_zip64=True) as entry:
         shutil.copyfileobj(file, entry)
+
+
+def _add_batch_file(archive: zipfile.ZipFile, name: Path, source: Path) -> None:
+    with source.open("rb") as file, archive.open(name.as_posix(), "w", force_zip64=True) as entry:
+        for part in read_file_parts(file.fileno()):
+            entry.write(part)
 
 
 def restore(

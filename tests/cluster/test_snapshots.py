@@ -15,6 +15,7 @@ from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.snapshots import World, finish, prepare, put_back, remove, snapshots_in, take
+from p2pledger.engine.storage import writer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from tests.cluster.waiting import wait_at_rest
 from tests.sizes import sized
@@ -309,3 +310,23 @@ async def test_the_past_by_account_goes_back_as_well() -> None:
             told = [event async for event in ledger.events("broker-1", asset=BOND, until=opened.height + 1)]
             assert [event.amount for event in told if isinstance(event, Moved)] == [1_000_000, quantity]
             await cluster.restore(opened)
+
+
+@pytest.mark.slow
+async def test_a_snapshot_is_restored_with_its_batch_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(writer, "MIN_TRANSFER_FILE_BYTES", 1)
+    monkeypatch.setattr(writer, "MIN_APPEND_FILE_BYTES", 1)
+    async with Cluster(directory=tmp_path, seed=7, processes=False) as cluster:
+        ledger = await cluster.ledger("broker-1")
+        await sell(ledger, 1)
+        saved = await cluster.snapshot()
+        files = set(tmp_path.glob("nodes/*/chain.db-batches-*"))  # noqa: ASYNC240
+        assert len(files) >= 4
+        for quantity in (100, 20):
+            await sell(ledger, quantity)
+            assert await held(ledger) == 999_999 - quantity
+            await cluster.restore(saved)
+            assert await held(ledger) == 999_999
+            assert files <= set(tmp_path.glob("nodes/*/chain.db-batches-*"))  # noqa: ASYNC240
+    logs = list(tmp_path.glob("nodes/*/node.log"))  # noqa: ASYNC240
+    assert not [path for path in logs if "damaged" in path.read_text()]

@@ -27,8 +27,6 @@ from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, Progress
 from p2pledger.engine.server.state_store import StateStore
-from p2pledger.engine.storage.batch_files import list_batch_files
-from p2pledger.engine.storage.scratch import total_bytes
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.chain.blocks import Header
 
@@ -59,6 +57,7 @@ class Sample:
     row_names: Mapping[tuple[Table, int], str] = field(default_factory=dict)
     batches_in_pieces: int = 0
     states: StateStore | None = None
+    batch_file_bytes: int = 0
 
 
 def render_metrics(sample: Sample) -> str:
@@ -156,7 +155,7 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
     add("memory_limit_bytes", "Memory of the machine, or the limit of the control group.", limit_bytes)
     with suppress(OSError):
         add("disk_free_bytes", "Free space on the disk of its directory.", shutil.disk_usage(sample.directory).free)
-        chain_bytes = (sample.directory / CHAIN_FILE).stat().st_size + total_bytes(list_batch_files(sample.directory))
+        chain_bytes = (sample.directory / CHAIN_FILE).stat().st_size + sample.batch_file_bytes
         add("chain_bytes", "Size of chain.db and its batch files.", chain_bytes)
 
 

@@ -65,7 +65,7 @@ class OperatorServices:
         self._journal = journal
         self._contact_exchange = ContactExchange(peer, config, journal, now_ms)
         least_height = self._contact_exchange.contacts.height
-        self._states = states
+        self._states, self._store = states, store
         self._scrubber = scrubber or Scrubber(peer.genesis, store)
         self._index_height: int | None = None
         self._export_height: int | None = None
@@ -175,6 +175,7 @@ class OperatorServices:
             row_names=node.application.row_names,
             batches_in_pieces=self._peer.dispersed_batches,
             states=self._states,
+            batch_file_bytes=self._store.batch_file_bytes,
         )
         add_sample(metrics, sample)
         for histogram in self._latencies.histograms:

@@ -222,6 +222,8 @@ def prune_directory(directory: Path, keep_blocks: int) -> int:
     with Store.open(directory, network_id=genesis.network_id, node_key=key, name=name, fresh=False) as store:
         blocks = Pruner(config, genesis, store, snapshots).prune()
         if store.first_height > 1:
+            if not blocks:  # An earlier pruning may have left files to a backup.
+                delete_unused_files(store)
             store.allow_shrinking()
     return blocks
 

@@ -39,6 +39,7 @@ from p2pledger.engine.storage.damaged_rows import (
     request_rebuild,
 )
 from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.file_pruning import delete_unused_files
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -295,6 +296,8 @@ class Scrubber:
                     self._check_and_repair(reader, *damage.item, pause)
             for height in sorted({*self._snapshots.heights(), self._store.anchor_height} - {0}, reverse=True):
                 self._check_and_repair(reader, "snapshot", height, pause)
+        if self.repairer is not None and not self.progress.findings:
+            delete_unused_files(self._store, pause)  # An archive has no other way to free dropped batches.
         self.check_state(pause)
         self._last_height, self._row_cursor = 0, (0, 0)
         self.progress = replace(self.progress, next_height=0, passed_s=int(time.time()))

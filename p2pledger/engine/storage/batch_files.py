@@ -11,7 +11,7 @@ A group is synced before any row or log entry refers to it. Each run of a node b
 write leaves only bytes to which nothing refers. An entry describes itself, so lost rows can be rebuilt from the files
 (``salvage.py``). The token is random and never leaves the directory, so a peer cannot forge an entry inside a batch.
 
-Only pruning deletes a file (``file_pruning.py``), and not while a backup or a check reads the files.
+A file is deleted when its batches are pruned or dropped (``file_pruning.py``), unless a backup or a check is running.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ import re
 import struct
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 from zlib import crc32
@@ -41,8 +42,10 @@ FILE_BYTES: int = 64 * 1_048_576
 FILE_PREFIX: Final = f"{CHAIN_FILE}-batches-"
 FILE_PATTERN: Final = re.escape(FILE_PREFIX) + r"[0-9]{8,20}-[0-9a-f]{16}"
 
+_FILE_NAME: Final = re.compile(FILE_PATTERN)
 _LOCATION: Final = re.compile(r"([0-9]{8,20}-[0-9a-f]{16}) ([0-9]{1,15}) ([0-9]{1,9})")
 _PAGE_BYTES: Final = 4_096
+_COPY_BYTES: Final = 1_048_576
 _TOKEN_BYTES: Final = 8
 _FIELDS: Final = struct.Struct(">8s32s32sQI")
 _CRC_BYTES: Final = 4
@@ -80,8 +83,8 @@ class BatchReference(Record):
 
 def list_batch_files(directory: Path) -> list[Path]:
     """Return a directory's batch files, oldest first. Raises OSError."""
-    paths = directory.glob(f"{FILE_PREFIX}*")
-    return sorted(path for path in paths if re.fullmatch(FILE_PATTERN, path.name) and path.is_file())
+    names = os.listdir(directory) if directory.exists() else []
+    return [directory / name for name in sorted(filter(_FILE_NAME.fullmatch, names))]
 
 
 def link_batch_files(directory: Path, copy: Path) -> None:
@@ -100,6 +103,8 @@ def lock_batch_files(directory: Path, *, to_delete: bool = False) -> Iterator[No
         try:
             oldest = paths[0].open("rb")
         except FileNotFoundError:
+            if paths[0].is_symlink():  # Its target is missing, so listing the files again would not end.
+                raise
             continue
         with oldest:
             fcntl.flock(oldest, fcntl.LOCK_EX | fcntl.LOCK_NB if to_delete else fcntl.LOCK_SH)
@@ -113,6 +118,28 @@ def _checksum(fields: bytes, data: bytes) -> bytes:
     return crc32(data, crc32(fields)).to_bytes(_CRC_BYTES, "big")
 
 
+def _read_around_bad_sectors(handle: int, size_bytes: int, offset: int) -> bytes:
+    """Read like ``os.pread``, but return zeros for the pages that the disk cannot read."""
+    try:
+        return os.pread(handle, size_bytes, offset)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+    end = min(offset + size_bytes, os.fstat(handle).st_size)
+    if not (borders := range(offset - offset % _PAGE_BYTES + _PAGE_BYTES, end, _PAGE_BYTES)):
+        return bytes(max(0, end - offset))
+    pages = pairwise((offset, *borders, end))
+    return b"".join(_read_around_bad_sectors(handle, stop - start, start) for start, stop in pages)
+
+
+def read_file_parts(handle: int) -> Iterator[bytes]:
+    """Yield a batch file's bytes for a copy. A bad sector stays in a file after its batches have been repaired."""
+    offset = 0
+    while part := _read_around_bad_sectors(handle, _COPY_BYTES, offset):
+        yield part
+        offset += len(part)
+
+
 class BatchFileWriter:
     """Appends groups of batches, from any thread. It creates a file when it first needs one. Errors are OSError."""
 
@@ -123,11 +150,23 @@ class BatchFileWriter:
         self._number = max((int(name.partition("-")[0]) for name in names), default=0)
         self._handle: int | None = None
         self._name, self._token, self._size_bytes = "", b"", 0
+        self._lost: list[str] = []
+        self.total_bytes = 0
+        """The size of all the directory's batch files."""
+        self.recount()
+
+    def recount(self) -> None:
+        """Update ``total_bytes`` after files were deleted."""
+        with self._lock:
+            self.total_bytes = 0
+            for path in list_batch_files(self._directory):
+                with suppress(FileNotFoundError):
+                    self.total_bytes += path.stat().st_size
 
     def append(self, batches: Sequence[BatchRecord]) -> list[BatchReference]:
         """Make the batches durable, with one write and one sync."""
         with self._lock:
-            if self._size_bytes >= FILE_BYTES:
+            if self._size_bytes >= FILE_BYTES or not self._is_in_place():
                 self._close()
             handle = self._create() if self._handle is None else self._handle
             parts: list[bytes] = []
@@ -144,13 +183,14 @@ class BatchFileWriter:
                 written += os.pwrite(handle, memoryview(group)[written:], self._size_bytes + written)
             system.sync_data(handle)
             self._size_bytes += len(group)
+            self.total_bytes += len(group)
             return references
 
     def _create(self) -> int:
         self._number += 1
         self._token = os.urandom(_TOKEN_BYTES)
         self._name = f"{FILE_PREFIX}{self._number:08d}-{self._token.hex()}"
-        self._handle = os.open(self._directory / self._name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o644)
+        self._handle = os.open(self._directory / self._name, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o644)
         sync_directory(self._directory)
         return self._handle
 
@@ -160,33 +200,48 @@ class BatchFileWriter:
             self._close()
 
     def _close(self) -> None:
-        handle, self._handle, self._size_bytes = self._handle, None, 0
-        if handle is not None:
-            os.close(handle)
+        """Close the present file. If it was deleted, it is written again, since it may be the network's only copy."""
+        if self._handle is None:
+            return
+        try:
+            if not self._is_in_place():
+                self._lost.append(self._name)
+                with suppress(OSError), (self._directory / self._name).open("xb") as copy:
+                    copy.writelines(read_file_parts(self._handle))
+                    copy.flush()
+                    system.sync_file(copy.fileno())
+                    sync_directory(self._directory)
+        finally:
+            os.close(self._handle)
+            self._handle, self._size_bytes = None, 0
+
+    def _is_in_place(self) -> bool:
+        if self._handle is None:
+            return True
+        own = os.fstat(self._handle)
+        try:
+            return os.path.samestat(own, (self._directory / self._name).stat()) and own.st_size >= self._size_bytes
+        except FileNotFoundError:
+            return False
 
     def lost_files(self) -> list[str]:
-        """Return the name of the present file if it was deleted, replaced or truncated."""
+        """Return the names of the files that were deleted, replaced or truncated while they were being written."""
         with self._lock:
-            if self._handle is None:
-                return []
-            own = os.fstat(self._handle)
-            try:
-                is_in_place = os.path.samestat(own, (self._directory / self._name).stat())
-            except FileNotFoundError:
-                is_in_place = False
-            return [] if is_in_place and own.st_size >= self._size_bytes else [self._name]
+            if not self._is_in_place():
+                self._close()
+            return list(self._lost)
 
 
 def _read_entry(handle: int, name: str, offset: int) -> BatchRecord | None:
     """Return the batch whose entry begins at an offset; None if no intact one does."""
-    header = os.pread(handle, HEADER_BYTES, offset)
+    header = _read_around_bad_sectors(handle, HEADER_BYTES, offset)
     if len(header) < HEADER_BYTES:
         return None
     token, digest, maker, sequence, size_bytes = _FIELDS.unpack_from(header)
     start = offset + HEADER_BYTES
     if not name.endswith(token.hex()) or start + size_bytes > os.fstat(handle).st_size:
         return None
-    data = os.pread(handle, size_bytes, start)
+    data = _read_around_bad_sectors(handle, size_bytes, start)
     is_intact = header[_FIELDS.size :] == _checksum(header[: _FIELDS.size], data)
     return BatchRecord(digest, maker, sequence, data) if is_intact else None
 
@@ -195,7 +250,7 @@ def scan_batch_file(path: Path) -> Iterator[BatchReference]:
     """Yield a file's intact entries. After a damaged one, the scan goes on at the next token. Raises OSError."""
     with path.open("rb", buffering=0) as file:
         token, offset = bytes.fromhex(path.name.rpartition("-")[2]), 0
-        while len(window := os.pread(file.fileno(), _PAGE_BYTES, offset)) >= HEADER_BYTES:
+        while len(window := _read_around_bad_sectors(file.fileno(), _PAGE_BYTES, offset)) >= HEADER_BYTES:
             if (position := window.find(token)) < 0:
                 offset += len(window) - _TOKEN_BYTES + 1
                 continue

@@ -11,6 +11,7 @@ whose renaming marks it as complete, so a crash either repeats the work or finis
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
@@ -139,7 +140,13 @@ def _install_rebuilt_file(directory: Path) -> Path:
     """Put the finished file in place, and return the folder of the old one. Every step can be repeated."""
     finished, kept = directory / _REBUILT_FOLDER, directory
     if (finished / CHAIN_FILE).exists():
-        kept = set_aside(directory, [CHAIN_FILE, _WAL, f"{CHAIN_FILE}-shm", _KEPT_WAL])
+        with closing(Connection(finished, CHAIN, alone=True)) as new:
+            unused = [] if new.format_version() == BATCH_FILES_FORMAT else list_batch_files(directory)
+        names = [CHAIN_FILE, _WAL, f"{CHAIN_FILE}-shm", _KEPT_WAL, *(path.name for path in unused)]
+        kept = set_aside(directory, names)
+        for path in list_batch_files(directory):  # The old file stays complete, even if the node deletes one of them.
+            with suppress(OSError):
+                os.link(path, kept / path.name)
         with suppress(FileNotFoundError):
             (kept / _KEPT_WAL).replace(kept / _WAL)
         (finished / CHAIN_FILE).rename(directory / CHAIN_FILE)
@@ -174,7 +181,7 @@ def _copy_readable(directory: Path, owner: dict[str, bytes]) -> bool:
                 has_finals = _make_consistent(new)
                 if not knows_open_batches:
                     _drop_orphan_batches(new)
-                if paths := list_batch_files(directory):
+                if has_finals and (paths := list_batch_files(directory)):
                     new.raise_format(BATCH_FILES_FORMAT)
                     _restore_batch_rows(new, paths)
             new.truncate_wal()

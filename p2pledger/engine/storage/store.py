@@ -507,6 +507,22 @@ class Store:
         """Return the batch files, none of which gets further batches or rows. The next batch begins a new file."""
         return self._writer.close_batch_files()
 
+    def move_into_rows(self, batches: Sequence[BatchRecord]) -> None:
+        """Store these batches in their rows, in place of their locations. Those without a row have been pruned."""
+        with self._writer.lock_for_writing(), self._chain.transaction():
+            for batch in batches:
+                if self._chain.row("SELECT 1 FROM batches WHERE digest = ?", (batch.digest,)):
+                    damaged_rows.replace_row(self._chain, batch)
+
+    @property
+    def batch_file_bytes(self) -> int:
+        """The size of a running node's batch files."""
+        return self._writer.batch_file_bytes
+
+    def recount_batch_files(self) -> None:
+        """Update ``batch_file_bytes`` after files were deleted. Raises OSError."""
+        self._writer.recount_batch_files()
+
     def allow_shrinking(self) -> None:
         """Let both files give freed space back from here on. The first call rewrites them; no node may run on them."""
         with self._writer.lock_for_writing():

@@ -8,8 +8,9 @@ have seen or can get from this one.
 Under load, batches go into append-only files (``batch_files.py``), and only references to them into the log and
 ``chain.db``. A large group's batches are written there at once, and those of smaller groups by their transfer.
 
-Appends take ``_append_lock`` and transfers take ``_write_lock``, so a transfer does not hold up a vote. A thread that
-needs both takes them in this order. After the first error of the disk nothing is written any more.
+Appends take ``_append_lock`` and transfers take ``_write_lock``, so a transfer holds up a vote only while both write a
+batch file. A thread that needs both locks takes them in this order. After the first error of the disk nothing is
+written any more.
 """
 
 from __future__ import annotations
@@ -199,8 +200,9 @@ class Writer:
             log, self._log = self._log, None
             log.close()
             if self._files is not None:
-                self._files.close_file()
-                self._files = None
+                files, self._files = self._files, None
+                with suppress(OSError):  # Everything in it is synced.
+                    files.close_file()
             self._skip_pause.set()
             self._wake.set()
             self._write(())
@@ -308,6 +310,14 @@ class Writer:
         is_allowed = self._has_file_format or self.group_writer.rules_version >= _FIRST_RULES_WITH_FILES
         batch_bytes = sum(len(record.data) for record in records if type(record) is BatchRecord)
         return self._files is not None and is_allowed and batch_bytes >= MIN_TRANSFER_FILE_BYTES
+
+    @property
+    def batch_file_bytes(self) -> int:
+        return 0 if (files := self._files) is None else files.total_bytes
+
+    def recount_batch_files(self) -> None:
+        if (files := self._files) is not None:
+            files.recount()
 
     def close_batch_files(self) -> list[Path]:
         with self._append_lock, self.lock_for_writing(), translate_errors(_BATCH_FILES):

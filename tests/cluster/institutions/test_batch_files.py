@@ -1,5 +1,7 @@
 """A busy institution's batch files, at their default sizes: backups, checks, repair and pruning."""
 
+from pathlib import Path
+
 import pytest
 
 from p2pledger import sync
@@ -17,19 +19,23 @@ def pay_many(market: Market) -> None:
     assert all(outcome.ok for outcome in outcomes)
 
 
-@pytest.mark.slow
-def test_batch_files_are_backed_up_verified_repaired_and_pruned(market: Market) -> None:
+def start_busy(market: Market) -> Path:
+    """Start two validators, and return the batch file of B."""
     market.init("A", *KEEPER)
     market.init("B", "--role", "bank")
     market.found(["A", "B"])
     market.start("A", "B")
     assert [market.healthy(name)["state"] for name in "AB"]
     issue_cash(market)
-    market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", PAYMENTS)
+    market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 2 * PAYMENTS)
     pay_many(market)
-    folder = market.folder("B")
-    [file] = wait_until(lambda: list_batch_files(folder))
+    [file] = wait_until(lambda: list_batch_files(market.folder("B")))
+    return file
 
+
+@pytest.mark.slow
+def test_batch_files_are_backed_up_verified_repaired_and_pruned(market: Market) -> None:
+    file, folder = start_busy(market), market.folder("B")
     assert market.at("B", "verify")["ok"]
     market.at("B", "node", "backup", backup := market.home / "b.backup")
     market.at("B2", "node", "restore", backup)
@@ -52,3 +58,20 @@ def test_batch_files_are_backed_up_verified_repaired_and_pruned(market: Market) 
     assert list_batch_files(market.folder("A"))
     wait_until(lambda: pay(market, "B", "B", "A", 1) or not list_batch_files(market.folder("A")))
     assert market.at("A", "verify")["ok"]
+
+
+@pytest.mark.slow
+def test_a_start_repairs_the_file_whose_loss_stopped_the_node(market: Market) -> None:
+    file = start_busy(market)
+    market.stop("B")  # It writes a checkpoint above the file's blocks.
+    market.start("B")
+    market.healthy("B")
+    pay_many(market)
+    wait_until(lambda: len(list_batch_files(market.folder("B"))) > 1)
+    list_batch_files(market.folder("B"))[-1].unlink()
+    assert market.nodes["B"].wait(30) != 0
+    market.start("B")
+    market.healthy("B")
+    pay(market, "B", "B", "A", 1)
+    assert file.exists()
+    assert market.at("B", "verify")["ok"]

@@ -5,6 +5,7 @@ from contextlib import closing
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -13,12 +14,14 @@ from p2pledger.engine.server import ServerConfig, scrubbing
 from p2pledger.engine.server.anchor import final_block
 from p2pledger.engine.server.pruning import Pruner
 from p2pledger.engine.server.scrubbing import SCRUB_FILE, Progress, Scrubber, Throttle
+from p2pledger.engine.storage.batch_files import BatchFileWriter, list_batch_files
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import BATCHES, RECEIPTS
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.text.parsers import parse_json
 from tests.engine.server.aged_network import GENESIS, client_of, events, grown, started, store_of, trade
+from tests.engine.storage.workload import make_batch
 from tests.polling import await_until
 
 FLIPPED = "CAST(substr({0}, 1, length({0}) - 1) || 'xx' AS BLOB)"
@@ -130,3 +133,16 @@ async def test_a_running_node_reports_damage_and_continues(tmp_path: Path, monke
     assert health["sentence"].startswith(f"block {block.height} is damaged: batch {block.digests[0].hex()}")
     [check] = await trio.to_thread.run_sync(node_checks, config.directory)
     assert (check["name"], check["ok"], check["found"]) == ("damage", False, f"node-1: {health['sentence']}")
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+async def test_a_clean_pass_deletes_an_archives_files_of_dropped_batches(tmp_path: Path, is_damaged: bool) -> None:
+    config = grown(tmp_path)
+    files = BatchFileWriter(config.directory)
+    files.append([make_batch(1, 100_000)])
+    files.close_file()
+    if is_damaged:
+        run(config, "DELETE FROM batches WHERE digest = ?", loaded_blocks(config)[0].digests[0])
+    with store_of(config) as store:
+        await trio.to_thread.run_sync(Scrubber(GENESIS, store, SimpleNamespace(names=list)).scrub, lambda: None)
+    assert len(list_batch_files(config.directory)) == is_damaged

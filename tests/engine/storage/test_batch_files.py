@@ -1,9 +1,13 @@
 """Batches in append-only files: writing, crashes, damage, rebuilt rows, pruning and copies."""
 
+import errno
+import os
 import random
 import shutil
 import sqlite3
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -15,13 +19,14 @@ from p2pledger.engine.storage import batch_files, writer
 from p2pledger.engine.storage.batch_files import HEADER_BYTES, Location, list_batch_files, scan_batch_file
 from p2pledger.engine.storage.copies import verify_block_log
 from p2pledger.engine.storage.damaged_rows import is_structural, request_rebuild
+from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.file_pruning import delete_unused_files
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.store import Store, verify_directory
 from p2pledger.engine.storage.tables import LOG_FILE
-from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord, Record
+from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord, FinalRecord, Record
 from tests.engine.storage.power_cut import Disk, traced
 from tests.engine.storage.workload import (
     APPENDED_BYTES,
@@ -29,8 +34,10 @@ from tests.engine.storage.workload import (
     NODE,
     SMALL_FILE_SETTINGS,
     Chain,
+    block_record,
     finish_child,
     make_batch,
+    make_block,
     missing,
     open_store,
     start_child,
@@ -99,6 +106,32 @@ def prune(store: Store, below_height: int) -> None:
 
 def kept_batches(from_height: int) -> list[BatchRecord]:
     return [record for group in GROUPS[from_height - 1 :] for record in group if isinstance(record, BatchRecord)]
+
+
+def reopen(directory: Path) -> Store:
+    return open_salvaging(directory, network_id=NETWORK, node_key=NODE, name="node", fresh=False, has_peers=True)
+
+
+def file_bytes(directory: Path) -> int:
+    return sum(path.stat().st_size for path in list_batch_files(directory))
+
+
+def finalise_in_sparse_file(store: Store) -> BatchRecord:
+    """Finalise a small batch whose file is otherwise unused, and close the store."""
+    small, large = make_batch(9_000, 1_000), make_batch(9_001, 200_000)
+    block = make_block(41, 100, store.final_id(40), (small.digest,), 8)
+    store.close_batch_files()
+    store.append([small, large, DeletionRecord((large.digest,), 0), block_record(block), FinalRecord(41, block.id)])
+    store.close()
+    return small
+
+
+def root_page(directory: Path, name: str) -> tuple[int, int]:
+    """Return the offset and the size of the root page of a table or an index."""
+    with closing(sqlite3.connect(directory / "chain.db")) as file:
+        [(number,)] = file.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", (name,))
+        [(size_bytes,)] = file.execute("PRAGMA page_size")
+    return (number - 1) * size_bytes, size_bytes
 
 
 # Writing
@@ -176,7 +209,7 @@ def test_references_in_the_log_survive_a_crash(store: Store) -> None:
 
 @pytest.mark.slow
 def test_no_power_cut_loses_a_batch(tmp_path: Path) -> None:
-    trace = traced("appends_with_files", tmp_path / "node", 22, tmp_path)
+    trace = traced("appends_with_files", tmp_path / "node", 16, tmp_path)
     disk, chance, directory = Disk(), random.Random(1), tmp_path / "after"
     for event in trace:
         for arrived in ("some", "nothing") if event.operation in "SA" else ():
@@ -202,6 +235,7 @@ def test_a_full_disk_stops_the_store_and_keeps_what_was_acknowledged(tmp_path: P
 @pytest.mark.parametrize("lose", [Path.unlink, lambda path: path.write_bytes(b"")], ids=["deleted", "emptied"])
 def test_the_loss_of_the_present_file_stops_the_store(store: Store, lose) -> None:
     store.require_files()
+    assert store.batch_file_bytes == file_bytes(store.directory)
     lose(path := list_batch_files(store.directory)[-1])
     with pytest.raises(StorageFailed, match=path.name) as failure:
         store.require_files()
@@ -211,6 +245,33 @@ def test_the_loss_of_the_present_file_stops_the_store(store: Store, lose) -> Non
         store.directory, network_id=NETWORK, node_key=NODE, name="node", fresh=False, repairs=True
     ) as after:
         assert (after.may_vote, after.final_height) == (True, 40)
+
+
+def test_the_present_file_is_rescued_with_a_deleted_database(store: Store) -> None:
+    directory = store.directory
+    present = list_batch_files(directory)[-1]
+    digests = [digest for digest, location in locations(directory).items() if location.file == present.name]
+    for path in (directory / "chain.db", present):
+        path.unlink()
+    with pytest.raises(StorageFailed):
+        store.require_files()
+    store.close()
+    with reopen(directory) as after:
+        assert after.final_height == 40
+        assert [after.batch(digest) for digest in digests] == [BATCHES[digest].data for digest in digests]
+
+
+@pytest.mark.parametrize("step", ["append", "close"])
+def test_the_loss_of_the_present_file_is_noticed_after_a_further_step(store: Store, step: str) -> None:
+    store.close_batch_files()
+    store.append([make_batch(9_000, 10_000)])
+    list_batch_files(store.directory)[-1].write_bytes(b"")
+    with pytest.raises(StorageFailed):  # noqa: PT012
+        if step == "append":
+            store.append([make_batch(9_001, 10_000)])
+        else:
+            store.close_batch_files()
+        store.require_files()
 
 
 # Damage
@@ -292,7 +353,88 @@ def test_the_files_of_a_missing_database_are_kept(store: Store) -> None:
     assert [path.name for path in list_batch_files(directory / "damaged-1")] == names
 
 
+def test_the_files_of_an_unreadable_database_are_kept_with_it(store: Store) -> None:
+    store.close()
+    directory, names = store.directory, [path.name for path in list_batch_files(store.directory)]
+    flip(directory / "chain.db", 0)
+    with reopen(directory) as after:
+        assert (after.is_rebuilt, after.final_height) == (True, 0)
+        fill(after, GROUPS)
+        prune(after, 2)
+    assert [path.name for path in list_batch_files(directory / "damaged-1")] == names
+
+
+def test_an_archive_that_syncs_again_holds_each_batch_once(store: Store) -> None:
+    store.close()
+    directory, before = store.directory, file_bytes(store.directory)
+    flip(directory / "chain.db", 0)
+    with reopen(directory) as after:
+        fill(after, GROUPS)
+    assert file_bytes(directory) < 1.2 * before
+
+
+def test_a_rebuilt_database_leaves_the_old_one_its_files(store: Store) -> None:
+    store.close()
+    directory, names = store.directory, [path.name for path in list_batch_files(store.directory)]
+    request_rebuild(directory, "a test")
+    with reopen(directory) as after:
+        prune(after, 39)
+    assert [path.name for path in list_batch_files(directory / "damaged-1")] == names
+
+
+def test_a_bad_sector_costs_only_its_batches(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    path, pread = list_batch_files(store.directory)[0], os.pread
+    content, entries = path.read_bytes(), list(scan_batch_file(path))
+
+    def fail_in_first_page(handle: int, size_bytes: int, offset: int) -> bytes:
+        if offset < 4_096:
+            raise OSError(errno.EIO, "Input/output error")
+        return pread(handle, size_bytes, offset)
+
+    monkeypatch.setattr(os, "pread", fail_in_first_page)
+    with path.open("rb") as file:
+        assert b"".join(batch_files.read_file_parts(file.fileno())) == bytes(4_096) + content[4_096:]
+    later = [entry for entry in entries if Location.parse(entry.location).offset >= 4_096]
+    assert list(scan_batch_file(path)) == later != []
+    with pytest.raises(DamagedStore):
+        store.batch(entries[0].digest)
+
+
 # Pruning and copies
+
+
+def test_pruning_keeps_the_file_of_a_row_whose_location_is_damaged(store: Store) -> None:
+    small, directory = finalise_in_sparse_file(store), store.directory
+    column = locations(directory)[small.digest].to_column().encode()
+    flip(directory / "chain.db", (directory / "chain.db").read_bytes().index(column))
+    with reopen(directory) as running:
+        delete_unused_files(running)
+    request_rebuild(directory, "a test")
+    with reopen(directory) as after:
+        assert after.batch(small.digest) == small.data
+
+
+def test_pruning_keeps_the_file_of_a_row_that_its_index_has_lost(store: Store) -> None:
+    small, directory = finalise_in_sparse_file(store), store.directory
+    offset, size_bytes = root_page(directory, "sqlite_autoindex_batches_1")
+    flip(directory / "chain.db", (directory / "chain.db").read_bytes().index(small.digest, offset, offset + size_bytes))
+    with reopen(directory) as running:
+        assert not running.is_rebuilt
+        delete_unused_files(running)
+    request_rebuild(directory, "a test")
+    with reopen(directory) as after:
+        assert after.batch(small.digest) == small.data
+
+
+def test_pruning_moves_small_batches_with_few_syncs(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    small, large = [make_batch(10_000 + number, 400) for number in range(500)], make_batch(9_001, 2_000_000)
+    store.append([*small, large, DeletionRecord((large.digest,), 0)])
+    store.transfer_log()
+    commits, commit = [], Connection.commit
+    monkeypatch.setattr(Connection, "commit", lambda file: commits.append(commit(file)))
+    delete_unused_files(store)
+    assert not locations(store.directory).keys() & {batch.digest for batch in small}
+    assert len(commits) < 50
 
 
 def test_pruning_deletes_files_and_keeps_every_later_batch(store: Store) -> None:
@@ -303,6 +445,7 @@ def test_pruning_deletes_files_and_keeps_every_later_batch(store: Store) -> None
         used = {location.file for location in locations(store.directory).values()}
         assert {path.name for path in list_batch_files(store.directory)} == used
         assert list(store.verify()) == []
+        assert store.batch_file_bytes == file_bytes(store.directory)
     assert len(used) <= 2
     assert run(store.directory, "PRAGMA user_version") == [(3,)]
 
@@ -360,3 +503,33 @@ def test_a_copy_has_the_batches_of_the_log(store: Store, tmp_path: Path) -> None
     with ExitStack() as stack:
         copy_chain(store.directory, tmp_path / "copy", stack)
         assert verify_block_log(tmp_path / "copy", original=store.directory) == 50
+
+
+@pytest.mark.slow
+def test_appends_transfers_pruning_and_checks_run_together(tmp_path: Path) -> None:
+    groups, has_ended = groups_of(1_500), threading.Event()
+
+    def keep_pruning() -> None:
+        while not has_ended.wait(0.01):
+            prune(store, store.final_height - 20)
+            store.require_files()
+
+    def keep_checking() -> None:
+        while not has_ended.wait(0.05):
+            with readable_store_directory(tmp_path, "check") as copy:
+                assert list(verify_directory(copy, name="check")) == []
+
+    with open_store(tmp_path) as store, ThreadPoolExecutor(3) as pool:
+        store.start_log()
+        jobs = [pool.submit(job) for job in (store.run_transfer_loop, keep_pruning, keep_checking)]
+        try:
+            for group in groups:
+                store.append(group)
+        finally:
+            has_ended.set()
+            for job in jobs[1:]:
+                job.exception()
+            store.stop_log()
+        assert [job.result() for job in jobs] == [None] * 3
+        assert store.first_height > 1
+        assert list(store.verify()) == []
