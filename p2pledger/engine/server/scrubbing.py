@@ -39,7 +39,7 @@ from p2pledger.engine.storage.damaged_rows import (
     request_rebuild,
 )
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.file_pruning import delete_unused_files
+from p2pledger.engine.storage.file_pruning import delete_unused_files, digests_in_files
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -56,6 +56,7 @@ FIRST_PASS_DELAY_S: Final = 30.0
 REPAIR_HINT: Final = "Check the disk, and keep the files; 'p2pledger docs storage' says where to find a good copy"
 _BETWEEN_PASSES_S: Final = 6 * 3_600.0
 _EARLY_PASS_DELAY_S: Final = 600.0
+_MAX_NAMED_FILES: Final = 8
 _RECHECK_S: Final = 60.0
 _BACKOFF_S: Final = Backoff(1.0, _RECHECK_S)
 _POLL_INTERVAL_S: Final = 1.0
@@ -166,6 +167,9 @@ class Scrubber:
         self.progress = self._saved = Progress.load(store.directory)
         if store.is_rebuilt:
             self.progress = replace(self.progress, next_height=0)
+        self._has_lost_files = False
+        with suppress(P2PLedgerError):  # The pass meets this damage too.
+            self._has_lost_files = bool(store.lost_batch_files())
         self.check_state: Callable[[Callable[[], None]], None] = lambda pause: None
         """Verifies the pages of the state at the end of a pass. Its error stops the node."""
         self._last_height = 0
@@ -217,7 +221,7 @@ class Scrubber:
                 self.save()
 
         now_s = trio.current_time()
-        due_s = now_s + (0 if self._store.is_rebuilt else FIRST_PASS_DELAY_S)
+        due_s = now_s + (0 if self._store.is_rebuilt or self._has_lost_files else FIRST_PASS_DELAY_S)
         recheck_s, retry_s = now_s, _BACKOFF_S.first
         while True:
             now_s, known = trio.current_time(), len(self.progress.findings)
@@ -282,6 +286,9 @@ class Scrubber:
     def scrub(self, pause: Callable[[], None], is_enough: Callable[[], bool] = lambda: False) -> None:
         """Continue the present pass, or begin one, until it ends or ``is_enough`` after a step."""
         with self._store.open_reader() as reader:
+            if self.repairer is not None and not self.progress.findings:
+                with suppress(DamagedStore):  # The pass meets this damage too.
+                    self._repair_lost_files(reader)
             for height in self._heights_to_scrub(reader):
                 self._check_and_repair(reader, "block", height, pause)
                 self.progress = replace(self.progress, next_height=height + 1)
@@ -301,6 +308,22 @@ class Scrubber:
         self.check_state(pause)
         self._last_height, self._row_cursor = 0, (0, 0)
         self.progress = replace(self.progress, next_height=0, passed_s=int(time.time()))
+
+    def _repair_lost_files(self, reader: Store) -> None:
+        """Repair the batches of missing or truncated files at full speed, until one repair fails.
+
+        A pass could take hours to reach them, while the peers may prune their copies.
+        """
+        if not (names := reader.lost_batch_files()):
+            return
+        sentence = f"{', '.join(names[:_MAX_NAMED_FILES])}: missing or truncated. The peers are asked for the batches"
+        self._log("warning", "repair_started", (("sentence", sentence),))
+        pause = trio.from_thread.check_cancelled
+        for digest in digests_in_files(self._store, names, pause):
+            self._check_and_repair(reader, "batch", digest, pause)
+            if self.progress.findings:
+                return
+        self._store.unlist_batch_files(names)
 
     def _heights_to_scrub(self, reader: Store) -> Iterator[int]:
         """Yield the heights that were final when the pass began or resumed, skipping any that are pruned meanwhile."""

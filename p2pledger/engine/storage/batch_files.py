@@ -11,7 +11,9 @@ A group is synced before any row or log entry refers to it. Each run of a node b
 write leaves only bytes to which nothing refers. An entry describes itself, so lost rows can be rebuilt from the files
 (``salvage.py``). The token is random and never leaves the directory, so a peer cannot forge an entry inside a batch.
 
-A file is deleted when its batches are pruned or dropped (``file_pruning.py``), unless a backup or a check is running.
+The table ``meta`` lists each file with the size that its rows need, so a missing or truncated one is found without
+reading them. A file is deleted when its batches are pruned or dropped (``file_pruning.py``), unless a backup or a
+check is running.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ import os
 import re
 import struct
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
@@ -33,7 +35,7 @@ from p2pledger.engine import system
 from p2pledger.engine.storage.database import Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import sync_directory
-from p2pledger.engine.storage.tables import BATCHES, CHAIN_FILE, Column, damage_error
+from p2pledger.engine.storage.tables import BATCHES, CHAIN_FILE, META, Column, damage_error, from_u64, to_u64
 from p2pledger.primitives.chain.records import BatchRecord, Record
 from p2pledger.primitives.deferred import dataclass
 
@@ -85,6 +87,27 @@ def list_batch_files(directory: Path) -> list[Path]:
     """Return a directory's batch files, oldest first. Raises OSError."""
     names = os.listdir(directory) if directory.exists() else []
     return [directory / name for name in sorted(filter(_FILE_NAME.fullmatch, names))]
+
+
+def list_in_meta(chain: Connection, columns: Iterable[Column]) -> None:
+    """List the files of these new rows' locations. Inside the caller's transaction."""
+    locations = sorted(filter(None, map(Location.parse, columns)))
+    for file, end in {at.file: at.offset + HEADER_BYTES + at.size_bytes for at in locations}.items():
+        chain.set_meta(file, to_u64(end))
+
+
+def find_lost_files(chain: Connection) -> list[str]:
+    """Return the names of the listed files that are missing or too short. Raises DamagedStore or StorageFailed."""
+
+    def is_lost(name: str, size: bytes) -> bool:
+        try:
+            return (chain.path.parent / name).stat().st_size < from_u64(size)
+        except FileNotFoundError:
+            return chain.has_meta(name)  # Pruning may have deleted it meanwhile.
+
+    rows = chain.rows(META.select + "WHERE name > ? AND name < ? ORDER BY name", (FILE_PREFIX, f"{FILE_PREFIX}~"))
+    with translate_errors(CHAIN_FILE):
+        return [row[0] for row in rows if META.is_intact(row) and is_lost(*row[:2])]
 
 
 def link_batch_files(directory: Path, copy: Path) -> None:

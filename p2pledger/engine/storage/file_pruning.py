@@ -55,6 +55,12 @@ def delete_unused_files(store: Store, pause: Callable[[], None] = lambda: None) 
             _delete(store, sorted(unused))
 
 
+def digests_in_files(store: Store, names: Sequence[str], pause: Callable[[], None]) -> Iterator[bytes]:
+    """Yield the digests of the batches whose rows refer to these files. Raises DamagedStore or StorageFailed."""
+    with closing(Connection(store.directory, CHAIN, read_only=True)) as chain:
+        yield from (row[0] for location, row in _located_rows(chain, pause) if location.file in names)
+
+
 def _located_rows(chain: Connection, pause: Callable[[], None]) -> Iterator[tuple[Location, Sequence[Column]]]:
     """Yield each row that refers to a file, with its location. Raises DamagedStore."""
     last = 0
@@ -86,6 +92,7 @@ def _move_into_rows(store: Store, rows: Iterator[Sequence[Column]]) -> None:
 
 def _delete(store: Store, names: list[str]) -> None:
     with translate_errors(names[0]), suppress(BlockingIOError), lock_batch_files(store.directory, to_delete=True):
+        store.unlist_batch_files(names)
         for name in reversed(names):  # The oldest file holds the lock, so it goes last.
             (store.directory / name).unlink(missing_ok=True)
         sync_directory(store.directory)

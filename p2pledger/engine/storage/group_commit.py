@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.storage.batch_files import BatchReference
+from p2pledger.engine.storage.batch_files import BatchReference, list_in_meta
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.digest_filter import DigestFilter
 from p2pledger.engine.storage.tables import (
@@ -178,6 +178,8 @@ class GroupWriter:
         """Write the collected rows. Existing rows are kept, and are not listed as open again."""
         chain = self._chain
         new_batches = dict.fromkeys(self._insert_new(BATCHES, self._batches))
+        if locations := [row[3] for row in self._batches if type(row[3]) is str]:
+            list_in_meta(chain, locations)
         new_blocks = dict.fromkeys(self._insert_new(BLOCKS, self._blocks))
         # A row that is new and already final is never listed as open.
         closed_batches = _remove_from_new(self._final_batches, new_batches)

@@ -38,7 +38,7 @@ from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage import damaged_rows, pruning
-from p2pledger.engine.storage.batch_files import link_batch_files, list_batch_files, read_batch
+from p2pledger.engine.storage.batch_files import find_lost_files, link_batch_files, list_batch_files, read_batch
 from p2pledger.engine.storage.database import (
     CHAIN,
     VOTES_LOG,
@@ -513,6 +513,15 @@ class Store:
             for batch in batches:
                 if self._chain.row("SELECT 1 FROM batches WHERE digest = ?", (batch.digest,)):
                     damaged_rows.replace_row(self._chain, batch)
+
+    def unlist_batch_files(self, names: Sequence[str]) -> None:
+        """Note that no row needs these files, or their lost ends."""
+        with self._writer.lock_for_writing(), self._chain.transaction():
+            self._chain.delete(META, names)
+
+    def lost_batch_files(self) -> list[str]:
+        """Return the names of the batch files that are missing or too short."""
+        return find_lost_files(self._reader)
 
     @property
     def batch_file_bytes(self) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,6 +18,8 @@ from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Heal
 from p2pledger.engine.server.journal import last_message, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.scrubbing import REPAIR_HINT, SCRUB_FILE, Progress
+from p2pledger.engine.storage.batch_files import find_lost_files
+from p2pledger.engine.storage.database import CHAIN, Connection
 from p2pledger.engine.storage.errors import DirectoryInUse, SnapshotFailed
 from p2pledger.engine.storage.files import VOTES_FILE
 from p2pledger.engine.storage.holds import Hold, holds_in
@@ -70,7 +72,9 @@ def node_checks(directory: Path | None) -> list[dict[str, Any]]:
     if unreadable := [f"{path} cannot be read" for path in paths if path.exists()]:
         checks.append(_check("contacts", True, _joined(unreadable), _CONTACTS_ADVICE, warning=True))
     progress = {folder.name: Progress.load(folder) for folder in folders}
-    if damage := [f"{name}: {one}" for name, scrubbed in progress.items() for one in scrubbed.findings]:
+    damage = [f"{name}: {one}" for name, scrubbed in progress.items() for one in scrubbed.findings]
+    damage += [f"{folder.name}: {name} is missing or truncated" for folder in folders for name in _lost_files(folder)]
+    if damage:
         checks.append(_check("damage", False, _joined(damage), REPAIR_HINT))
     elif repairs := [f"{name} has repaired {one.repaired:,}" for name, one in progress.items() if one.repaired]:
         checks.append(_check("damage", True, f"none left; {_joined(repairs)}", _REPAIRS_ADVICE, warning=True))
@@ -94,6 +98,13 @@ def _retired_keys(folders: list[Path]) -> list[str]:
     """Return the files of replaced node keys, without the links to them."""
     paths = {os.path.realpath(path) for folder in folders for path in folder.glob(f"retired-*/{KEY_FILE}")}
     return sorted(filter(os.path.exists, paths))
+
+
+def _lost_files(folder: Path) -> list[str]:
+    """Return the batch files that a node needs and lacks. Other checks report a store that cannot be read."""
+    with suppress(P2PLedgerError), closing(Connection(folder, CHAIN, read_only=True)) as chain:
+        return find_lost_files(chain)
+    return []
 
 
 def _storage_stop(folder: Path) -> str:

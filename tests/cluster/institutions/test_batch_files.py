@@ -61,7 +61,7 @@ def test_batch_files_are_backed_up_verified_repaired_and_pruned(market: Market) 
 
 
 @pytest.mark.slow
-def test_a_start_repairs_the_file_whose_loss_stopped_the_node(market: Market) -> None:
+def test_a_start_repairs_lost_files_at_once(market: Market) -> None:
     file = start_busy(market)
     market.stop("B")  # It writes a checkpoint above the file's blocks.
     market.start("B")
@@ -70,8 +70,11 @@ def test_a_start_repairs_the_file_whose_loss_stopped_the_node(market: Market) ->
     wait_until(lambda: len(list_batch_files(market.folder("B"))) > 1)
     list_batch_files(market.folder("B"))[-1].unlink()
     assert market.nodes["B"].wait(30) != 0
+    file.unlink()
+    assert file.name in market.tried("B", "node", "doctor", "--json").data
     market.start("B")
     market.healthy("B")
     pay(market, "B", "B", "A", 1)
-    assert file.exists()
+    wait_until(lambda: file.name not in market.tried("B", "node", "doctor", "--json").data)
+    assert file.name in events(market.folder("B"), "repair_started")[0]["sentence"]
     assert market.at("B", "verify")["ok"]

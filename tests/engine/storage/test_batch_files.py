@@ -301,6 +301,15 @@ def test_a_deleted_file_is_damage_of_its_batches(store: Store) -> None:
     assert verify_block_log(store.directory, lost.__contains__) == 40
 
 
+def test_missing_and_truncated_files_are_found_without_reading_rows(store: Store) -> None:
+    pruned, *_, deleted, truncated, _ = list_batch_files(store.directory)
+    prune(store, 15)
+    assert (pruned.exists(), store.lost_batch_files()) == (False, [])
+    deleted.unlink()
+    os.truncate(truncated, truncated.stat().st_size - 4_096)
+    assert store.lost_batch_files() == [deleted.name, truncated.name]
+
+
 def test_a_damaged_batch_that_is_not_final_is_dropped(store: Store) -> None:
     store.append([damaged := make_batch(9_000, 20_000), intact := make_batch(9_001, 20_000)])
     store.close()
