@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
@@ -105,6 +105,8 @@ class BlockContext:
     effort: WorkMeter = field(default_factory=WorkMeter, compare=False, repr=False)
     parent: core.Version | None = field(default=None, compare=False, repr=False)
     """The state before the block, while a block is executed."""
+    prices: dict[Hashable, Any] = field(default_factory=dict, compare=False, repr=False)
+    """The prices that this block's scheduled tasks have fixed, and that its later tasks may use again."""
 
     @property
     def as_of_ms(self) -> int:

@@ -12,7 +12,7 @@ from p2pledger.primitives.names import asset_text
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.actions import announced
 from tests.market.features.settlement.fails import ALICE, BOB, RULES, SSE, charges, mandate, market, price, run, sold
-from tests.market.market_world import CASH, SHARE, founded
+from tests.market.market_world import BOND, CASH, SHARE, founded
 from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg
 
 LEGS = leg("alice", "bob", SHARE, 1_000), leg("bob", "alice", CASH, 5_000_000)
@@ -183,3 +183,16 @@ def test_a_cut_off_that_is_brought_forward_is_no_outage(is_matched):
     world.do(sale, "alice")
     run(world, at(TODAY, 12, 1) if is_matched else at(TODAY + 1, 10))
     assert charges(world) == [(0, ALICE, 50_00, "paid")]
+
+
+def test_penalties_of_one_block_share_only_the_price_of_their_asset_and_day():
+    world = market()
+    world.do([price("60", TODAY + 1), price("200", asset=BOND)], "sse")
+    run(world, at(TODAY + 2, 9))
+    trades = []
+    for number, (asset, day) in enumerate([(SHARE, 0), (SHARE, 0), (SHARE, 1), (BOND, 1)]):
+        legs = leg("alice", "bob", asset, 100), leg("bob", "alice", CASH, 1 + number)
+        trades.append(instruct("bob", legs, "alice", calendar="TARGET", settle_day=TODAY + day))
+    world.do([*trades, *(affirm(each, "alice") for each in trades)], "alice", "bob")
+    run(world, at(TODAY + 2, 10))
+    assert sorted((day, amount) for day, _, amount, _ in charges(world)) == [(0, 50)] * 2 + [(1, 60)] * 3 + [(1, 1_00)]

@@ -16,23 +16,18 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from fractions import Fraction
-from functools import partial
 from itertools import groupby
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import Table, instrument_of
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.conditions.exemptions import PastExemption, cannot_move, could_not_move, had_ended_freeze
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.orders import OrderRow, rows_over
-from p2pledger.market.conditions.published import Published
-from p2pledger.market.conditions.quotes import currency_of
-from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.description import opposing_parties
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, checked_holdings, follow_balance, take_checks
@@ -44,6 +39,7 @@ from p2pledger.market.features.settlement.fails.outages import (
     with_another_day,
 )
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
+from p2pledger.market.features.settlement.fails.pricing import reference_price, with_amount
 from p2pledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
 from p2pledger.market.features.settlement.queue.listing import deliveries_of, wait_for_rule
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_trade
@@ -65,7 +61,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.text.rates import BILLION, NO_RATE
+from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = ["assess_penalties", "note_fail", "note_part"]
 
@@ -370,45 +366,3 @@ def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifie
     if charged.amount:
         note_debt(books, place, calendar.name, identifier, penalty)
     return charged
-
-
-def with_amount(penalty: Penalty, price: Fraction) -> Penalty:
-    """Return a penalty as charged at this price, and at least with the amount already paid."""
-    value = penalty.quantity * price.numerator // price.denominator
-    numerator = penalty.quantity * price.numerator * (penalty.rate - NO_RATE)
-    denominator = price.denominator * BILLION * penalty.rate_days
-    amount = (2 * numerator + denominator) // (2 * denominator)
-    amount = min(max(amount, penalty.paid), U64_MAX)
-    return replace(penalty, status=PenaltyStatus.CHARGED, value=min(value, U64_MAX), amount=amount)
-
-
-def reference_price(
-    books: Books, place: BlockContext, calendar: CalendarRow, penalty: Penalty
-) -> tuple[Fraction, bool]:
-    """Return the price of one smallest unit on the day of the fail, and whether a publisher has corrected it.
-
-    The same currency at another bank counts at par. Raise InvalidInput if there is no price.
-    """
-    if instrument_of(penalty.asset) == instrument_of(penalty.money):
-        above, below = (10 ** require_asset(books, each).decimals for each in (penalty.money, penalty.asset))
-        return Fraction(above, below), False
-    rules = fail_rules_of(books, calendar.name)
-    assert rules is not None, "a penalty in a market without rules"
-    told = Published(books=books, publishers=rules.publishers, greatest_age=rules.greatest_age)
-
-    # The quantity may be in other units than the day's price: those at a late match, or after a transformation.
-    if until_ms := penalty.matched_ms or (penalty.transformed_ms and penalty.transformed_ms + 1):
-        told = replace(told, until_ms=until_ms)
-
-    def price(fixed: Published) -> tuple[Fraction, bool]:
-        assert fixed.cut_off is not None, "a fixing has a cut-off"
-        fixed.cut_off.shows_corrections = place.has(Gate.PENALTIES_BY_DATE)
-        valuation = Valuation(
-            *(books, fixed, penalty.money, penalty.day),
-            is_historic=not until_ms,
-            rules_version=place.rules_version,
-            assumed_currency=currency_of(penalty.money),  # The rules declare that currency.
-        )
-        return valuation.price(penalty.asset), any(row.superseded for _, row in fixed.cut_off.seen)
-
-    return told.fix(price, calendar.cut_off_ms(penalty.day) + 1, place.time_ms, partial(after_cut_off_ms, calendar))

@@ -1,0 +1,84 @@
+"""A penalty's reference price and amount (Regulation (EU) 2017/389, articles 2 and 3)."""
+
+from __future__ import annotations
+
+from fractions import Fraction
+from functools import partial
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, instrument_of
+from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.quotes import currency_of
+from p2pledger.market.conditions.reorganisations import Involved
+from p2pledger.market.conditions.valuation import Valuation
+from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.fails.settings import fail_rules_of
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.text.rates import BILLION, NO_RATE
+
+_CHANGING: Final = int(AssetFlag.CLOSED | AssetFlag.MATURED)
+
+
+def with_amount(penalty: Penalty, price: Fraction) -> Penalty:
+    """Return a penalty as charged at this price, and at least with the amount already paid."""
+    value = penalty.quantity * price.numerator // price.denominator
+    numerator = penalty.quantity * price.numerator * (penalty.rate - NO_RATE)
+    denominator = price.denominator * BILLION * penalty.rate_days
+    amount = (2 * numerator + denominator) // (2 * denominator)
+    amount = min(max(amount, penalty.paid), U64_MAX)
+    return replace(penalty, status=PenaltyStatus.CHARGED, value=min(value, U64_MAX), amount=amount)
+
+
+def reference_price(
+    books: Books, place: BlockContext, calendar: CalendarRow, penalty: Penalty
+) -> tuple[Fraction, bool]:
+    """Return the price of one smallest unit on the day of the fail, and whether a publisher has corrected it.
+
+    The same currency at another bank counts at par. Raise InvalidInput if there is no price.
+
+    Only scheduled tasks call this, and among tasks only a corporate action can change a past price. The tasks of one
+    block therefore share the price of any other asset.
+    """
+    if not place.has(Gate.PENALTIES_BY_DATE) or _may_change(books, penalty.asset):
+        return _fix_price(books, place, calendar, penalty)
+    key = calendar.name, penalty.asset, penalty.money, penalty.day, penalty.matched_ms, penalty.transformed_ms
+    if key not in place.prices:
+        place.prices[key] = _fix_price(books, place, calendar, penalty)
+    fixed: tuple[Fraction, bool] = place.prices[key]
+    return fixed
+
+
+def _may_change(books: Books, asset: bytes) -> bool:
+    return bool(require_asset(books, asset).flags & _CHANGING) or any(books.rows(Involved, Involved.prefix(asset)))
+
+
+def _fix_price(books: Books, place: BlockContext, calendar: CalendarRow, penalty: Penalty) -> tuple[Fraction, bool]:
+    if instrument_of(penalty.asset) == instrument_of(penalty.money):
+        above, below = (10 ** require_asset(books, each).decimals for each in (penalty.money, penalty.asset))
+        return Fraction(above, below), False
+    rules = fail_rules_of(books, calendar.name)
+    assert rules is not None, "a penalty in a market without rules"
+    told = Published(books=books, publishers=rules.publishers, greatest_age=rules.greatest_age)
+
+    # The quantity may be in other units than the day's price: those at a late match, or after a transformation.
+    if until_ms := penalty.matched_ms or (penalty.transformed_ms and penalty.transformed_ms + 1):
+        told = replace(told, until_ms=until_ms)
+
+    def price(fixed: Published) -> tuple[Fraction, bool]:
+        assert fixed.cut_off is not None, "a fixing has a cut-off"
+        fixed.cut_off.shows_corrections = place.has(Gate.PENALTIES_BY_DATE)
+        valuation = Valuation(
+            *(books, fixed, penalty.money, penalty.day),
+            is_historic=not until_ms,
+            rules_version=place.rules_version,
+            assumed_currency=currency_of(penalty.money),  # The rules declare that currency.
+        )
+        return valuation.price(penalty.asset), any(row.superseded for _, row in fixed.cut_off.seen)
+
+    return told.fix(price, calendar.cut_off_ms(penalty.day) + 1, place.time_ms, partial(after_cut_off_ms, calendar))
