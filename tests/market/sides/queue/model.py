@@ -220,14 +220,19 @@ class Model:
             self._count_order(first, rivals)
 
     def _choose_holding(self, firsts):
-        """Choose the oldest first trade that overtakes nobody. If priorities contradict, age decides."""
+        """Choose the oldest first trade that overtakes nobody. If ranks contradict, scarce holdings count first."""
+        legs = [(leg, trade) for trade in set(firsts.values()) for leg in trade.legs]
 
-        def overtakes(trade):
+        def is_scarce(holding):
+            return self.balances[holding] < sum(leg.amount for leg, _ in legs if leg.source == holding)
+
+        def order(trade):
             debited = {leg.source for leg in trade.legs}
-            rivals = [(leg.source[0], each) for each in firsts.values() for leg in each.legs if leg.source in debited]
-            return any(rival.rank(account) < trade.rank(account) for account, rival in rivals)
+            rivals = [(leg.source, each) for leg, each in legs if leg.source in debited]
+            behind = [holding for holding, rival in rivals if rival.rank(holding[0]) < trade.rank(holding[0])]
+            return any(map(is_scarce, behind)), bool(behind), trade.seniority()
 
-        return min(firsts, key=lambda holding: (overtakes(firsts[holding]), firsts[holding].seniority()))
+        return min(firsts, key=lambda holding: order(firsts[holding]))
 
     def _covered_trades(self):
         queues = {}

@@ -8,6 +8,7 @@ The retry is a task of its own. A fault or a closed register therefore holds up 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
@@ -102,9 +103,19 @@ def gives_way(
         rank = rank_in(holding, identifier, row, queued)
         # By priorities alone, two trades could give way to each other for ever.
         if head is not None and head.rank < rank and head.rank[1:] < rank[1:]:
+            if queued.urgent_for and _wins_by_priority(books, identifier, row, queued, head.instruction):
+                continue
             wait_on(books, replace(place, time_ms=place.as_of_ms), identifier, row, {holding: 0})
             return True
     return False
+
+
+def _wins_by_priority(books: Books, identifier: bytes, row: InstructionRow, queued: QueuedTrade, rival: bytes) -> bool:
+    """Return whether two trades compete for a holding's units, and this one ranks first wherever they do."""
+    ours, theirs = deliveries_of(legs_of(books, identifier)), deliveries_of(legs_of(books, rival))
+    scarce = [each for each in ours if each in theirs and free_units(books, each) < ours[each] + theirs[each]]
+    other = rival, require_instruction(books, rival), queued_trade(books, rival) or QueuedTrade()
+    return bool(scarce) and all(rank_in(each, identifier, row, queued) < rank_in(each, *other) for each in scarce)
 
 
 def serve_queue(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -128,20 +139,26 @@ def _due_together(books: Books, due_ms: int) -> list[bytes]:
 
 
 def _choose(books: Books, searches: Sequence[Search]) -> Search:
-    """Return the search with the oldest head, preferring heads that wait behind no other head."""
+    """Return the search with the oldest head, preferring heads that wait behind no other head.
+
+    If ranks contradict each other, those in the holdings that cannot cover all their heads count first.
+    """
     heads = {each.holding: each.head for each in searches if each.head is not None}
     trades = {head.instruction: queued_trade(books, head.instruction) or QueuedTrade() for head in heads.values()}
     rivals: dict[bytes, list[bytes]] = {}
+    owed = Counter[bytes]()
     if any(queued.urgent_for for queued in trades.values()):  # Otherwise the oldest is behind none.
         for identifier, queued in trades.items():
             row = require_instruction(books, identifier)
-            for holding in deliveries_of(legs_of(books, identifier)):
+            for holding, units in deliveries_of(legs_of(books, identifier)).items():
                 rivals.setdefault(holding, []).append(rank_in(holding, identifier, row, queued))
-    behind = {rank[-32:] for ranks in rivals.values() for rank in sorted(ranks)[1:]}
+                owed[holding] += units
+    behind = [(rank[-32:], holding) for holding, ranks in rivals.items() for rank in sorted(ranks)[1:]]
 
-    def order(search: Search) -> tuple[bool, bytes]:
+    def order(search: Search) -> tuple[bool, bool, bytes]:
         head = heads[search.holding]
-        return head.instruction in behind, head.rank[1:]
+        holdings = [holding for identifier, holding in behind if identifier == head.instruction]
+        return any(free_units(books, each) < owed[each] for each in holdings), bool(holdings), head.rank[1:]
 
     return min((each for each in searches if each.holding in heads), key=order)
 
