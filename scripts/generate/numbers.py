@@ -44,7 +44,7 @@ from p2pledger.market.features.retention.instructions import CORE_ROW_COST, MAX_
 from p2pledger.market.features.settlement import indexes
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.market.features.settlement.credit.usage import UseRow
-from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
+from p2pledger.market.features.settlement.fails.parts import PartialConsent, PieceOf, Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.fails.settings import FailRulesRow
 from p2pledger.market.features.settlement.indexes import NewSide
@@ -52,8 +52,17 @@ from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
 from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.market.features.settlement.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
-from p2pledger.market.features.settlement.queue.attempts import FLOOD_ENTRIES, FLOOD_SPREAD_MS
-from p2pledger.market.features.settlement.queue.rows import HoldingQueue, QueuedTrade, WaitByRank
+from p2pledger.market.features.settlement.queue.floods import FLOOD_SPREAD_MS, FLOOD_STEP_MS, FLOOD_TASKS
+from p2pledger.market.features.settlement.queue.rows import (
+    DeferredAttempt,
+    HoldingQueue,
+    QueuedTrade,
+    StoppedDelivery,
+    StoppedTotal,
+    WaitByRank,
+    WaitBySize,
+)
+from p2pledger.market.features.settlement.queue.stopped import RECHECK_MS
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
     MAX_UNMATCHED_DAYS,
@@ -66,6 +75,7 @@ from p2pledger.market.features.settlement.trade_keys import KeyedInstruction, Ma
 from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked
+from p2pledger.market.holdings.pacing import Pass
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
 from p2pledger.primitives.chain.idempotency import MAX_COMPARED
@@ -143,7 +153,15 @@ def header() -> str:
         "HOLDING_QUEUE_FIELDS": len(HoldingQueue.form),
         "FAILS_WAIT_BY_RANK": WaitByRank.kind,
         "SHARED_BACKLOG": Backlog.kind,
-        "FLOOD_ENTRIES": FLOOD_ENTRIES,
+        "FAILS_WAIT_BY_SIZE": WaitBySize.kind,
+        "FAILS_STOPPED_DELIVERY": StoppedDelivery.kind,
+        "FAILS_STOPPED_TOTAL": StoppedTotal.kind,
+        "FAILS_DEFERRED_ATTEMPT": DeferredAttempt.kind,
+        "FAILS_PARTIAL_CONSENT": PartialConsent.kind,
+        "FAILS_PASS": Pass.kind,
+        "RECHECK_MS": RECHECK_MS,
+        "FLOOD_TASKS": FLOOD_TASKS,
+        "FLOOD_STEP_MS": FLOOD_STEP_MS,
         "FLOOD_SPREAD_MS": FLOOD_SPREAD_MS,
         "FAILS_PENALTY": Penalty.kind,
         "ACTIONS_MARKET_CLAIM": MarketClaim.kind,

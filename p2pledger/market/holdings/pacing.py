@@ -19,12 +19,14 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 
 SLOT_MS: Final = 250
+TASK_SLOT_MS: Final = 500
+"""A review or an assessment takes under a millisecond, so at this pace each kind takes about 1 % of the time."""
 SLOT_TASKS: Final = 8
 PAGE_ROWS: Final = 16
 
 
 def free_slot_ms(
-    books: Books, from_ms: int, kind: DueKind, owner: bytes = b"", size: int = SLOT_TASKS, slot_ms: int = SLOT_MS
+    books: Books, from_ms: int, kind: DueKind, owner: bytes = b"", size: int = SLOT_TASKS, slot_ms: int = TASK_SLOT_MS
 ) -> int:
     """Return ``from_ms``, or a later multiple of ``slot_ms``, at which fewer than ``size`` such tasks are due.
 
@@ -49,6 +51,7 @@ class Pass(PartRow):
     """A pass in progress, keyed by the kind of its task.
 
     ``after`` is its cursor. ``repeats`` means that it was requested again after its first page.
+    ``requested_ms`` is the time of the latest request that was not urgent.
     """
 
     table: ClassVar[Table] = Table.FAILS
@@ -58,6 +61,7 @@ class Pass(PartRow):
     repeats: bool = False
     due_ms: int = 0
     is_urgent: bool = False
+    requested_ms: int = 0
 
 
 def pass_of(books: Books, kind: DueKind) -> Pass | None:
@@ -68,9 +72,9 @@ def request_pass(books: Books, place: BlockContext, kind: DueKind) -> None:
     """Have a task of this kind visit every row of its list after now."""
     row = pass_of(books, kind)
     if row is None or not is_scheduled(books, row.due_ms, kind, bytes(32)):
-        _schedule_page(books, place, kind, Pass())
-    elif row.after and not row.repeats:
-        books.put(Pass, Pass.key(bytes((kind,))), replace(row, repeats=True))
+        _schedule_page(books, place, kind, Pass(requested_ms=place.time_ms))
+    else:
+        books.put(Pass, Pass.key(bytes((kind,))), replace(row, repeats=bool(row.after), requested_ms=place.time_ms))
 
 
 def request_urgent_pass(books: Books, place: BlockContext, kind: DueKind) -> None:
@@ -92,7 +96,7 @@ def advance_pass(
             _schedule_page(books, place, kind, replace(row, after=key))
             return cost
     if row.repeats:
-        _schedule_page(books, place, kind, Pass())
+        _schedule_page(books, place, kind, Pass(requested_ms=row.requested_ms))
     else:
         books.put(Pass, Pass.key(bytes((kind,))), None)
     return cost

@@ -627,6 +627,20 @@ static int cross(struct execution *execution, const struct operation *operation,
     return p2l_crossing_apply(&execution->dealings, crossing, operation->source, operation->target);
 }
 
+/* The instruction that the first of these operations enters or affirms, if a later one settles it; else NULL. */
+static const uint8_t *settled_later(const struct window *window, const struct operation *operations, uint32_t count)
+{
+    const union terms *terms = &window->terms[operations - window->operations];
+    const uint8_t *id;
+    if (operations->number != INSTRUCT && operations->number != AFFIRM)
+        return NULL;
+    id = operations->number == INSTRUCT ? terms->instruct.id : terms->affirm.instruction;
+    for (uint32_t i = 1; i < count; i++)
+        if (operations[i].number == SETTLE && memcmp(terms[i].settle.instruction, id, 32) == 0)
+            return id;
+    return NULL;
+}
+
 /* Rule 6 for one operation. */
 static int apply(struct execution *execution, const struct operation *operation)
 {
@@ -952,6 +966,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     /* A transaction that is not simple bears a surcharge for any further match. */
     exchange->effort_left = !execution->dealings.has_surcharges ? UINT64_MAX : guarding == RULED ? MAX_EFFORT_MATCHES : 0;
     for (i = 0; i < row->operation_count; i++) {
+        execution->dealings.settled_later = settled_later(window, &operations[i], row->operation_count - i);
         if (row->call)
             reason = p2l_call_run(&execution->dealings, execution->calls, call, step->replay_key) ? P2L_REASON_OK : UNDECIDED;
         else

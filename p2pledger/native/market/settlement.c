@@ -220,7 +220,7 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
         (operation == 0 && p2l_is_contended(dealings, legs, leg_count, 0)) ||
         !p2l_free_credit(dealings, &row, legs, leg_count, operation) ||
         !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation) ||
-        (operation == 0 && p2l_is_contended(dealings, legs, leg_count, 1)))
+        (operation == 0 && (p2l_is_contended(dealings, legs, leg_count, 1) || p2l_may_overtake_stopped(dealings, legs, leg_count))))
         return 0;
 
     p2l_set_settled(dealings, calendar, &row, day);

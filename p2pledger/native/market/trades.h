@@ -25,6 +25,7 @@ struct p2l_dealings {
     int is_surchargeable;                    /* and the transaction at hand is simple */
     int has_pool_leg;                        /* that transaction has one, before GATE_POOLS_HAVE_NO_LEGS */
     int has_met_new_flags;                   /* it has passed flags that the core of version 5 left to Python */
+    const uint8_t *settled_later;            /* the instruction of the operation at hand, if its transaction settles it */
     struct p2l_moved *moved; /* where movements are told */
     struct p2l_rule rule;    /* of the refusal of the transaction at hand; empty if none is named */
 };

@@ -51,6 +51,7 @@ DELETED_WHEN_FINISHED = {
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
     " Pass QueuedTrade WaitByRank WaitBySize ExpectedReceipt WaitForRule HoldingQueue QueueTurn"
+    " StoppedDelivery StoppedTotal DeferredAttempt"
     " CoverCheck CutOffBalance IndebtedCustomer Blocked Review NewSide Rejection Rekeying KeyedInstruction",
     "offers": "OfferRow EndedOffer",
     "exchange": "FinishedOrder OpenOrder Queued Level Uncrossing Interest Immediate BidSweep",

@@ -6,7 +6,6 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.settlement.queue import serving
-from p2pledger.market.features.settlement.queue.attempts import FLOOD_ENTRIES
 from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.queue.turns import TURN_STEPS
 from p2pledger.market.features.settlement.rows import Settlement
@@ -137,10 +136,8 @@ def test_a_late_match_goes_before_the_first_attempts_of_a_later_date():
     world = opened(real_time=False)
     newer = [trade(world, "alice", "bob", 600 + extra, day=TODAY + 1) for extra in range(5)]
     run(world, at(TODAY + 1, 9))
-    overdue = instruct("alice", dvp("alice", "carol", 600, 100), "carol", calendar="TARGET", settle_day=TODAY)
-    world.do(overdue, "alice")
-    world.do(affirm(overdue, "carol"), "carol")
-    assert settled(world, overdue.id, *newer, until_ms=at(TODAY + 1, 15)) == [True] + [False] * 5
+    overdue = trade(world, "alice", "carol", 600)
+    assert settled(world, overdue, *newer, until_ms=at(TODAY + 1, 15)) == [True] + [False] * 5
 
 
 def test_a_late_affirmation_waits_for_the_settlement_time():
@@ -269,8 +266,8 @@ def test_a_long_queue_takes_turns_with_another_firms():
 
 
 def test_a_flood_of_short_first_attempts_gives_way_on_the_bulk_path():
-    world = opened(due_per_block=2 * FLOOD_ENTRIES)
-    flood, funded = many(world, 2 * FLOOD_ENTRIES), trade(world, "alice", "carol", 1)
+    world = opened(due_per_block=32)
+    flood, funded = many(world, 32), trade(world, "alice", "carol", 1)
     assert [type(each) for each in world.outcome(()).due.told] == [MovedInBulk]
     assert state(world, funded).settlement is Settlement.SETTLED
     settled(world, until_ms=world.now_ms + 61_000)

@@ -19,16 +19,18 @@ from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.market.instructions import Origin, Settle
 
 
-def _is_imported_history(books: Books, place: BlockContext, row: InstructionRow) -> bool:
-    """Return whether a trade has entered for both sides at once, in a market without penalties.
+def _is_imported_history(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+    """Return whether a trade for both sides settles in the transaction that agrees it, in a market without penalties.
 
-    An import settles such trades as it enters them, so they need no rank, and stay on the bulk path.
+    An import enters past trades in this way. They need no rank, and stay on the bulk path.
     """
-    for_both = row.origin is Origin.PARTY and not (row.own_reference or row.pair) and row.entry.height == place.height
-    return for_both and fail_rules_of(books, row.calendar) is None
+    if row.origin is not Origin.PARTY or row.own_reference or row.pair or books.signed is None:
+        return False
+    is_settled = any(type(x) is Settle and x.instruction == identifier for x in books.signed.transaction.operations)
+    return is_settled and fail_rules_of(books, row.calendar) is None
 
 
 def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
@@ -41,7 +43,7 @@ def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: In
     calendar = require_calendar(books, row.calendar)
     if place.time_ms <= calendar.cut_off_ms(row.settle_day) or calendar.day_of(place.time_ms) <= row.trade_day:
         return
-    if _is_imported_history(books, place, row):
+    if _is_imported_history(books, identifier, row):
         return
     place.effort.is_unusual = True
     if not is_netted(books, row.calendar):

@@ -87,7 +87,7 @@ def note_fail(books: Books, place: BlockContext, identifier: bytes, row: Instruc
     legs = legs_of(books, identifier)
     if _is_blocked(books, place, legs):
         if queued_trade(books, identifier) is not None:  # The exemption may end before the cut-off.
-            wait_for_rule(books, identifier, row)
+            wait_for_rule(books, place, identifier, row)
         return
     if short_leg is None:
         at_fault = [account for account, said in participants_of(books, identifier) if said.held]

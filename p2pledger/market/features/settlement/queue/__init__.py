@@ -6,5 +6,7 @@ listing.py    how a trade joins and leaves, and what it waits on
 waking.py     which changes of a block end a wait
 serving.py    which trade is next
 attempts.py   first attempts and retries
+stopped.py    trades that a rule stops, and which keep their rank
+floods.py     first attempts that give way in a flood of fails
 gridlock.py   trades that are covered only together
 """

@@ -1,11 +1,12 @@
 """Scheduled settlement attempts under the queue. ``settle`` is the handler that settles or nets a due instruction.
 
-The core settles a due trade only if ``settle_in_turn`` would add nothing to that (``native/market/queue.c``). It
-also spreads floods: keep both in sync.
+The core settles a due trade only if ``settle_in_turn`` would add nothing to that (``native/market/queue.c``).
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -14,10 +15,10 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted, market_of, may_settle_gross
 from p2pledger.market.feature import Handler
-from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.fails.settings import open_day
+from p2pledger.market.features.settlement.queue.floods import defer_in_flood
 from p2pledger.market.features.settlement.queue.gridlock import resolve_gridlock
 from p2pledger.market.features.settlement.queue.listing import (
     clear_entries,
@@ -27,12 +28,12 @@ from p2pledger.market.features.settlement.queue.listing import (
     paced_review_ms,
     wait_on,
 )
-from p2pledger.market.features.settlement.queue.rows import WaitByRank, queue_of, queued_trade
+from p2pledger.market.features.settlement.queue.rows import QueuedTrade, StoppedTotal, queue_of, queued_trade
 from p2pledger.market.features.settlement.queue.serving import gives_way
+from p2pledger.market.features.settlement.queue.stopped import overtaken_holdings, recheck_before_ms, requeue_untried
 from p2pledger.market.features.settlement.queue.turns import is_contended, set_turn, wake_if_covered
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction, with_due
 from p2pledger.market.features.settlement.settling import settle_instruction, short_leg_of
-from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, unschedule
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.versions import Gate
@@ -40,8 +41,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason
 
-FLOOD_ENTRIES: Final = 16
-FLOOD_SPREAD_MS: Final = 60_000
 _STEPS_LENT: Final = 2
 """The steps that a trade adds to the queue that it joins, so that a busy holding's queue shrinks."""
 
@@ -51,28 +50,12 @@ def settle_in_turn(settle: Handler, books: Books, place: BlockContext, reference
     row = books.row(InstructionRow, reference)
     if not place.has(Gate.SETTLEMENT_QUEUE) or row is None or not row.is_open or is_netted(books, row.calendar):
         return settle(books, place, reference)
-    if _is_in_flood(books, place, reference, row):
-        due_ms = place.time_ms + 1 + int.from_bytes(reference[:2]) % FLOOD_SPREAD_MS
-        books.put(InstructionRow, reference, with_due(books, reference, row, DueKind.RECYCLE, due_ms))
+    if defer_in_flood(books, place, reference, row):
         return 1
     if _joins_queue(books, place, reference, row):
         return row.leg_count
-    return _attempt(settle, books, place, reference, row.due_ms)
-
-
-def _is_in_flood(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Return whether a first attempt in a backlog would only add to the many fails of a holding.
-
-    A fail costs far more than a settlement, so such attempts are spread over the next minute, behind other trades.
-    """
-    if row.due_kind != DueKind.SETTLE or backlog_of(books) is None or row.is_locked or queued_trade(books, identifier):
-        return False
-    calendar = require_calendar(books, row.calendar)
-    if place.time_ms + 2 * FLOOD_SPREAD_MS > calendar.cut_off_ms(calendar.day_of(row.due_ms)):
-        return False
-    short = (leg for leg in legs_of(books, identifier) if books.holding(leg.asset, leg.giver).free < leg.amount)
-    pages = (books.scan_stored(Table.FAILS, WaitByRank.prefix(x.asset, x.giver), None, FLOOD_ENTRIES) for x in short)
-    return any(len(page) == FLOOD_ENTRIES for page in pages) and not committed_to(books, identifier, row)
+    attempt = partial(_attempt, settle, books, place, reference, row.due_ms)
+    return _unless_overtaking(attempt, books, place, reference, row, row.due_ms)
 
 
 def _joins_queue(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
@@ -81,21 +64,26 @@ def _joins_queue(books: Books, place: BlockContext, identifier: bytes, row: Inst
     contended = [each for each in deliveries_of(legs_of(books, identifier)) if is_contended(books, each, place.time_ms)]
     if not contended:
         return False
-    calendar, now_ms = (
-        require_calendar(books, row.calendar),
-        as_of_cut_off(books, place, row.calendar, row.due_ms).as_of_ms,
-    )
-    if open_day(calendar, now_ms) is None:
+    now_ms = as_of_cut_off(books, place, row.calendar, row.due_ms).as_of_ms
+    if open_day(require_calendar(books, row.calendar), now_ms) is None:
         return False
+    _wait_in_place_of_task(books, place, identifier, row, contended, now_ms)
+    return True
+
+
+def _wait_in_place_of_task(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes], now_ms: int
+) -> None:
+    """List a trade whose own task is due in these holdings' queues, which are served next. Schedule its review."""
+    calendar = require_calendar(books, row.calendar)
     note_delay(books, place, row.calendar, row.due_ms)
     clear_entries(books, identifier, now_ms)
-    wait_on(books, replace(place, time_ms=now_ms), identifier, row, dict.fromkeys(contended, 0))
-    for holding in contended:
+    wait_on(books, replace(place, time_ms=now_ms), identifier, row, dict.fromkeys(holdings, 0))
+    for holding in holdings:
         if (queue := queue_of(books, holding)) is not None:
             set_turn(books, holding, queue, row.due_ms, row.due_ms, _STEPS_LENT)
     review_ms = paced_review_ms(books, calendar, next_review_ms(books, calendar, row, now_ms, is_daily=True))
     books.put(InstructionRow, identifier, with_due(books, identifier, row, DueKind.RECYCLE, review_ms))
-    return True
 
 
 def retry_queued(settle: Handler, books: Books, place: BlockContext, reference: bytes) -> int:
@@ -109,15 +97,55 @@ def retry_queued(settle: Handler, books: Books, place: BlockContext, reference: 
     legs, carried = legs_of(books, reference), as_of_cut_off(books, place, row.calendar, due_ms)
     if not (row.is_locked or row.holds) and gives_way(books, carried, reference, row, deliveries_of(legs)):
         return row.leg_count
-    market = market_of(books, row.calendar)
-    if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
-        if may_settle_gross(books, market, {x for leg in legs for x in (leg.giver, leg.taker)}):
-            _settle_outside_cycle(books, carried, reference, row)
-            _wake_receivers(books, due_ms)
-        return row.leg_count
-    unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
-    books.put(InstructionRow, reference, replace(row, due_ms=due_ms))
-    return _attempt(settle, books, place, reference, due_ms)
+
+    def attempt() -> int:
+        market = market_of(books, row.calendar)
+        if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
+            if may_settle_gross(books, market, {x for leg in legs for x in (leg.giver, leg.taker)}):
+                _settle_outside_cycle(books, carried, reference, row)
+                _wake_receivers(books, due_ms)
+            return row.leg_count
+        unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
+        books.put(InstructionRow, reference, replace(row, due_ms=due_ms))
+        return _attempt(settle, books, place, reference, due_ms)
+
+    return _unless_overtaking(attempt, books, place, reference, row, due_ms, is_retry=True)
+
+
+def _unless_overtaking(
+    attempt: Callable[[], int],
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    due_ms: int,
+    *,
+    is_retry: bool = False,
+) -> int:
+    """Make an attempt, and return its cost. If it may have overtaken stopped trades, undo it and queue them all."""
+    if not books.scan_stored(Table.FAILS, StoppedTotal.prefix(), None, 1):
+        _set_recheck(books, identifier, 0)
+        return attempt()
+    carried = as_of_cut_off(books, place, row.calendar, due_ms)
+    before_ms, mark = recheck_before_ms(books, carried, identifier), books.savepoint()
+    _set_recheck(books, identifier, 0)
+    cost = attempt()
+    holdings = overtaken_holdings(books, carried, before_ms)
+    if not holdings or open_day(require_calendar(books, row.calendar), carried.as_of_ms) is None:
+        return cost
+    books.roll_back_to(mark)
+    now = replace(place, time_ms=carried.as_of_ms)
+    if is_retry:
+        wait_on(books, now, identifier, row, dict.fromkeys(holdings, 0))
+    else:
+        _wait_in_place_of_task(books, place, identifier, row, holdings, now.time_ms)
+    _set_recheck(books, identifier, before_ms)
+    return cost + requeue_untried(books, now, holdings, before_ms)
+
+
+def _set_recheck(books: Books, identifier: bytes, time_ms: int) -> None:
+    if (queued := queued_trade(books, identifier)) is not None and queued.recheck_ms != time_ms:
+        books.put(QueuedTrade, QueuedTrade.key(identifier), replace(queued, recheck_ms=time_ms))
 
 
 def _attempt(settle: Handler, books: Books, place: BlockContext, identifier: bytes, due_ms: int) -> int:

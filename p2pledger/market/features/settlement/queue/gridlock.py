@@ -74,7 +74,7 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
         if shortfalls:
             _wait_for_shortfalls(books, place, identifier, shortfalls)
         else:
-            wait_for_rule(books, identifier, row)
+            wait_for_rule(books, place, identifier, row)
         if stopped is first:
             break
         steps.remove(stopped)
@@ -86,7 +86,7 @@ def _wait_for_shortfalls(books: Books, place: BlockContext, identifier: bytes, s
     balances = {asset + who: free_units(books, asset + who) + units for (who, asset), units in shortfalls.items()}
     wait_on(books, place, identifier, row, balances)
     if any(usable_units(books, place, who, asset) < free_units(books, asset + who) for who, asset in shortfalls):
-        wait_for_rule(books, identifier, row)
+        wait_for_rule(books, place, identifier, row)
 
 
 def _find_group(books: Books, place: BlockContext, steps: Sequence[DueStep]) -> tuple[list[DueStep], _Shortfalls]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
@@ -9,10 +10,12 @@ from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.fails.parts import has_parts_left
 from p2pledger.market.features.settlement.queue.listing import deliveries_of
 from p2pledger.market.features.settlement.queue.rows import (
-    ExpectedReceipt,
+    ENTRY_ROWS,
     HoldingQueue,
     QueuedTrade,
     QueueTurn,
+    StoppedDelivery,
+    StoppedTotal,
     WaitByRank,
     WaitBySize,
     WaitForRule,
@@ -32,10 +35,13 @@ def check_queue(state: Readable) -> Iterator[str]:
         owned.update(queued.entries)
         if problem := _problem_of(books, key[1:33], queued, covered):
             yield f"queued trade {key[1:33].hex()} {problem}"
-    if not owned.issuperset(
-        key for kind in (WaitByRank, WaitBySize, ExpectedReceipt, WaitForRule) for key, _ in books.rows(kind)
-    ):
+    if not owned.issuperset(key for kind in ENTRY_ROWS for key, _ in books.rows(kind)):
         yield "an entry of the queue belongs to no trade"
+    stopped = Counter[bytes]()
+    for key, delivery in books.rows(StoppedDelivery):
+        stopped[key[1:49]] += delivery.units
+    if stopped != Counter({key[1:49]: int.from_bytes(total.units) for key, total in books.rows(StoppedTotal)}):
+        yield "the totals of stopped trades are not their sums"
     by_size = sorted((key[1:49], row.rank, int.from_bytes(key[49:57])) for key, row in books.rows(WaitBySize))
     if by_size != [(key[1:49], row.rank, row.needed) for key, row in waits.items()]:
         yield "the queue's lists by size and by rank differ"

@@ -3,7 +3,7 @@
     obstacle                              waits on
     too few free units                    that holding; with consent to parts, each short holding
     units that are frozen or reserved     that holding, and the rules
-    any other rule                        the rules (``waking.py``)
+    any other rule                        the rules (``waking.py``, ``stopped.py``)
     a hold                                nothing: the release requeues it
     the market is closed                  its turn, like a requeued trade
 
@@ -32,6 +32,8 @@ from p2pledger.market.features.settlement.queue.rows import (
     ExpectedReceipt,
     HoldingQueue,
     QueuedTrade,
+    StoppedDelivery,
+    StoppedTotal,
     WaitByRank,
     WaitBySize,
     WaitForRule,
@@ -40,6 +42,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     queue_of,
     queued_trade,
     seniority,
+    stopped_units,
 )
 from p2pledger.market.features.settlement.queue.turns import (
     after_cycle_ms,
@@ -131,7 +134,7 @@ def _wait_for_cure(
     else:
         depends_on_rule = _wait_for_units(books, place, identifier, row, legs, legs[short_leg])
     if depends_on_rule and is_served:
-        wait_for_rule(books, identifier, row)
+        wait_for_rule(books, place, identifier, row)
     elif depends_on_rule:
         clear_entries(books, identifier)
         wait_on(books, place, identifier, row, dict.fromkeys(deliveries_of(legs), 0))
@@ -162,13 +165,28 @@ def _wait_for_units(
     if len(legs) <= MAX_HOLDINGS and require_calendar(books, row.calendar).real_time:
         assets, order = {holding[:16] for holding in lacking}, seniority(identifier, row)
         keys = [entry_key(ExpectedReceipt, leg.asset + leg.taker, order) for leg in legs if assets != {leg.asset}]
-        _add_entries(books, identifier, dict.fromkeys(keys, ExpectedReceipt(identifier)))
+        add_entries(books, identifier, dict.fromkeys(keys, ExpectedReceipt(identifier)))
     awaits_redemption = bool(require_asset(books, short.asset).flags & _MATURED)
     return (is_encumbered or awaits_redemption) and has_parts_left(books, identifier)
 
 
-def wait_for_rule(books: Books, identifier: bytes, row: InstructionRow) -> None:
-    _add_entries(books, identifier, {WaitForRule.key(seniority(identifier, row)): WaitForRule(identifier)})
+def wait_for_rule(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Have a trade tried again after a change of the rules, before newer trades take its units."""
+    key = WaitForRule.key(seniority(identifier, row))
+    if books.row(WaitForRule, key) is not None:
+        return
+    entries: dict[bytes, PartRow] = {key: WaitForRule(identifier)}
+    owed = {} if row.is_locked else deliveries_of(legs_of(books, identifier))
+    for holding, units in islice(owed.items(), MAX_HOLDINGS):
+        delivery = StoppedDelivery(identifier, min(units, U64_MAX))
+        entries[entry_key(StoppedDelivery, holding, place.time_ms.to_bytes(8) + identifier)] = delivery
+        _add_stopped_units(books, holding, delivery.units)
+    add_entries(books, identifier, entries)
+
+
+def _add_stopped_units(books: Books, holding: bytes, change: int) -> None:
+    units = stopped_units(books, holding) + change
+    books.put(StoppedTotal, StoppedTotal.key(holding), StoppedTotal(units.to_bytes(16)) if units else None)
 
 
 def wait_on(
@@ -184,8 +202,12 @@ def wait_on(
             continue
         if earlier is not None:
             books.put(WaitBySize, _size_key(holding, earlier), None)
-        _add_entries(books, identifier, {key: entry, _size_key(holding, entry): WaitBySize(entry.rank)})
+        add_entries(books, identifier, wait_entries(holding, entry))
         _note_entry(books, place, holding, key, entry)
+
+
+def wait_entries(holding: bytes, entry: WaitByRank) -> dict[bytes, PartRow]:
+    return {entry_key(WaitByRank, holding, entry.rank): entry, _size_key(holding, entry): WaitBySize(entry.rank)}
 
 
 def rank_in(holding: bytes, identifier: bytes, row: InstructionRow, queued: QueuedTrade) -> bytes:
@@ -211,7 +233,7 @@ def _note_entry(books: Books, place: BlockContext, holding: bytes, key: bytes, e
         put_queue(books, holding, queue)
 
 
-def _add_entries(books: Books, identifier: bytes, entries: Mapping[bytes, PartRow]) -> None:
+def add_entries(books: Books, identifier: bytes, entries: Mapping[bytes, PartRow]) -> None:
     for key, entry in entries.items():
         books.put(type(entry), key, entry)
     queued = queued_trade(books, identifier) or QueuedTrade()
@@ -223,6 +245,8 @@ def clear_entries(books: Books, identifier: bytes, from_ms: int = 0) -> QueuedTr
     """Take a trade off all lists, and write and return its row. A ``from_ms`` replaces the row's."""
     queued = queued_trade(books, identifier) or QueuedTrade()
     for key in queued.entries:
+        if key[0] == StoppedDelivery.kind and (delivery := books.row(StoppedDelivery, key)):
+            _add_stopped_units(books, key[1:49], -delivery.units)
         books.write(Table.FAILS, key, None)
         if key[0] == WaitByRank.kind:
             _delete_if_empty(books, key[1:49])

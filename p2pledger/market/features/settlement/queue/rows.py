@@ -1,6 +1,6 @@
 """The rows of the settlement queue. A *holding* here is its key in HOLDINGS: the asset and the account.
 
-The core reads ``QueuedTrade`` and ``HoldingQueue`` (``native/market/queue.c``): keep both in sync.
+The core reads and writes some of these rows (``native/market/queue.c``): keep both in sync.
 """
 
 from __future__ import annotations
@@ -34,6 +34,8 @@ class QueuedTrade(PartRow):
     """The time of its task ``RETRY_QUEUED``; 0 if it has none."""
     assessed_from_ms: int = 0
     """The time for which its penalties' assessment was last requested."""
+    recheck_ms: int = 0
+    """While it waits for stopped trades to be tried again: it waits for those last tried before this time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +87,35 @@ class WaitForRule(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class StoppedDelivery(PartRow):
+    """An index of ``WaitForRule``, keyed by delivering holding, time of the last attempt (8 bytes) and instruction."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 40
+
+    instruction: bytes
+    units: int
+
+
+@dataclass(frozen=True, slots=True)
+class StoppedTotal(PartRow):
+    """The sum of a holding's rows ``StoppedDelivery``, in 16 bytes. Keyed by the holding."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 41
+
+    units: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class DeferredAttempt(PartRow):
+    """A trade whose first attempt has given way in a flood, keyed by the firm at fault and the instruction."""
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 42
+
+
+@dataclass(frozen=True, slots=True)
 class HoldingQueue(PartRow):
     """The summary of the trades that wait on a holding, keyed by the holding.
 
@@ -118,7 +149,8 @@ class QueueTurn(PartRow):
     holding: bytes
 
 
-QUEUE_ROWS: Final = (QueuedTrade, WaitByRank, WaitBySize, ExpectedReceipt, WaitForRule, HoldingQueue, QueueTurn)
+ENTRY_ROWS: Final = (WaitByRank, WaitBySize, ExpectedReceipt, WaitForRule, StoppedDelivery, DeferredAttempt)
+QUEUE_ROWS: Final = (QueuedTrade, *ENTRY_ROWS, StoppedTotal, HoldingQueue, QueueTurn)
 
 
 def seniority(identifier: bytes, row: InstructionRow) -> bytes:
@@ -141,6 +173,11 @@ def queue_of(books: Books, holding: bytes) -> HoldingQueue | None:
 
 def free_units(books: Books, holding: bytes) -> int:
     return books.holding(holding[:16], holding[16:]).free
+
+
+def stopped_units(books: Books, holding: bytes) -> int:
+    total = books.row(StoppedTotal, StoppedTotal.key(holding))
+    return 0 if total is None else int.from_bytes(total.units)
 
 
 def has_covered_entry(books: Books, queued: QueuedTrade) -> bool:

@@ -1,0 +1,70 @@
+"""Trades that a rule stops keep their rank in their holdings.
+
+Only an attempt shows whether a change of the rules has freed a trade, and the pass that makes these attempts is paced.
+So a settlement that leaves a holding too few units for its stopped trades is undone, unless they were all tried after
+the last change. They return to the queue, and the queue decides. Other holdings, and amply funded ones, never wait.
+
+The core leaves such a settlement to Python (``native/market/queue.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice, takewhile
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.gridlock import usable_units
+from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, enqueue
+from p2pledger.market.features.settlement.queue.rows import StoppedDelivery, queued_trade, stopped_units
+from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.holdings.pacing import PAGE_ROWS, pass_of
+
+RECHECK_MS: Final = 60_000
+"""A rule may also end by time alone, so the start of each minute counts as a change."""
+
+
+def recheck_before_ms(books: Books, place: BlockContext, identifier: bytes) -> int:
+    """Return the time from which a stopped trade must have been tried, before this trade may take its units.
+
+    A trade that has given way keeps its time. Otherwise continual changes could hold it up for ever.
+    """
+    if (queued := queued_trade(books, identifier)) is not None and queued.recheck_ms:
+        return queued.recheck_ms
+    under_way = pass_of(books, DueKind.REQUEUE_BLOCKED)
+    changed_ms = 0 if under_way is None else min(under_way.requested_ms + 1, place.as_of_ms)
+    return max(changed_ms, place.as_of_ms // RECHECK_MS * RECHECK_MS)
+
+
+def overtaken_holdings(books: Books, place: BlockContext, before_ms: int) -> list[bytes]:
+    """Return the holdings that this task has left short for stopped trades, of which one is due for a new attempt."""
+    movements = (each for each in books.report_entries if isinstance(each, Movement))
+    debited = dict.fromkeys(x.asset + x.source for x in movements if x.source and x.source_spot == FREE_SPOT)
+    return [
+        holding
+        for holding in debited
+        if _untried(books, holding, before_ms, 1)
+        and usable_units(books, place, holding[16:], holding[:16]) < stopped_units(books, holding)
+    ][:MAX_HOLDINGS]
+
+
+def requeue_untried(books: Books, place: BlockContext, holdings: Sequence[bytes], before_ms: int) -> int:
+    """Requeue a page of these holdings' stopped trades. Return the cost, which is their legs."""
+    cost = 0
+    for holding in holdings:
+        for identifier in _untried(books, holding, before_ms, PAGE_ROWS):
+            row = require_instruction(books, identifier)
+            enqueue(books, place, identifier, row)
+            cost += row.leg_count
+            if cost >= 2 * PAGE_ROWS:
+                return cost
+    return cost
+
+
+def _untried(books: Books, holding: bytes, before_ms: int, limit: int) -> list[bytes]:
+    rows = islice(books.rows(StoppedDelivery, StoppedDelivery.prefix(holding)), limit)
+    return [row.instruction for _, row in takewhile(lambda each: int.from_bytes(each[0][49:57]) < before_ms, rows)]
