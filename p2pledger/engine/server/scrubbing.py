@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext, suppress
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -39,7 +40,7 @@ from p2pledger.engine.storage.damaged_rows import (
     request_rebuild,
 )
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.file_pruning import delete_unused_files, digests_in_files
+from p2pledger.engine.storage.file_pruning import delete_unused_files, repair_lost_files
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -278,17 +279,18 @@ class Scrubber:
 
     def recheck(self, pause: Callable[[], None]) -> None:
         """Try to repair the findings again, and drop those that no longer hold."""
-        if self.progress.findings:
+        if findings := self.progress.findings:
             with self._store.open_reader() as reader:
-                for damage in self.progress.findings:
+                for damage in findings:
                     self._check_and_repair(reader, *damage.item, pause)
+                if len(self.progress.findings) < len(findings):  # A peer has come back.
+                    self._repair_lost_files(reader)
 
     def scrub(self, pause: Callable[[], None], is_enough: Callable[[], bool] = lambda: False) -> None:
         """Continue the present pass, or begin one, until it ends or ``is_enough`` after a step."""
         with self._store.open_reader() as reader:
-            if self.repairer is not None and not self.progress.findings:
-                with suppress(DamagedStore):  # The pass meets this damage too.
-                    self._repair_lost_files(reader)
+            if not self._last_height:
+                self._repair_lost_files(reader)
             for height in self._heights_to_scrub(reader):
                 self._check_and_repair(reader, "block", height, pause)
                 self.progress = replace(self.progress, next_height=height + 1)
@@ -301,6 +303,7 @@ class Scrubber:
             for damage in self.progress.findings:  # A peer may have come back during the pass.
                 if damage.kind != "snapshot":
                     self._check_and_repair(reader, *damage.item, pause)
+            self._repair_lost_files(reader)
             for height in sorted({*self._snapshots.heights(), self._store.anchor_height} - {0}, reverse=True):
                 self._check_and_repair(reader, "snapshot", height, pause)
         if self.repairer is not None and not self.progress.findings:
@@ -310,20 +313,18 @@ class Scrubber:
         self.progress = replace(self.progress, next_height=0, passed_s=int(time.time()))
 
     def _repair_lost_files(self, reader: Store) -> None:
-        """Repair the batches of missing or truncated files at full speed, until one repair fails.
+        """Repair the batches of missing or truncated files at full speed.
 
         A pass could take hours to reach them, while the peers may prune their copies.
         """
-        if not (names := reader.lost_batch_files()):
-            return
-        sentence = f"{', '.join(names[:_MAX_NAMED_FILES])}: missing or truncated. The peers are asked for the batches"
-        self._log("warning", "repair_started", (("sentence", sentence),))
         pause = trio.from_thread.check_cancelled
-        for digest in digests_in_files(self._store, names, pause):
-            self._check_and_repair(reader, "batch", digest, pause)
-            if self.progress.findings:
+        with suppress(DamagedStore):  # The pass meets this damage too.
+            if self.repairer is None or not (names := reader.lost_batch_files()):
                 return
-        self._store.unlist_batch_files(names)
+            sentence = f"missing or truncated: {', '.join(names[:_MAX_NAMED_FILES])}"
+            self._log("warning", "repair_started", (("sentence", sentence),))
+            repair = partial(self._check_and_repair, reader, "batch", pause=pause)
+            repair_lost_files(self._store, names, repair, pause)
 
     def _heights_to_scrub(self, reader: Store) -> Iterator[int]:
         """Yield the heights that were final when the pass began or resumed, skipping any that are pruned meanwhile."""

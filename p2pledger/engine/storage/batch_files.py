@@ -69,6 +69,10 @@ class Location(NamedTuple):
         match = _LOCATION.fullmatch(column) if isinstance(column, str) else None
         return None if match is None else cls(FILE_PREFIX + match[1], int(match[2]), int(match[3]))
 
+    @property
+    def end(self) -> int:
+        return self.offset + HEADER_BYTES + self.size_bytes
+
     def to_column(self) -> str:
         return f"{self.file.removeprefix(FILE_PREFIX)} {self.offset} {self.size_bytes}"
 
@@ -92,8 +96,10 @@ def list_batch_files(directory: Path) -> list[Path]:
 def list_in_meta(chain: Connection, columns: Iterable[Column]) -> None:
     """List the files of these new rows' locations. Inside the caller's transaction."""
     locations = sorted(filter(None, map(Location.parse, columns)))
-    for file, end in {at.file: at.offset + HEADER_BYTES + at.size_bytes for at in locations}.items():
-        chain.set_meta(file, to_u64(end))
+    for file, end in {at.file: at.end for at in locations}.items():
+        row = chain.row(META.select + "WHERE name = ?", (file,))
+        if row is None or not META.is_intact(row) or from_u64(row[1]) < end:
+            chain.set_meta(file, to_u64(end))
 
 
 def find_lost_files(chain: Connection) -> list[str]:

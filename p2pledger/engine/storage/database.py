@@ -217,7 +217,7 @@ class Connection:
             written += self.run(sql, [column for row in some for column in row])
         return written
 
-    def delete(self, table: Table, keys: Sequence[Column]) -> int:
+    def delete(self, table: Table, keys: Sequence[bytes]) -> int:
         """Delete rows by their first column, and return how many were deleted."""
         deleted = 0
         for start in range(0, len(keys), _MAX_ROWS_PER_STATEMENT):

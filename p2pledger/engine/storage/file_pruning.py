@@ -30,9 +30,10 @@ _SLICE_BYTES: Final = 1_048_576
 _BETWEEN_SLICES_S: Final = 0.005
 _CHUNK_ROWS: Final = 1_024
 # A location is shorter than any batch. Its type may be damaged, so its length selects it.
+_IS_SHORT_SQL: Final = "coalesce(length(data), 0) < 64"
 _LOCATIONS_SQL: Final = (
-    "SELECT rowid, digest, maker, sequence, CASE WHEN length(data) < 64 THEN data END, "
-    f"CASE WHEN length(data) < 64 THEN checksum END FROM batches WHERE rowid > ? ORDER BY rowid LIMIT {_CHUNK_ROWS}"
+    f"SELECT rowid, {_IS_SHORT_SQL}, digest, maker, sequence, CASE WHEN {_IS_SHORT_SQL} THEN data END, "
+    f"CASE WHEN {_IS_SHORT_SQL} THEN checksum END FROM batches WHERE rowid > ? ORDER BY rowid LIMIT {_CHUNK_ROWS}"
 )
 
 
@@ -55,21 +56,32 @@ def delete_unused_files(store: Store, pause: Callable[[], None] = lambda: None) 
             _delete(store, sorted(unused))
 
 
-def digests_in_files(store: Store, names: Sequence[str], pause: Callable[[], None]) -> Iterator[bytes]:
-    """Yield the digests of the batches whose rows refer to these files. Raises DamagedStore or StorageFailed."""
+def repair_lost_files(
+    store: Store, names: Sequence[str], repair: Callable[[bytes], None], pause: Callable[[], None]
+) -> None:
+    """Call ``repair`` with each digest whose row refers to these files, and then record what they still need.
+
+    Raises DamagedStore or StorageFailed.
+    """
+    needed_bytes = dict.fromkeys(names, 0)
     with closing(Connection(store.directory, CHAIN, read_only=True)) as chain:
-        yield from (row[0] for location, row in _located_rows(chain, pause) if location.file in names)
+        for location, row in _located_rows(chain, pause):
+            if location.file in needed_bytes:
+                repair(row[0])
+                if chain.row("SELECT 1 FROM batches WHERE digest = ? AND typeof(data) = 'text'", row[:1]):
+                    needed_bytes[location.file] = max(needed_bytes[location.file], location.end)
+    store.relist_batch_files(needed_bytes)
 
 
 def _located_rows(chain: Connection, pause: Callable[[], None]) -> Iterator[tuple[Location, Sequence[Column]]]:
     """Yield each row that refers to a file, with its location. Raises DamagedStore."""
     last = 0
     while rows := chain.rows(_LOCATIONS_SQL, (last,)):
-        for number, *row in rows:
+        for number, is_short, *row in rows:
             if number <= last:
                 raise damage_error(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"{BATCHES.name} are out of order")
             last = number
-            if row[3] is not None and (location := Location.parse(BATCHES.verify_row(row)[3])) is not None:
+            if is_short and (location := Location.parse(BATCHES.verify_row(row)[3])) is not None:
                 yield location, row
         pause()
 
@@ -92,7 +104,7 @@ def _move_into_rows(store: Store, rows: Iterator[Sequence[Column]]) -> None:
 
 def _delete(store: Store, names: list[str]) -> None:
     with translate_errors(names[0]), suppress(BlockingIOError), lock_batch_files(store.directory, to_delete=True):
-        store.unlist_batch_files(names)
+        store.relist_batch_files(dict.fromkeys(names, 0))
         for name in reversed(names):  # The oldest file holds the lock, so it goes last.
             (store.directory / name).unlink(missing_ok=True)
         sync_directory(store.directory)

@@ -29,7 +29,7 @@ from __future__ import annotations
 
 import shutil
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from copy import copy as shallow_copy
 from pathlib import Path
@@ -514,10 +514,14 @@ class Store:
                 if self._chain.row("SELECT 1 FROM batches WHERE digest = ?", (batch.digest,)):
                     damaged_rows.replace_row(self._chain, batch)
 
-    def unlist_batch_files(self, names: Sequence[str]) -> None:
-        """Note that no row needs these files, or their lost ends."""
+    def relist_batch_files(self, needed_bytes: Mapping[str, int]) -> None:
+        """Record how much of each of these files its rows still need. With 0, it is no longer listed."""
         with self._writer.lock_for_writing(), self._chain.transaction():
-            self._chain.delete(META, names)
+            for name, size_bytes in needed_bytes.items():
+                if size_bytes:
+                    self._chain.set_meta(name, to_u64(size_bytes))
+                else:
+                    self._chain.run("DELETE FROM meta WHERE name = ?", (name,))
 
     def lost_batch_files(self) -> list[str]:
         """Return the names of the batch files that are missing or too short."""

@@ -102,8 +102,15 @@ def _retired_keys(folders: list[Path]) -> list[str]:
 
 def _lost_files(folder: Path) -> list[str]:
     """Return the batch files that a node needs and lacks. Other checks report a store that cannot be read."""
-    with suppress(P2PLedgerError), closing(Connection(folder, CHAIN, read_only=True)) as chain:
-        return find_lost_files(chain)
+    with suppress(P2PLedgerError, OSError):
+        try:
+            DirectoryLock(folder, "p2pledger node doctor", reading=True).release()
+            is_running = False
+        except DirectoryInUse:
+            is_running = True
+        # An ordinary reader would checkpoint a crashed node's write-ahead log, and hide its damage.
+        with closing(Connection(folder, CHAIN, read_only=is_running, alone=not is_running)) as chain:
+            return find_lost_files(chain)
     return []
 
 

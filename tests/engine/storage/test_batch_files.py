@@ -21,11 +21,12 @@ from p2pledger.engine.storage.copies import verify_block_log
 from p2pledger.engine.storage.damaged_rows import is_structural, request_rebuild
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.engine.storage.file_pruning import delete_unused_files
+from p2pledger.engine.storage.file_pruning import delete_unused_files, repair_lost_files
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.store import Store, verify_directory
 from p2pledger.engine.storage.tables import LOG_FILE
+from p2pledger.oversight.verification import node_checks
 from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord, FinalRecord, Record
 from tests.engine.storage.power_cut import Disk, traced
 from tests.engine.storage.workload import (
@@ -308,6 +309,44 @@ def test_missing_and_truncated_files_are_found_without_reading_rows(store: Store
     deleted.unlink()
     os.truncate(truncated, truncated.stat().st_size - 4_096)
     assert store.lost_batch_files() == [deleted.name, truncated.name]
+
+
+def test_a_file_is_listed_up_to_its_last_entry(store: Store) -> None:
+    store.close_batch_files()
+    store.append([make_batch(9_002, 3_000)])  # It reaches the file last, and gets its row first.
+    store.append([DeletionRecord((), 0), make_batch(9_003, 20_000)])
+    store.transfer_log()
+    os.truncate(path := list_batch_files(store.directory)[-1], 20_480)
+    assert store.lost_batch_files() == [path.name]
+
+
+def test_a_lost_file_stays_listed_as_far_as_its_rows_need_it(store: Store) -> None:
+    path = list_batch_files(store.directory)[1]
+    os.truncate(path, path.stat().st_size // 2)
+    lost = [digest for digest, at in locations(store.directory).items() if at.file == path.name]
+    lost = [digest for digest in lost if locations(store.directory)[digest].end > path.stat().st_size]
+
+    def repair_from(digests: list[bytes]) -> list[str]:
+        def repair(digest: bytes) -> None:
+            if digest in digests:
+                store.replace(BATCHES[digest])
+
+        repair_lost_files(store, [path.name], repair, lambda: None)
+        return store.lost_batch_files()
+
+    assert repair_from(lost[1:]) == [path.name]
+    assert len(list(store.verify())) == 1
+    assert repair_from(lost[:1]) == list(store.verify()) == []
+    path.unlink()
+    assert store.lost_batch_files() == [path.name]
+
+
+def test_the_doctor_does_not_change_a_crashed_store(store: Store) -> None:
+    directory = crash(store)
+    (lost := list_batch_files(directory)[0]).unlink()
+    before = {path: path.read_bytes() for path in directory.glob("*.db*")}
+    assert node_checks._lost_files(directory) == [lost.name]
+    assert {path: path.read_bytes() for path in directory.glob("*.db*")} == before
 
 
 def test_a_damaged_batch_that_is_not_final_is_dropped(store: Store) -> None:
