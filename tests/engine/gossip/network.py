@@ -41,6 +41,7 @@ class Node:
         self.sessions, self.arrivals_ms, self.delivered = {}, {}, Counter()
         self.received_bytes = self.pushed_frames = self.side = 0
         self.is_running, self.is_ordered, self.last_numbers = True, is_ordered, {}
+        self.has_held = self.is_queue_full = False
 
     def warn(self, _, text):
         self.warnings.append(text)
@@ -129,13 +130,14 @@ class Network:
                 node.last_numbers[stream] = message.sequence
                 node.delivered[message.data] += 1
                 node.arrivals_ms[message.data] = self.now_ms
+            node.has_held |= bool(node.mesh.ordering.held_bytes)
             self._apply_effects(node)
 
     def _apply_effects(self, node):
         frames = {}
         for effect in node.mesh.take_effects(self.now_ms):
             match effect:
-                case Send(session, payload, bulk) if session in node.sessions:
+                case Send(session, payload, bulk) if session in node.sessions and not (bulk and node.is_queue_full):
                     if session not in frames:
                         other, delay_ms = node.sessions[session]
                         self._after(delay_ms, self._deliver, node, other, frames.setdefault(session, []))

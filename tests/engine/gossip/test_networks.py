@@ -18,10 +18,14 @@ def test_500_nodes_with_churn_get_everything_in_order_at_a_bounded_cost():
     leaving = [nodes[0], *network.random.sample(nodes[1:], 49)]
     staying = [node for node in nodes if node not in leaving]
     before_bytes = sum(node.received_bytes for node in staying)
-    feed, overtaken = staying[0], set()
+    feed = staying[0]
     for at in range(0, 50, 5):
-        published |= publish(network, [feed] * 2)
-        overtaken.update(node for node in staying if node.mesh.ordering.held_bytes)
+        feed.is_queue_full = at == 25  # The next price then overtakes this one.
+        published |= publish(network, [feed])
+        was_full, feed.is_queue_full = feed.is_queue_full, False
+        published |= publish(network, [feed])
+        for link in feed.mesh.peers if was_full else ():
+            feed.mesh.broadcast.synchronise(link, network.now_ms)  # As the transport does when a queue has room again.
         # Random origins are the worst case: each message needs a new tree.
         published |= publish(network, network.random.choices(staying, k=sized(1, full=10)), 0.1)
         for node in leaving[at : at + 5]:
@@ -32,11 +36,12 @@ def test_500_nodes_with_churn_get_everything_in_order_at_a_bounded_cost():
     prices = [data for data, (origin, _) in published.items() if origin is feed]
     for node in staying[1:]:
         assert [data for data in node.delivered if published[data][0] is feed] == prices
-    assert overtaken, "some messages must arrive out of order"
+    overtaken = sum(node.has_held for node in staying)
     copies = (sum(node.received_bytes for node in staying) - before_bytes) / (1_000 * (len(staying) - 1))
     # The feed reuses its tree. So that it does not hide the worst case, its overhead is charged to the others.
     cost = (copies - len(prices)) / (len(published) - len(prices))
-    print(f"{cost:.2f} bytes received for each byte of payload")
+    print(f"{cost:.2f} bytes received for each byte of payload; {overtaken} nodes held a message")
+    assert overtaken > len(staying) // 2, "messages must arrive out of order"
     assert cost <= 3
     assert max(len(node.mesh.peers) for node in staying) <= MAX_LINKS
 
