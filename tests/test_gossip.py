@@ -63,6 +63,52 @@ def silent_address():
         yield f"127.0.0.1:{bound.getsockname()[1]}"
 
 
+def envelope_sizes(node):
+    return [len(numbers) for numbers, *_ in node._mesh.streams.own.stored]
+
+
+@on_both_loops
+async def test_a_publisher_that_yields_after_each_message_does_not_sign_each():
+    async with chain(2) as (sender, receiver):
+        news = receiver.subscribe("news")
+        for _ in range(600):
+            await anyio.lowlevel.checkpoint()
+            await sender.publish("news", b"")
+        assert [each.sequence for each in await take(news, 600)] == list(range(600))
+        assert len(envelope_sizes(sender)) < 150
+
+
+@pytest.mark.parametrize("reason", ["flush", "reply", "full queue", "close"])
+@on_both_loops
+async def test_messages_share_an_envelope_until_the_pause_is_ended(reason, monkeypatch):
+    async with gossip.listen() as receiver:
+        news = receiver.subscribe("news")
+        async with gossip.listen() as sender:
+            await sender.join(receiver.address)
+            requests = sender.subscribe("requests")
+            monkeypatch.setattr(transport, "_PAUSE_FACTOR", 1e9)
+            monkeypatch.setattr(transport, "_MAX_PAUSE_S", 3_600)
+            await sender.publish("news", b"first")
+            await news.receive()
+            for _ in range(3):
+                await sender.publish("news", b"waits")
+                await anyio.sleep(0.01)
+            assert envelope_sizes(sender) == [1]
+            if reason == "flush":
+                await sender.flush()
+            elif reason == "reply":
+                await receiver.publish("requests", b"")
+                await requests.receive()
+                await sender.publish("other", b"reply")
+            elif reason == "full queue":
+                await sender.publish("other", bytes(MIB))
+                await sender.publish("other", b"")
+            if reason != "close":
+                await await_until(lambda: receiver.counters.received >= 4)
+        assert [each.data for each in await take(news, 3)] == [b"waits"] * 3
+        assert envelope_sizes(sender)[:2] == [1, 4 if reason == "reply" else 3]
+
+
 @pytest.mark.slow
 @on_both_loops
 async def test_messages_cross_nodes_that_do_not_subscribe():

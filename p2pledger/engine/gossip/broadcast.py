@@ -37,7 +37,7 @@ from p2pledger.engine.gossip.streams import (
     Streams,
 )
 from p2pledger.engine.network.relay import split_payload
-from p2pledger.primitives.chain.messages import Message
+from p2pledger.primitives.chain.messages import MAX_SMALL_PAYLOAD_BYTES, Message, Payload
 from p2pledger.primitives.errors import PeerFault
 
 FAN_OUT: Final = 8
@@ -378,6 +378,8 @@ class Broadcast:
 
 
 def _to_frames(data: bytes) -> tuple[Message, ...]:
+    if len(data) <= MAX_SMALL_PAYLOAD_BYTES:  # This saves the hash for an id.
+        return (Payload(0, data),)
     return split_payload(0, data)[1]
 
 

@@ -53,6 +53,8 @@ class Driver:
         self._admit = admit
         self._last_warning_s: dict[str, float] = {}
         self._confirming_since_ms: int | None = None
+        self.has_delivered = False
+        """Whether a subscription has got a message since ``schedule_send``."""
         self.mesh = Mesh(
             network_hash, keypair, run_id, validate=guarded, warn=self._warn, now_ms=_now_ms(), is_ordered=is_ordered
         )
@@ -85,6 +87,11 @@ class Driver:
 
     def wake_transport(self) -> None:
         self.loop.notify(self.transport.wake)
+
+    def schedule_send(self) -> None:
+        """Have the queued messages sent. One that may be a reply skips the pause, since its receiver is waiting."""
+        self.loop.notify(self.transport.wake if self.has_delivered else self.transport.wake_after_pause)
+        self.has_delivered = False
 
     def end_links(self, end: Callable[[int], None]) -> None:
         """Send the queued messages, and then call a function of the time that disconnects peers."""
@@ -159,6 +166,7 @@ class Driver:
         for message in messages:
             for inbox in self.inboxes.get(message.topic, ()):
                 missed += inbox.put(message, len(message.data))
+                self.has_delivered = True
         if missed:
             self.mesh.counters.missed += missed
             self._warn("missed", f"a slow subscriber has missed messages ({self.mesh.counters.missed} so far)")

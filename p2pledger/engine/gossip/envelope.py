@@ -7,14 +7,16 @@ replace it by its digest and still relay the others.
 from __future__ import annotations
 
 from collections.abc import Container
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import ENVELOPE_TAG
+from p2pledger.primitives.keys import Keypair
 
 MAX_MESSAGE_BYTES: Final = 4 * 1_048_576
 """The most data in one message, and in one envelope."""
@@ -72,6 +74,9 @@ class Envelope:
         """
         entries = (entry if index in indexes else _digest(entry) for index, entry in enumerate(self.entries))
         return replace(self, entries=tuple(entries))
+
+    def sign_and_encode(self, network: bytes, keypair: Keypair) -> bytes:
+        return encode((*self._header(), self.entries, keypair.sign(self.signed_bytes(network))))
 
     def encode(self) -> bytes:
         return encode((*self._header(), self.entries, self.signature))

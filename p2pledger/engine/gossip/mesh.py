@@ -156,7 +156,7 @@ class Mesh:
         recipients = tuple(link[:KEY_PREFIX_BYTES] for link in receivers[:MAX_RECIPIENTS])
         for entries in _split_into_envelopes(self._queue):
             envelope = Envelope(self._keypair.public_key, self._run_id, own.end, wall_ms, recipients, entries)
-            data = replace(envelope, signature=self._keypair.sign(envelope.signed_bytes(self._network))).encode()
+            data = envelope.sign_and_encode(self._network, self._keypair)
             own.grow(own.end, own.end + len(entries), now_ms)
             if self._legacy_links:
                 self._relay.publish(0, data, now_ms)
@@ -331,8 +331,10 @@ class Mesh:
         messages = self._select_new_valid(delivery.source, envelope, now_ms, wall_ms)
         data = delivery.data
         if messages and len(messages) == sum(not isinstance(entry, bytes) for entry in envelope.entries):
-            served = {envelope.origin[:KEY_PREFIX_BYTES], *envelope.recipients}
-            self._relay.push(delivery, [link for link in self._legacy_links if link[:KEY_PREFIX_BYTES] not in served])
+            if self._legacy_links:
+                served = {envelope.origin[:KEY_PREFIX_BYTES], *envelope.recipients}
+                unserved = [link for link in self._legacy_links if link[:KEY_PREFIX_BYTES] not in served]
+                self._relay.push(delivery, unserved)
         else:
             self._relay.reject(delivery)
             if not messages:

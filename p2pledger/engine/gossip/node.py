@@ -142,11 +142,13 @@ class Node:
             await anyio.lowlevel.checkpoint()
             self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
         if mesh.queued_bytes >= _MAX_QUEUED_BYTES:
+            self._driver.wake_transport()
             await self._driver.wait_until(lambda: mesh.queued_bytes < _MAX_QUEUED_BYTES)
         self._driver.check_open()
         if not mesh.queued_bytes:
             self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
-            self._driver.wake_transport()
+        if not mesh.queued_bytes or self._driver.has_delivered:
+            self._driver.schedule_send()
         mesh.publish(topic, data)
 
     async def flush(self, *, timeout_s: float = 10.0) -> None:

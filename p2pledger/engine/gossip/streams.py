@@ -26,6 +26,8 @@ from p2pledger.engine.gossip.envelope import MAX_ENTRIES
 
 WINDOW_MS: Final = 60_000
 WINDOW_BYTES: Final = 64 * 1_048_576
+_WINDOW_PORTIONS: Final = 2_048
+"""A full window drops one such portion at a time."""
 OVERHEAD_BYTES: Final = 512
 """The approximate memory of a stored envelope, beyond its encoding."""
 _MAX_MARKS: Final = 32
@@ -191,7 +193,8 @@ class Streams:
         self._window.append(envelope)
         self._window_streams.append(stream)
         self._window_bytes += len(data) + OVERHEAD_BYTES
-        self.expire(arrived_ms)
+        if self._window_bytes > WINDOW_BYTES:
+            self._trim_window(arrived_ms - WINDOW_MS, WINDOW_BYTES - WINDOW_BYTES // _WINDOW_PORTIONS)
 
     def store_rejections(self, stream: Stream, ranges: Sequence[tuple[int, int]], now_ms: int) -> None:
         for start, end in ranges:
@@ -201,18 +204,30 @@ class Streams:
         self.expire(now_ms)
 
     def expire(self, now_ms: int) -> None:
-        window, oldest_ms = self._window, now_ms - WINDOW_MS
-        while window and (self._window_bytes > WINDOW_BYTES or _ARRIVED_MS(window[0]) < oldest_ms):
-            _, end, _, data = window.popleft()
-            stream = self._window_streams.popleft()
-            del stream.stored[bisect_left(stream.stored, end, key=_END)]
-            self._window_bytes -= len(data) + OVERHEAD_BYTES
-            if stream is self.own:
-                self.unsent_ends.discard(end)
+        oldest_ms = now_ms - WINDOW_MS
+        self._trim_window(oldest_ms, WINDOW_BYTES)
         while self._rejections and (len(self._rejections) > _MAX_REJECTIONS or self._rejections[0][0] < oldest_ms):
             _, start, end = self._rejections.popleft()
             rejected = self._rejection_streams.popleft().rejected
             del rejected[bisect_left(rejected, (start, end))]
+
+    def _trim_window(self, oldest_ms: int, max_bytes: int) -> None:
+        """Drop the oldest envelopes. Each deletion moves the rest of a stream's list, so its first ones go together."""
+        window = self._window
+        leading_counts: dict[Stream, int] = {}
+        while window and (self._window_bytes > max_bytes or _ARRIVED_MS(window[0]) < oldest_ms):
+            _, end, _, data = envelope = window.popleft()
+            stream = self._window_streams.popleft()
+            count = leading_counts.get(stream, 0)
+            if stream.stored[count] is envelope:
+                leading_counts[stream] = count + 1
+            else:
+                del stream.stored[bisect_left(stream.stored, end, count, key=_END)]
+            self._window_bytes -= len(data) + OVERHEAD_BYTES
+            if stream is self.own:
+                self.unsent_ends.discard(end)
+        for stream, count in leading_counts.items():
+            del stream.stored[:count]
 
     def _forget_oldest(self) -> None:
         others = [each for each in self.by_id.values() if each is not self.own]

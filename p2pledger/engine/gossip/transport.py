@@ -9,6 +9,10 @@ Readers that wait for each other around a cycle would deadlock. Publishers there
 readers do, which leaves room for the messages under way. A session that takes nothing for seconds counts as stalled,
 and nobody waits for it until it has recovered. That keeps a frozen peer from stopping the others, and breaks any
 deadlock that remains. Frames that do not fit its queue are dropped, and offered again once it has room.
+
+An envelope costs every node far more than a message in it. So the sending task pauses after each step, and the messages
+that are published meanwhile share the next envelope. The pause follows the step's duration, which grows when processes
+compete for the cores. It counts from the step's end, so that a publisher that is behind always gets time to catch up.
 """
 
 from __future__ import annotations
@@ -48,6 +52,9 @@ _MIB: Final = 1_048_576
 _PUSH_LIMIT_BYTES: Final = 48 * _MIB
 _SHORT_QUEUE_BYTES: Final = 262_144
 _WRITER_TURN_S: Final = 0.02
+_PAUSE_FACTOR: Final = 4
+"""The pause after sending, as a multiple of the time that the sending took."""
+_MAX_PAUSE_S: Final = 0.0014
 _RECOVERY_BYTES: Final = 8 * _MIB
 """A stalled session has recovered when it has taken this much, or its queue is short."""
 
@@ -81,7 +88,7 @@ class TransportCallbacks(Protocol):
 
 
 class Transport:
-    """The sessions of one node. The application calls ``wake``, ``finish`` and ``mark_confirmed`` through its loop."""
+    """The sessions of one node. The application calls its plain methods through its loop."""
 
     def __init__(
         self, local: LocalIdentity, program: TransportCallbacks, loop: TrioLoop | AsyncioLoop, *, waits: bool
@@ -110,14 +117,22 @@ class Transport:
         self._overflowed_sessions: set[int] = set()
         self._last_pushed: dict[int, tuple[Session, int]] = {}
         """By number, each session that was sent payloads, and the value of its ``frames_out`` once all are written."""
+        self._to_write: list[Session] = []
+        """The sessions with new frames. A step writes them itself, which saves a task switch."""
         self._wake_event = trio.Event()
+        self._urgent_event = trio.Event()
         self._confirmed = trio.Event()
         self._is_finishing = False
         self._scope = trio.CancelScope()
         self.dropped_frames = 0
 
     def wake(self) -> None:
-        """Signal that the application has messages to send."""
+        """Signal that the application has work that must not wait."""
+        self._urgent_event.set()
+        self._wake_event.set()
+
+    def wake_after_pause(self) -> None:
+        """Signal that the application has messages to send, which may wait for others."""
         self._wake_event.set()
 
     def finish(self) -> None:
@@ -170,6 +185,7 @@ class Transport:
                 await self._wait_for_room(receivers - {number}, _READER_LIMIT)
             case SessionOpened(number) if session := self._sessions.get(number):
                 session.limit_unsent(_SHORT_QUEUE_BYTES)
+                session.on_frame_queued = self._to_write.append
             case SessionClosed(number):
                 self._stalled_sessions.pop(number, None)
                 self._progress.pop(number, None)
@@ -202,16 +218,28 @@ class Transport:
         return progress[1]
 
     async def _send_published(self) -> None:
-        is_last = False
+        is_last, pause_end_s = False, 0.0
         while not is_last:
             await self._wake_event.wait()
-            self._wake_event, is_last = trio.Event(), self._is_finishing
+            await self._pause_until(pause_end_s)
+            self._wake_event, self._urgent_event, is_last = trio.Event(), trio.Event(), self._is_finishing
+            began_s = trio.current_time()
             receivers = await self._run_protocol_step(partial(self._callbacks.flush, False))
+            if receivers:
+                ended_s = trio.current_time()
+                pause_end_s = ended_s + min(_PAUSE_FACTOR * (ended_s - began_s), _MAX_PAUSE_S)
             await self._wait_for_room(receivers, _PUBLISHER_LIMIT)
         # A slow peer may need longer for its queue than a confirmation may take.
         for number, (session, last) in list(self._last_pushed.items()) if self._waits else ():
             await self._wait_until_written(number, session, last)
         await self._run_protocol_step(partial(self._callbacks.flush, True))
+
+    async def _pause_until(self, end_s: float) -> None:
+        """Wait until a time, or until ``wake`` is called."""
+        if trio.current_time() < end_s and not self._urgent_event.is_set():
+            with trio.move_on_at(end_s):
+                await self._urgent_event.wait()
+            await trio.lowlevel.checkpoint()  # A publisher that has woken at the same time goes first.
 
     async def _end_when_written(self, number: int, session: Session, frames: int, sentence: str) -> None:
         await self._wait_until_written(number, session, frames)
@@ -246,6 +274,8 @@ class Transport:
                     self._nursery.start_soon(self._end_when_written, number, *self._last_pushed[number], sentence)
                 case Disconnect(number, code, sentence):
                     self._sessions.end(number, code, sentence)
+        while self._to_write:
+            self._to_write.pop().write_nowait()
         return receivers
 
     async def _resolve(self, seed: Address) -> None:
@@ -277,7 +307,8 @@ class Transport:
     async def _wait_for_room(self, numbers: set[int], limit: _Limit) -> None:
         """Wait until these sessions have room, or have stalled. Their timeouts run concurrently."""
         for number in numbers if self._waits else ():
-            if (session := self._sessions.get(number)) is not None:
+            session = self._sessions.get(number)
+            if session is not None and (session.queued_bytes or number in self._stalled_sessions):
                 await self._wait_while(partial(_is_full, session, limit), number, session, limit)
 
     async def _wait_while(self, condition: Callable[[], bool], number: int, session: Session, limit: _Limit) -> None:
