@@ -13,7 +13,7 @@ from dataclasses import fields
 from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from typing import Final
 
 import msgpack
@@ -50,7 +50,7 @@ _SETTINGS: Final = (
 
 Small values make the record log wrap around and fill up, and the database checkpoint, within seconds.
 """
-_FILE_SETTINGS: Final = (
+_FILE_SETTINGS: Final[tuple[tuple[ModuleType, str, tuple[int, ...]], ...]] = (
     (writer, "MIN_TRANSFER_FILE_BYTES", (1, 1, 2_048, 65_536)),
     (writer, "MIN_APPEND_FILE_BYTES", (1, 1_024, 262_144)),
     (batch_files, "FILE_BYTES", (8_192, 65_536)),
@@ -119,8 +119,8 @@ class RealStorage:
                 stack.enter_context(runtime.replaced(module, name, self._chance.choice(values)))
             tokens = SimpleNamespace(**vars(os) | {"urandom": self._file_chance.randbytes})
             stack.enter_context(runtime.replaced(batch_files, "os", tokens))
-            for module, name, values in _FILE_SETTINGS:
-                stack.enter_context(runtime.replaced(module, name, self._file_chance.choice(values)))
+            for module, name, sizes in _FILE_SETTINGS:
+                stack.enter_context(runtime.replaced(module, name, self._file_chance.choice(sizes)))
             # A scrub pass that ends before the faults do is followed by one after them.
             early_passes = stack.enter_context(ExitStack())
             early_passes.enter_context(runtime.replaced(scrubbing, "_BETWEEN_PASSES_S", self._healed_us / 1e6))
