@@ -109,8 +109,9 @@ def reclaimed_holdings(parent: core.Version, version: core.Version) -> Iterator[
     if not version.scan(Table.FAILS, CutOffBalance.prefix(), limit=1):
         return
     for table, prefix in (Table.BENEFICIARIES, b""), (Table.OBLIGATIONS, Payable.prefix()):
-        after = Payable.key() if prefix else None
-        while (changes := version.changes(parent, table, after, 1)) and (after := changes[0][0]).startswith(prefix):
+        after = Payable.key() if prefix else b""
+        while (changes := version.changes(parent, table, after or None, 1)) and changes[0][0].startswith(prefix):
+            after = changes[0][0]
             side = after[len(prefix) :]
             if version.scan(Table.FAILS, CutOffBalance.prefix(holding := side[32:48] + side[:32]), limit=1):
                 yield holding
