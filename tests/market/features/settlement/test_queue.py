@@ -6,7 +6,6 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.settlement.queue import serving
-from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.queue.turns import TURN_STEPS
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.market.holdings.due import next_due_ms
@@ -19,33 +18,11 @@ from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, DAVE, RULES, agreed, charges, price, run, sold
-from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, settle, state
+from tests.market.features.settlement.queued import many, opened, settled, trade
+from tests.market.market_world import BOND, CASH, SHARE, account
+from tests.market.trading import TODAY, affirm, at, dvp, instruct, leg, settle, state
 
 BROKER = account("broker")
-
-
-def opened(*, real_time=True, **terms):
-    """It is 9:00. The market opens at 8:00, has its settlement time at 14:00 and cuts off at 16:00."""
-    world = founded(**terms)
-    world.do(calendar(real_time=real_time), "operator", at_ms=at(TODAY, 9))
-    return world
-
-
-def trade(world, seller, buyer, units, cash=100, day=TODAY):
-    made = instruct(seller, dvp(seller, buyer, units, cash), buyer, calendar="TARGET", settle_day=day)
-    world.do([made, affirm(made, buyer)], seller, buyer)
-    return made.id
-
-
-def many(world, count, units=1, seller="dave"):
-    return agreed(world, [(seller, "bob", dvp(seller, "bob", units, 1), "TARGET")] * count)
-
-
-def settled(world, *trades, until_ms=0):
-    run(world, until_ms or world.now_ms + 2_000)
-    assert not list(check_queue(world.version))
-    return [state(world, each).settlement is Settlement.SETTLED for each in trades]
 
 
 @pytest.mark.parametrize(("units", "hour", "real_time"), [(99, 10, True), (100, 7, True), (100, 10, False)])

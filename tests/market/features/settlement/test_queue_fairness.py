@@ -13,7 +13,7 @@ from p2pledger.primitives.market.instructions import Affirm, Cancel, SetHold
 from p2pledger.primitives.market.parties import Allocate, Effect, RoleNumber, SetPermission
 from tests.market.features.parties import customers
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, DAVE, agreed, run
-from tests.market.features.settlement.test_queue import many, opened, settled, trade
+from tests.market.features.settlement.queued import many, opened, settled, trade
 from tests.market.market_world import BOND, CASH, account, in_bulk
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, settle, state
 
