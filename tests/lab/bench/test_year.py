@@ -63,7 +63,9 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
     results = measure_year(plan, tmp_path, Silent())
     assert [check["faults"] for check in results.summary["checks"]] == [""] * 8
     *_, before, after = days = list(results.runs())
-    assert {(day["entered_in_bulk_share"], day["gross_in_bulk_share"]) for day in days} == {(1, 1)}
+    assert {day["entered_in_bulk_share"] for day in days} == {1}
+    # Every gross trade settles in bulk, except the previous day's one fail: Python serves the settlement queue.
+    assert [day["gross_in_bulk_share"] for day in days] == [1, 17 / 18, *[26 / 27] * 10]
     assert (before["day"], results.summary["compared_day"]) == (11, 11)
 
     added = {name: rows - before["tables"].get(name, [0])[0] for name, (rows, _) in after["tables"].items()}
