@@ -82,7 +82,6 @@ def test_other_arguments_are_refused_only_on_request(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.slow
 def test_version_7_refuses_a_call_that_may_repeat_an_uncompared_one():
     """Version 7 compares only 8 calls of a key by content, so a ninth could be paid again in another spelling."""
     with sync.Cluster(1, seed=7, processes=False, index=False, rules=7) as cluster:
@@ -102,6 +101,7 @@ def test_version_7_refuses_a_call_that_may_repeat_an_uncompared_one():
         assert cluster.ledger().holdings("broker-2")[CASH] == before + sum(range(1, 10))
 
 
+@pytest.mark.slow
 def test_a_worker_that_was_refused_learns_of_the_later_success(cluster):
     ledger = cluster.ledger()
     terms = "broker-5", "broker-6", CASH, ledger.holdings("broker-5")[CASH] + 1

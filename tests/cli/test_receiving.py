@@ -1,8 +1,10 @@
 """A payee sees each payment that follows the opening of its stream, with the payer's reference."""
 
 import csv
+import time
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -124,6 +126,79 @@ def test_a_payment_that_is_in_flight_at_the_opening_is_not_missed(cluster, monke
             return [each.payment_reference async for each in events]
 
     assert trio.run(follow) == ["in flight"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("source", "has_read"), [("restart", True), ("block times", True), ("block times", False)])
+def test_no_block_that_waits_through_an_outage_is_missed(cluster, monkeypatch, source, has_read):
+    margin_s = 2
+    monkeypatch.setattr("p2pledger.client.api.stream_start._MARGIN_MS", 1_000 * margin_s)
+    monkeypatch.setattr("p2pledger.client.api.stream_start._PROMPT_MS", 0)
+    if source == "block times":
+        monkeypatch.setattr("p2pledger.client.api.stream_start.BLOCK_AGES_QUERY", "unknown")
+    payers = {name: cluster.ledger(name) for name in ("broker-1", "broker-3")}
+    proposed, is_opened = [Event(), Event()], Event()
+    finalise, build = Node._try_finalise, Node._try_build
+
+    def finalise_unless_stalled(node):
+        waiting = node.chain.finals_above(node.chain.root)
+        for event in proposed[: sum(bool(each.block.digests) for each in waiting)]:
+            event.set()
+        return is_opened.is_set() and finalise(node)
+
+    def finish(payments):
+        is_opened.set()
+        cluster.ledger("broker-5").transfer("broker-5", "broker-4", CASH, 1).check()  # It wakes the node.
+        for payment in payments:
+            payment.result().check()
+        if source == "restart":
+            cluster.kill(cluster.nodes[0])
+            cluster.restart(cluster.nodes[0])
+
+    async def follow():
+        async with connect(cluster.directory, member="broker-2") as payee:
+            if has_read:
+                await payee.transfer(*PAYMENT, reference="before")
+            monkeypatch.setattr(Node, "_try_finalise", finalise_unless_stalled)
+            monkeypatch.setattr(
+                Node, "_try_build", lambda node: (is_opened.is_set() or not proposed[1].is_set()) and build(node)
+            )
+            with ThreadPoolExecutor(3) as threads:
+                payments = []
+                try:
+                    for (name, payer), event in zip(payers.items(), proposed, strict=True):
+                        payments.append(threads.submit(payer.transfer, name, *PAYMENT[1:], reference=f"from {name}"))
+                        assert event.wait(10)
+                    await trio.sleep(margin_s + 0.1)
+                    assert bool(payee.client.seen_height) == has_read
+                    events = payee.events("broker-2", after="now", until="now")
+                finally:
+                    threads.submit(finish, payments).result()
+            return [each.payment_reference async for each in events]
+
+    references = trio.run(follow)
+    assert (references if has_read else references[-2:]) == ["from broker-1", "from broker-3"]
+
+
+@pytest.mark.slow
+def test_a_fast_clock_hides_no_payment_at_a_node_of_0_5_0(cluster, monkeypatch):
+    monkeypatch.setattr("p2pledger.client.api.stream_start.BLOCK_AGES_QUERY", "unknown")
+    monkeypatch.setattr("p2pledger.client.api.clocks.CLOCK_QUERY", "unknown")
+    monkeypatch.setattr("p2pledger.client.api.stream_start._PROMPT_MS", 60_000)
+    an_hour_ahead = SimpleNamespace(monotonic=time.monotonic, time_ns=lambda: time.time_ns() + 3_600 * 10**9)
+    monkeypatch.setattr("p2pledger.client.api.stream_start.time", an_hour_ahead)
+    payer = cluster.ledger("broker-1")
+
+    async def follow():
+        async with connect(cluster.directory, member="broker-2") as payee:
+            await payee.transfer(*PAYMENT, reference="before")
+            events = payee.events("broker-2", after="now", until="now")
+            with ThreadPoolExecutor(1) as thread:
+                for reference in "abc":
+                    thread.submit(payer.transfer, *PAYMENT, reference=reference).result().check()
+            return [each.payment_reference async for each in events]
+
+    assert trio.run(follow) == ["a", "b", "c"]
 
 
 @pytest.mark.slow

@@ -6,6 +6,10 @@ block that was final at the node before the opening. That compares only duration
 
 Block times decide if the node does not remember that block, or if its release reports no ages. They date proposals,
 not finality, so the stream then starts early: it may show an older payment, rather than miss a newer one.
+
+A late answer may follow an outage, through which any number of blocks have waited for finality. They look like the last
+blocks of an idle network, so the stream then goes back to the last block that the client had seen. A client that had
+seen none must not replay the whole history, and goes back a margin before the outage instead.
 """
 
 from __future__ import annotations
@@ -17,7 +21,6 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.clocks import read_node_clock
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
@@ -25,9 +28,11 @@ from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.responses.queries import BLOCK_AGES_QUERY, BlockAgesAnswer
+from p2pledger.primitives.responses.releases import RELEASE_QUERY, NodeRelease
 
 _MAX_READINGS: Final = 3
 """A block that came within a round trip of the opening counts as later, unless a quicker reading tells."""
+_PROMPT_MS: Final = 1_000
 _MARGIN_MS: Final = 60_000
 """How long a block may take to become final, plus how far its leader's clock may be behind the node's."""
 
@@ -62,6 +67,7 @@ class StreamStart:
 
     async def _find_height(self) -> int:
         height = await self._client.final_height()
+        is_late = self._elapsed_ms() > _PROMPT_MS
         earlier: list[int] = []
         for _ in range(_MAX_READINGS):
             asked_ms = self._elapsed_ms()
@@ -72,9 +78,12 @@ class StreamStart:
                 break
         if earlier:
             return max(min(max(earlier), height), self._seen_height)
-        clock = await read_node_clock(self._client)
-        opened_ms = (clock.time_ms if clock else time.time_ns() // 1_000_000) - self._elapsed_ms()
+        if is_late and self._seen_height:
+            return self._seen_height
+        opened_ms = await self._read_node_time_ms() - self._elapsed_ms()
         last_old = await self._last_block_by(opened_ms - _MARGIN_MS, height)
+        if is_late and (outage_ms := await self._read_block_time_ms(last_old)):
+            last_old = await self._last_block_by(outage_ms - _MARGIN_MS, last_old)
         # The last old block may have waited through an outage. On an idle network it is empty.
         return max(min([last_old - 1, *ages_ms]), self._seen_height)
 
@@ -88,6 +97,16 @@ class StreamStart:
             return {}
         return dict(decode_reply(BlockAgesAnswer, BLOCK_AGES_QUERY, answer).lines)
 
+    async def _read_node_time_ms(self) -> int:
+        """Return the node's Unix time, which release 0.5.0 reports too, or else this machine's."""
+        try:
+            time_ms = NodeRelease.decode(await self._client.query(RELEASE_QUERY)).time_ms
+        except RequestFailed as refusal:
+            if refusal.code != "unknown_query":
+                raise
+            time_ms = None
+        return time_ms or time.time_ns() // 1_000_000
+
     def _elapsed_ms(self) -> int:
         return ceil(1_000 * (time.monotonic() - self._opened_s))
 
@@ -95,17 +114,18 @@ class StreamStart:
         """Bisect the blocks up to ``height`` that the client had not seen at the opening, trying the last one first."""
         low, high, probe = self._seen_height, height, height
         while low < high:
-            if await self._is_dated_after(probe, time_ms):
+            if await self._read_block_time_ms(probe) > time_ms:
                 high = probe - 1
             else:
                 low = probe
             probe = (low + high + 1) // 2
         return low
 
-    async def _is_dated_after(self, height: int, time_ms: int) -> bool:
+    async def _read_block_time_ms(self, height: int) -> int:
+        """Return the time of a block, or 0 if the node has pruned it."""
         try:
-            return Block.decode((await self._client.block(height)).block).header.time_ms > time_ms
+            return Block.decode((await self._client.block(height)).block).header.time_ms
         except RequestFailed as refusal:
             if refusal.code != "pruned":
                 raise
-        return False
+        return 0
