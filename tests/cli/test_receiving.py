@@ -129,7 +129,7 @@ def test_a_payment_that_is_in_flight_at_the_opening_is_not_missed(cluster, monke
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("source", "has_read"), [("restart", True), ("block times", True), ("block times", False)])
+@pytest.mark.parametrize(("source", "has_read"), [("restart", True), ("restart", False), ("block times", False)])
 def test_no_block_that_waits_through_an_outage_is_missed(cluster, monkeypatch, source, has_read):
     margin_s = 2
     monkeypatch.setattr("p2pledger.client.api.stream_start._MARGIN_MS", 1_000 * margin_s)
@@ -176,8 +176,7 @@ def test_no_block_that_waits_through_an_outage_is_missed(cluster, monkeypatch, s
                     threads.submit(finish, payments).result()
             return [each.payment_reference async for each in events]
 
-    references = trio.run(follow)
-    assert (references if has_read else references[-2:]) == ["from broker-1", "from broker-3"]
+    assert trio.run(follow) == ["from broker-1", "from broker-3"]
 
 
 @pytest.mark.slow

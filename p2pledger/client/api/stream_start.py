@@ -8,8 +8,9 @@ Block times decide if the node does not remember that block, or if its release r
 not finality, so the stream then starts early: it may show an older payment, rather than miss a newer one.
 
 A late answer may follow an outage, through which any number of blocks have waited for finality. They look like the last
-blocks of an idle network, so the stream then goes back to the last block that the client had seen. A client that had
-seen none must not replay the whole history, and goes back a margin before the outage instead.
+blocks of an idle network, so the stream then goes back to the last block that the client knew. The library reads one
+when it connects. A low-level client that knew none must not replay the whole history, and goes back a margin before the
+outage instead.
 """
 
 from __future__ import annotations
@@ -42,7 +43,8 @@ class StreamStart:
 
     def __init__(self, client: Queries) -> None:
         self._client = client
-        self._opened_s, self._seen_height = time.monotonic(), client.seen_height
+        self._opened_s, self._known_height = time.monotonic(), client.known_height
+        self._seen_height = self._known_height or 0
         self._height: int | None = None
         self._lock = trio.Lock()
         client.start_task_soon(self._find_early)
@@ -78,7 +80,7 @@ class StreamStart:
                 break
         if earlier:
             return max(min(max(earlier), height), self._seen_height)
-        if is_late and self._seen_height:
+        if is_late and self._known_height is not None:
             return self._seen_height
         opened_ms = await self._read_node_time_ms() - self._elapsed_ms()
         last_old = await self._last_block_by(opened_ms - _MARGIN_MS, height)

@@ -133,6 +133,8 @@ class Connection:
         self._task_scopes: set[trio.CancelScope] = set()
         self.seen_height = 0
         """The greatest final height that any node has shown this client."""
+        self._first_height: int | None = None
+        """The node's final height when the library connected, if it was read."""
         self._preferred_endpoint: Endpoint | None = None
         """The node to try first for the next session."""
         self.unreachable_reason = ""
@@ -330,6 +332,8 @@ class Connection:
         self.times_restored += 1
         self._submission_session = None
         self.seen_height = min(self.seen_height, height)
+        if self._first_height is not None:
+            self._first_height = min(self._first_height, height)
         self.key_replacements.trusted_until_s.clear()
 
     async def open_secondary(self, kind: type[_ConnectionT], place: Endpoint) -> _ConnectionT:

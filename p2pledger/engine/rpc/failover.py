@@ -97,6 +97,16 @@ class Failover(Connection):
             raise self._protocol_error("the node's answer does not say whether the node is up to date")
         return NodeFreshness(answer.height, _staleness_of(name, answer), answer.result[1:2] == (True,))
 
+    async def note_first_height(self) -> None:
+        """Read the node's final height, so that ``known_height`` has one before any other request."""
+        with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
+            self._first_height = await self._status_height()
+
+    @property
+    def known_height(self) -> int | None:
+        """The greatest height that this client knows to be final; None if it has seen none."""
+        return max(self.seen_height, self._first_height or 0) or self._first_height
+
     async def _status_height(self) -> int:
         match (await self.query_connected_node("status")).result:
             case (_, int(height), *_):
