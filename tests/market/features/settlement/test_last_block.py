@@ -10,10 +10,14 @@ from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffBalance
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.primitives.chain.transactions import Issue, Transfer
-from p2pledger.primitives.market.instructions import SetHold
+from p2pledger.primitives.market.credit import CommitUnits
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin, SetHold
+from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.responses.fails import Penalties
+from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.reorganising import announce, outturn, terms_of
 from tests.market.features.corporate_actions.servicing import told
 from tests.market.features.parties.customers import BROKER
@@ -23,6 +27,7 @@ from tests.market.features.settlement.fails import (
     CAROL,
     CSDC,
     DAVE,
+    SSE,
     agreed,
     charges,
     market,
@@ -31,7 +36,7 @@ from tests.market.features.settlement.fails import (
     sold,
 )
 from tests.market.market_world import CASH, SHARE, founded
-from tests.market.trading import TODAY, at, calendar, leg, state
+from tests.market.trading import TODAY, at, calendar, instruct, leg, state
 
 CUT_OFF_MS = at(TODAY, 16, 0, 0, 999)
 SIGNERS = "alice", "bob", "broker", "dave", "issuer"
@@ -133,6 +138,23 @@ def test_a_seller_that_takes_its_units_back_from_a_customer_is_covered(cash, exp
     world = omnibus_sale(cash, share=1)
     close_day(world, Allocate(BROKER, CAROL, b"", SHARE, 1))
     assert debtors(world) == expected
+
+
+@pytest.mark.parametrize(("seized", "recommitted"), [(1, 0), (1, 999), (0, 0)])
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_seller_whose_committed_units_are_seized_is_short(seized, recommitted, is_replaced):
+    world, commit = market(), CommitUnits(ALICE, SSE, SHARE, 1_000)
+    world.do([SetVenue(CSDC, SHARE, SSE, True), AuthoriseVenue(BOB, SSE, True), commit], "csdc", "alice", "bob")
+    legs = [leg("alice", "bob", SHARE, 1_000), leg("bob", "alice", CASH, 10**9)]
+    world.do(instruct("sse", legs, origin=Origin.VENUE, calendar="TARGET"), "sse")
+    run(world, at(TODAY, 15))
+    if seized:
+        order = by_authority(power=Power.CLAWBACK, account=ALICE, asset=SHARE, quantity=seized, target=CAROL)
+        world.do(order, "regulator", "court")
+    if recommitted:
+        world.do(replace(commit, amount=recommitted), "alice")
+    close_day(world, Issue(SHARE, ALICE if is_replaced else DAVE, 1))
+    assert debtors(world) == [ALICE if seized and not is_replaced else BOB]
 
 
 def test_a_seller_whose_receipt_a_debt_reserves_is_short():

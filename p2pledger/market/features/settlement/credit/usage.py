@@ -233,6 +233,19 @@ def committed_to(books: Books, identifier: bytes, row: InstructionRow) -> dict[t
     return found
 
 
+def commitments_of(books: Books, identifier: bytes, row: InstructionRow) -> dict[bytes, tuple[bytes, int]]:
+    """Return the reference of each position that this trade uses, and the units used, by holding (48 bytes).
+
+    A position has fewer units than that after a seizure.
+    """
+    found: dict[bytes, tuple[bytes, int]] = {}
+    for _, leg, use in _uses(books, identifier):
+        if use.committed:
+            _, earlier = found.get(leg.asset + leg.giver, (b"", 0))
+            found[leg.asset + leg.giver] = _position_for(books, row, leg, use)[1].reference, earlier + use.committed
+    return found
+
+
 def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: bytes, taken: Mapping[int, int]) -> None:
     """Pass a trade's usage to a piece of it, up to the piece's amounts. No counter changes, and it never refuses.
 

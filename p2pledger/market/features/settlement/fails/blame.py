@@ -2,8 +2,8 @@
 
 A failing trade is retried only when the holding that it lacks is funded. A holding that is checked earlier may run
 short meanwhile. The attempt therefore notes what each of those would pay, and their *available* units are copied after
-every block until the cut-off: the free ones, less those of customers and creditors. The assessment reads the copies,
-however late it runs.
+every block until the cut-off: the free ones, less those of customers and creditors. So are the units of a committed
+position that the trade uses, which an order may seize. The assessment reads the copies, however late it runs.
 
 The end of such a claim leads to a retry only by a slow pass. If one makes a side short, all holdings are checked.
 """
@@ -27,6 +27,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, Pen
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, deliveries_of
 from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.flags import asset_flags
 from p2pledger.primitives.deferred import dataclass
@@ -36,7 +37,10 @@ from p2pledger.primitives.names import AssetKind
 
 @dataclass(frozen=True, slots=True)
 class CutOffBalance(PartRow):
-    """A holding's available units, until a day's cut-off. The key is the holding, calendar and day (4 bytes)."""
+    """A holding's available units, until a day's cut-off.
+
+    The key is the holding, calendar and day (4 bytes), and the first 12 bytes of ``commitment``.
+    """
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 21
@@ -48,6 +52,10 @@ class CutOffBalance(PartRow):
     """The number of rows that refer to it."""
     checked_ms: int
     """The time of the newest check. The copy stays in the units of that time."""
+    commitment: bytes
+    """The reference of the committed position that its checks use; empty if they use none."""
+    committed: int
+    """The units in that position."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +74,8 @@ class CoverCheck(PartRow):
     penalties: tuple[Penalty, ...]
     is_complete: bool
     """Whether all holdings are checked. If none of them is short, nobody pays."""
+    committed: int
+    """The most units that the trade may take from the committed position."""
 
     @property
     def holding(self) -> bytes:
@@ -95,12 +105,19 @@ def available_units(books: Books, place: BlockContext, holding: bytes) -> int:
     return max(0, unreserved(books, place, account, asset) - allocated(books, account, asset))
 
 
-def follow_balance(books: Books, place: BlockContext, holding: bytes, calendar: str, day: int) -> bytes:
+def _committed_units(books: Books, holding: bytes, commitment: bytes) -> int:
+    return amount_in(books, holding[:16], holding[16:], Spot(Bucket.COMMITTED, commitment)) if commitment else 0
+
+
+def follow_balance(
+    books: Books, place: BlockContext, holding: bytes, commitment: bytes, calendar: str, day: int
+) -> bytes:
     """Have a holding's balance copied until a day's cut-off, for one more check. Return the key of the copy."""
-    key = CutOffBalance.key(holding, calendar_key(calendar), day.to_bytes(4))
+    key = CutOffBalance.key(holding, calendar_key(calendar), day.to_bytes(4), commitment[:12])
     checks = earlier.checks if (earlier := books.row(CutOffBalance, key)) else 0
-    available = available_units(books, place, holding)
-    books.put(CutOffBalance, key, CutOffBalance(calendar, day, available, checks + 1, place.time_ms))
+    available, committed = available_units(books, place, holding), _committed_units(books, holding, commitment)
+    balance = CutOffBalance(calendar, day, available, checks + 1, place.time_ms, commitment, committed)
+    books.put(CutOffBalance, key, balance)
     return key
 
 
@@ -136,21 +153,22 @@ def close_day(books: Books, place: BlockContext, reference: bytes) -> int:
         cut_off_ms = require_calendar(books, watch.calendar).cut_off_ms(watch.day)
         is_first = watch.due_ms <= cut_off_ms + 1 <= place.time_ms
         for holding in books.keys_changed(place.parent, Table.HOLDINGS) if is_first else ():
-            key = CutOffBalance.key(holding, calendar_key(watch.calendar), watch.day.to_bytes(4))
-            if (row := books.row(CutOffBalance, key)) is not None:
+            prefix = CutOffBalance.prefix(holding, calendar_key(watch.calendar), watch.day.to_bytes(4))
+            for key, row in list(books.rows(CutOffBalance, prefix)):
                 _update_copy(books, place, key, row)
     return watch_cut_off(books, place, reference)
 
 
 def _update_copy(books: Books, place: BlockContext, key: bytes, row: CutOffBalance) -> None:
     """Copy a balance, unless a reorganisation changes its units. The retry after that renews the checks."""
-    asset = key[1:17]
+    asset, holding = key[1:17], key[1:49]
     if not asset_flags(books, asset) & AssetFlag.CLOSED and not timed_changes(books, asset, row.checked_ms):
-        books.put(CutOffBalance, key, replace(row, available=available_units(books, place, key[1:49])))
+        available, committed = available_units(books, place, holding), _committed_units(books, holding, row.commitment)
+        books.put(CutOffBalance, key, replace(row, available=available, committed=committed))
 
 
 def take_checks(books: Books, identifier: bytes, day: int) -> list[tuple[CoverCheck, int]]:
-    """Delete a trade's checks for a day. Return them in order, each with its holding's balance."""
+    """Delete a trade's checks for a day. Return them in order, each with the units that cover it."""
     taken = []
     for key, check in list(books.rows(CoverCheck, CoverCheck.prefix(identifier, day.to_bytes(4)))):
         balance = books.row(CutOffBalance, check.balance)
@@ -158,7 +176,7 @@ def take_checks(books: Books, identifier: bytes, day: int) -> list[tuple[CoverCh
         rest = replace(balance, checks=balance.checks - 1)
         books.put(CutOffBalance, check.balance, rest if rest.checks else None)
         books.put(CoverCheck, key, None)
-        taken.append((check, balance.available))
+        taken.append((check, balance.available + min(check.committed, balance.committed)))
     return taken
 
 

@@ -28,7 +28,7 @@ from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.conditions.exemptions import PastExemption, cannot_move, could_not_move, had_ended_freeze
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.orders import OrderRow, rows_over
-from p2pledger.market.features.settlement.credit.usage import committed_to
+from p2pledger.market.features.settlement.credit.usage import commitments_of, committed_to
 from p2pledger.market.features.settlement.description import opposing_parties
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, checked_holdings, follow_balance, take_checks
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
@@ -123,14 +123,14 @@ def _add_checks(
     """Note what each of these holdings pays if it is short at the cut-off. In a netted market the cycle decides."""
     if not holdings or is_netted(books, row.calendar) or (rules := fail_rules_of(books, row.calendar)) is None:
         return
-    legs, committed = legs_of(books, identifier), committed_to(books, identifier, row)
+    legs, commitments = legs_of(books, identifier), commitments_of(books, identifier, row)
     owed = deliveries_of(legs)
     for position, holding in enumerate(holdings):
-        asset, account = holding[:16], holding[16:]
-        needed = min(max(0, owed[holding] - committed.get((account, asset), 0)), U64_MAX)
-        penalties = tuple(_pending_penalties(books, place, rules, row, legs, [account], day))
-        balance = follow_balance(books, place, holding, row.calendar, day)
-        check = CoverCheck(balance, needed, penalties, is_complete=len(holdings) == len(owed))
+        commitment, committed = commitments.get(holding, (b"", 0))
+        needed, is_complete = min(owed[holding], U64_MAX), len(holdings) == len(owed)
+        penalties = tuple(_pending_penalties(books, place, rules, row, legs, [holding[16:]], day))
+        balance = follow_balance(books, place, holding, commitment, row.calendar, day)
+        check = CoverCheck(balance, needed, penalties, is_complete, min(committed, U64_MAX))
         books.put(CoverCheck, CoverCheck.key(identifier, day.to_bytes(4), bytes((position,))), check)
 
 
