@@ -100,6 +100,27 @@ def test_a_buyers_priority_does_not_jump_the_sellers_paced_queue():
     assert settled(world, *old, new) == [True] * len(old) + [False]
 
 
+def test_a_trade_from_the_buyers_queue_does_not_pass_a_priority_whose_turn_is_later():
+    world = opened()
+    world.do(Issue(BOND, DAVE, 1), "issuer")
+    old, urgent = trade(world, "dave", "carol", 1, 10**6), many(world, TURN_STEPS + 2, 2)
+    world.do([SetPriority(each, DAVE, True) for each in urgent], "dave")
+    settled(world)
+    world.do([Issue(BOND, DAVE, 2 * len(urgent) - 1), Issue(CASH, CAROL, 10**6)], "issuer", "icbc")
+    assert settled(world, old, *urgent) == [False] + [True] * len(urgent)
+
+
+@pytest.mark.parametrize("units", [1, 2])
+def test_contradictory_priorities_do_not_give_way_to_each_other_for_ever(units):
+    world = opened()
+    world.do(Issue(BOND, DAVE, 1), "issuer")
+    old, new = (trade(world, "dave", "carol", each, 10**6) for each in (1, 2))
+    world.do([SetPriority(old, CAROL, True), SetPriority(new, DAVE, True)], "carol", "dave")
+    world.do([Issue(BOND, DAVE, units), Issue(CASH, CAROL, 10**6)], "issuer", "icbc")
+    assert settled(world, old, new) == [True, False]
+    assert next_due_ms(world.version) > world.now_ms + 60_000
+
+
 def test_a_priority_is_refused_where_it_would_not_apply():
     world, alone = opened(real_time=False), instruct("alice", dvp(), "carol", calendar="TARGET")
     matched = trade(world, "alice", "bob", 1)

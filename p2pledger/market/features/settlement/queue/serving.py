@@ -96,26 +96,33 @@ def find_head(books: Books, place: BlockContext, holding: bytes) -> Search:
 def gives_way(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, holdings: Iterable[bytes]
 ) -> bool:
-    """If one of these holdings has an older head that ranks first, list a queued trade behind it and return True."""
+    """If one of these holdings has a head that goes first, list a queued trade behind it and return True.
+
+    Giving way comes to an end whatever the ranks: a trade joins a holding only behind its head, so no head gets better.
+    """
     queued = queued_trade(books, identifier) or QueuedTrade()
     for holding in holdings:
         head = find_head(books, place, holding).head if is_contended(books, holding, place.time_ms) else None
         rank = rank_in(holding, identifier, row, queued)
-        # By priorities alone, two trades could give way to each other for ever.
-        if head is not None and head.rank < rank and head.rank[1:] < rank[1:]:
-            if queued.urgent_for and _wins_by_priority(books, identifier, row, queued, head.instruction):
+        if head is not None and head.rank < rank:
+            is_older = rank[1:] < head.rank[1:]
+            if (is_older or queued.urgent_for) and _wins_scarce_units(books, identifier, head.instruction, is_older):
                 continue
             wait_on(books, replace(place, time_ms=place.as_of_ms), identifier, row, {holding: 0})
             return True
     return False
 
 
-def _wins_by_priority(books: Books, identifier: bytes, row: InstructionRow, queued: QueuedTrade, rival: bytes) -> bool:
-    """Return whether two trades compete for a holding's units, and this one ranks first wherever they do."""
+def _wins_scarce_units(books: Books, identifier: bytes, rival: bytes, is_older: bool) -> bool:
+    """Return whether a trade ranks before a rival in the holdings that cannot cover both. Age breaks a conflict."""
     ours, theirs = deliveries_of(legs_of(books, identifier)), deliveries_of(legs_of(books, rival))
     scarce = [each for each in ours if each in theirs and free_units(books, each) < ours[each] + theirs[each]]
-    other = rival, require_instruction(books, rival), queued_trade(books, rival) or QueuedTrade()
-    return bool(scarce) and all(rank_in(each, identifier, row, queued) < rank_in(each, *other) for each in scarce)
+    own, other = (
+        (each, require_instruction(books, each), queued_trade(books, each) or QueuedTrade())
+        for each in (identifier, rival)
+    )
+    is_first = [rank_in(each, *own) < rank_in(each, *other) for each in scarce]
+    return any(is_first) and (is_older or all(is_first))
 
 
 def serve_queue(books: Books, place: BlockContext, reference: bytes) -> int:
