@@ -474,7 +474,7 @@ class Cluster:
 
         The scheduled tasks of the skipped period run at their due times, before any new transaction. The ledger treats
         the period as an outage instead if there is no quorum, if the engine is not simplex, or once its tasks have
-        taken 500 blocks. Raises InvalidInput ``bad_time`` for a step back or no duration, or ``external_validator`` if
+        taken 750 blocks. Raises InvalidInput ``bad_time`` for a step back or no duration, or ``external_validator`` if
         a validator runs elsewhere.
         """
         if (by_ms := duration_ms(by)) is None:

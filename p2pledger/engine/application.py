@@ -161,8 +161,11 @@ class Application(Protocol[AccessT]):
     def next_task_ms(self, state: Readable) -> int | None:
         """Return when this state needs a block even without transactions; None if never."""
 
-    def next_milestone_ms(self, state: Readable, time_ms: int) -> int | None:
-        """Return the time of the next block that must not be skipped when a development cluster's clocks jump."""
+    def next_milestone_ms(self, state: Readable, time_ms: int, *, skips_routine: bool = False) -> int | None:
+        """Return the time of the next block that must not be skipped when a development cluster's clocks jump.
+
+        With ``skips_routine``, ignore the tasks that recur although no business depends on them.
+        """
 
     # Clients
 

@@ -21,6 +21,7 @@ from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.channels.views import log_entries, log_head
 from p2pledger.market.features.confidential.legs import count_legs
+from p2pledger.market.features.settlement.fails.outages import without_routine_watches
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.market.index.launcher import keep_index
 from p2pledger.market.index.reader import IndexReader
@@ -85,12 +86,12 @@ class _Market:
     def execution_us(self, batch: core.Columns) -> int:
         return batch.count * _TRANSACTION_US + count_legs(batch) * _CONFIDENTIAL_LEG_US
 
-    def next_milestone_ms(self, state: Readable, time_ms: int) -> int | None:
+    def next_milestone_ms(self, state: Readable, time_ms: int, *, skips_routine: bool = False) -> int | None:
         tasks = [DueItem.of(key) for key, _ in state.scan(Table.DUE, limit=_MAX_SCANNED)]
         stops = [
             # Underfunded income is retried hourly, and a block a day is enough for it.
             max(each.time_ms, time_ms + DAY_MS) if each.kind is DueKind.PAY_HOLDERS else each.time_ms
-            for each in tasks
+            for each in (without_routine_watches(tasks) if skips_routine else tasks)
             if each.kind not in _POLLING
         ]
         if len(tasks) == _MAX_SCANNED:

@@ -14,13 +14,15 @@ from p2pledger.cluster.node import Node as ClusterNode
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.node.node import Node
-from p2pledger.engine.node.skipped_time import MAX_BLOCKS, SkippedTime
+from p2pledger.engine.node.skipped_time import MAX_BLOCKS, MAX_ROUTINE_BLOCKS, SkippedTime
 from p2pledger.engine.server import control_pipe
 from p2pledger.market.application import MARKET
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.cluster.waiting import wait_at_rest
+from tests.market.features.settlement.fails import charges, market, sold
 from tests.market.market_world import founded
+from tests.market.trading import TODAY, at
 
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
 
@@ -45,6 +47,17 @@ def test_frequent_retries_get_few_blocks_and_hide_no_other_task():
     retry = (3_600_000, DueKind.PAY_HOLDERS)
     assert (stop_ms([retry]), stop_ms([retry, (9_000_000, DueKind.SETTLE)])) == (DAY_MS, 9_000_000)
     assert stop_ms([(3_600_000, DueKind.COLLECT_DEBTS)]) is None
+
+
+def test_the_daily_watch_of_an_idle_market_leaves_blocks_for_later_business():
+    world, day = market(greatest_age=365), TODAY + 182
+    sold(world, day=day)
+    world.witnessed = False
+    jump = SkippedTime(world.now_ms, at(day + 1, 17), world.height)
+    while (time_ms := jump.block_time_ms(MARKET, world.version, world.height, world.now_ms)) is not None:
+        world.wait_until(max(time_ms, world.now_ms + 1))
+    assert [each[0] for each in charges(world)] == [182, 183]
+    assert MAX_ROUTINE_BLOCKS < world.height - jump.height < MAX_ROUTINE_BLOCKS + 40
 
 
 @asynccontextmanager

@@ -13,8 +13,10 @@ from typing import Any, Final
 from p2pledger.engine.application import Application
 from p2pledger.engine.ledger.books import Readable
 
-MAX_BLOCKS: Final = 500
+MAX_BLOCKS: Final = 750
 """The maximum number of blocks for one jump, to keep it short. The rest of the period counts as an outage."""
+MAX_ROUTINE_BLOCKS: Final = 250
+"""Only the first blocks of a jump include routine tasks. Those recur on an idle ledger, and would use up all blocks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,5 +34,6 @@ class SkippedTime:
         """
         if height >= self.height + MAX_BLOCKS:
             return None
-        next_ms = application.next_milestone_ms(state, time_ms)
+        skips_routine = height >= self.height + MAX_ROUTINE_BLOCKS
+        next_ms = application.next_milestone_ms(state, time_ms, skips_routine=skips_routine)
         return max(next_ms, self.start_ms) if next_ms is not None and next_ms <= self.end_ms else None

@@ -1,7 +1,8 @@
 """Plays days of market business within seconds of a simulation, by moving all clocks forward together.
 
 The clocks move when the last transaction is final and no task is due, and only to the next cue or scheduled task. So
-the ledger sees a punctual network, except in the planned outages, and every fault of the run hits business in progress.
+the ledger sees a punctual network, except in the planned outages and on days without fails, and every fault of the run
+hits business in progress.
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.sim.business import Cue
 from p2pledger.lab.sim.world import World
 from p2pledger.market.execution.genesis_state import genesis_state
-from p2pledger.market.holdings.due import DueKind, next_due_ms
+from p2pledger.market.features.settlement.fails.outages import without_routine_watches
+from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.reasons import Reason
@@ -95,15 +97,16 @@ class Timekeeper(Business):
 
     def step(self) -> None:
         self.follow()
-        due_ms, work_ms = next_due_ms(self.state), next_work_ms(self.state)
+        work_ms = next_work_ms(self.state)
         if self._pending is None and (work_ms is None or work_ms > self.now_ms):
+            page = self.state.scan(Table.DUE, limit=_MAX_TASKS)
+            tasks = without_routine_watches([DueItem.of(key) for key, _ in page])
             if not self._cues:
                 self.is_done = True
-                if due_ms is not None:
+                if tasks:
                     self.world.evidence.breaches.append(("progress", "world", "a scheduled task never ends"))
                 return
-            tasks = self.state.scan(Table.DUE, limit=_MAX_TASKS)
-            stops_ms = (int.from_bytes(key[:8], "big") + _DELAYS_MS.get(key[8], 0) for key, _ in tasks)
+            stops_ms = (each.time_ms + _DELAYS_MS.get(each.kind, 0) for each in tasks)
             self.move_clocks(min([self._cues[0].time_ms, *stops_ms]) - self.now_ms)
             if self._cues[0].time_ms <= self.now_ms:
                 self._play(self._cues.popleft())

@@ -13,6 +13,7 @@ market with rules for fails is therefore watched on every business day.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import islice
 from typing import ClassVar, Final
 
@@ -23,7 +24,7 @@ from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, req
 from p2pledger.market.features.settlement.fails.settings import FailRulesRow, fail_rules_of, fail_rules_row, open_day
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, backlog_of, pauses_since
-from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule, unschedule
+from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled, schedule, unschedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -218,6 +219,12 @@ def watch_earlier_markets(books: Books, place: BlockContext) -> None:
     for _, row in list(islice(books.rows(FailRulesRow), _MAX_CALENDARS)):
         if not row.watched_from_ms:
             watch_daily(books, place, row)
+
+
+def without_routine_watches(tasks: Sequence[DueItem]) -> list[DueItem]:
+    """Return the next tasks without the watches, unless they include a fail's. This serves clocks that skip time."""
+    has_fail = any(each.kind in (DueKind.RECYCLE, DueKind.ASSESS_PENALTIES) for each in tasks)
+    return [each for each in tasks if has_fail or each.kind is not DueKind.WATCH_CUT_OFF]
 
 
 def watch_due_ms(books: Books, calendar: CalendarRow, day: int) -> int | None:
