@@ -54,7 +54,7 @@ async def connect(
         remote = RemoteNetwork(Path(directory))
         async with remote.connect(member, node) as client:
             _follow_key_files(client, keys)
-            await client.note_first_height()
+            await client._note_first_height()
             if strict_once:
                 client.use_strict_once()
             if outbox:
@@ -82,7 +82,7 @@ async def connect(
         spare_keys=lambda: keypairs,
     ) as client:
         _follow_key_files(client, keys)
-        await client.note_first_height()
+        await client._note_first_height()
         if node_key is None:
             first, nodes = Endpoint(host, port, client.node.node_key), KnownNodes(known.network_id)
             client.failover_endpoints, client.discover_endpoints = lambda: nodes.endpoints([first]), nodes.discover_from

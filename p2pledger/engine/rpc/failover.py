@@ -97,7 +97,7 @@ class Failover(Connection):
             raise self._protocol_error("the node's answer does not say whether the node is up to date")
         return NodeFreshness(answer.height, _staleness_of(name, answer), answer.result[1:2] == (True,))
 
-    async def note_first_height(self) -> None:
+    async def _note_first_height(self) -> None:
         """Read the node's final height, so that ``known_height`` has one before any other request."""
         with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
             self._first_height = await self._status_height()
