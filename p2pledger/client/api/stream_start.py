@@ -43,7 +43,7 @@ class StreamStart:
 
     def __init__(self, client: Queries) -> None:
         self._client = client
-        self._opened_s, self._known_height = time.monotonic(), client.known_height
+        self._opened_s, self._known_height = time.monotonic(), client._known_height
         self._seen_height = self._known_height or 0
         self._height: int | None = None
         self._lock = trio.Lock()

@@ -98,12 +98,12 @@ class Failover(Connection):
         return NodeFreshness(answer.height, _staleness_of(name, answer), answer.result[1:2] == (True,))
 
     async def _note_first_height(self) -> None:
-        """Read the node's final height, so that ``known_height`` has one before any other request."""
+        """Read the node's final height, so that ``_known_height`` has one before any other request."""
         with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
             self._first_height = await self._status_height()
 
     @property
-    def known_height(self) -> int | None:
+    def _known_height(self) -> int | None:
         """The greatest height that this client knows to be final; None if it has seen none."""
         return max(self.seen_height, self._first_height or 0) or self._first_height
 
