@@ -107,7 +107,10 @@ class BlockSignal(Protocol):
 
 
 class Gatekeeper(Protocol):
-    """Admits callers. If it also has ``member_of(state, key, name)``, one member's keys share the node's queues."""
+    """Admits callers. If it also has ``member_of(state, key, name)``, one member's keys share the node's queues.
+
+    If it has ``guest_of(state, key, name)``, the clients for which that returns a party are guests (``admission.py``).
+    """
 
     def __call__(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
         """Return None if a client or an observer may connect, else the code and the message of the refusal."""
@@ -173,6 +176,10 @@ class Application(Protocol[AccessT]):
     def query_kinds(self) -> Collection[str]:
         """The query kinds that the application answers, in addition to those of ``network/queries.py``."""
 
+    @property
+    def guest_queries(self) -> Collection[str]:
+        """The only query kinds, of the engine or the application, that a guest may send."""
+
     def gatekeeper(self, genesis: Genesis, *, serves_parties: bool) -> Gatekeeper:
         """Return the admission check of a network that is not public. ``serves_parties`` is the node's setting."""
 
@@ -186,7 +193,7 @@ class Application(Protocol[AccessT]):
     def is_closed(self, state: Readable) -> bool:
         """Return whether some clients may not read everything."""
 
-    def access(self, state: Readable, key: bytes, session: str, node_key: bytes) -> AccessT:
+    def access(self, state: Readable, key: bytes, session: str, node_key: bytes, genesis: Genesis) -> AccessT:
         """Return the read rights of a client, given its key and its session's name, at the node with ``node_key``."""
 
     def may_read(self, access: AccessT, transaction: bytes) -> bool:
@@ -198,8 +205,8 @@ class Application(Protocol[AccessT]):
     def prepare(self, query: Query, state: FinalState, access: AccessT) -> tuple[Callable[[], Reply], int]:
         """Return the function that computes an answer, and its estimated time in microseconds.
 
-        Unless the query is light, that function runs after ``state`` has moved on, and must not read it. Both steps may
-        raise NoAnswer, NotEntitled, or PeerFault for malformed arguments.
+        That function may run after ``state`` has moved on, and must not read it. Both steps may raise NoAnswer,
+        NotEntitled, or PeerFault for malformed arguments.
         """
 
     def stream_named(self, name: str, subject: bytes, access: AccessT) -> bytes:

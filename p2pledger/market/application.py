@@ -25,6 +25,7 @@ from p2pledger.market.features.settlement.fails.outages import without_routine_w
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.market.index.launcher import keep_index
 from p2pledger.market.index.reader import IndexReader
+from p2pledger.market.reading.guests import GUEST_QUERIES
 from p2pledger.market.reading.readers import Reader, is_closed
 from p2pledger.market.serving import queries, streams
 from p2pledger.market.serving.contents import concerns
@@ -44,8 +45,8 @@ ROW_NAMES: Final = {
 }
 """The name of each kind of row in a shared table, such as ``retired_ids``."""
 
-_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS, Table.REGISTERS)
-"""The tables that determine whether a network is closed, and which keys belong to members and supervisors."""
+_READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS, Table.REGISTERS, Table.PARAMETERS)
+"""The tables that determine whether a network is closed, and which keys belong to members, supervisors and guests."""
 _TRANSACTION_US: Final = 8
 _CONFIDENTIAL_LEG_US: Final = 1_500
 _COUNT_PROGRAM_RUNS: Final = b"".join(
@@ -63,6 +64,7 @@ _MAX_SCANNED: Final = 64
 class _Market:
     urgent_operations = frozenset(kind.code for kind in MARKET_OPERATIONS if kind.is_urgent)
     query_kinds = queries.OWN_KINDS
+    guest_queries = GUEST_QUERIES
     row_names = ROW_NAMES
 
     genesis_state = staticmethod(genesis_state)
@@ -108,8 +110,8 @@ class _Market:
     def is_closed(self, state: Readable) -> bool:
         return is_closed(Books(state))
 
-    def access(self, state: Readable, key: bytes, session: str, node_key: bytes) -> Reader:
-        return Reader(state, key, session, node_key)
+    def access(self, state: Readable, key: bytes, session: str, node_key: bytes, genesis: Genesis) -> Reader:
+        return Reader(state, key, session, node_key, genesis=genesis)
 
     def may_read(self, access: Reader, transaction: bytes) -> bool:
         return concerns(access, transaction)

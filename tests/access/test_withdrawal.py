@@ -148,11 +148,22 @@ class Interfaces:
 
 
 @pytest.mark.quick_cases("closed")
-@pytest.mark.parametrize(("is_closed", "rules"), [(False, 6), (True, 7)], ids=["open", "closed"])
+@pytest.mark.parametrize(
+    ("is_closed", "rules"),
+    [(False, 6), (True, 7), (False, 8), (True, 8)],
+    ids=["open", "closed", "guests_of_open", "guests_of_closed"],
+)
 async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_path):
     members = [*REGULATORS, MemberPlan(VENUE, ("venue",))]
     cluster = Cluster(
-        [NODE], seed=7, members=members, processes=False, directory=tmp_path / "net", index=True, rules=rules
+        [NODE],
+        seed=7,
+        members=members,
+        processes=False,
+        directory=tmp_path / "net",
+        index=True,
+        rules=rules,
+        overrides={"party_access": int(rules >= 8)},
     )
     async with cluster, trio.open_nursery() as nursery:
         key, account, admin = cluster.consortium.keypair, cluster.consortium.account, await cluster.ledger("CSRC")
@@ -191,6 +202,15 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
         guarded = {"guardians": ["CCDC"], "threshold": 1, "lock_hours": 1, "may_suspend": True}
         guardians = [("set_recovery", {"account": name, **guarded}) for name in ("broker-3", "broker-4")]
         (await admin.all_of([*opening(), *authorised, *guardians])).check()
+        investors = {name: Keypair.from_seed(os.urandom(32)) for name in ("Ida", "Eve") if rules >= 8}
+        for name, own in investors.items():
+            made = (await admin.do("open", opener=NODE, policy=f"1 of {own.public_key.hex()}")).check().made
+            entry = {"sponsor": NODE, "party": made, "name": name, "country": "NO", "roles": "investor"}
+            mandate = {"account": made, "venue": VENUE, "on": True}
+            draft = await admin.draft_of([("register_party", entry), ("authorise_venue", mandate)])
+            (await admin.submit(draft.sign(own).sign(key(NODE)))).check()
+            (await admin.transfer("broker-8", name, CASH, 1_000)).check()
+            holders[name] = Holder(own, name, bytes.fromhex(made), READS, READS if name == "Ida" else set())
         await site.list_book(reference_price="10")
         await open_pools(cluster, BOND)
         await Desk(cluster, admin, nursery).start(NODE)
@@ -233,7 +253,7 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
                     users.start_soon(use, way, interface, age)  # A key has only one session as an observer.
                     await trio.sleep(0.02)
             order = {"by": VENUE, "book": site.book, "side": "buy", "quantity": number, "price": "10"}
-            news = [("enter_trading_order", {**order, "account": name}) for name in brokers]
+            news = [("enter_trading_order", {**order, "account": name}) for name in (*brokers, *investors)]
             at.heights[number] = height = (await admin.all_of(news)).check().height
             await await_index(height)
             at.rounds[number].set()
@@ -254,6 +274,9 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
             roles = SetRoles(account("CBIRC"), (RoleNumber.BROKER,))
             await enact(roles, DropReader("watcher"), ExpelMember(account("broker-7")))
             # Last, so that no vote prompts the review of these sessions.
+            if eve := holders.get("Eve"):
+                change = SetPolicy(eve.account, Policy.of(new.public_key, version=2))
+                (await admin.client.transact([change], eve.account, [eve.key])).check()
             last = await send(policy("broker-1", 2, new), policy("broker-2", 3, key("broker-2")))
             await trio.sleep(5)
             await await_index(last.height)

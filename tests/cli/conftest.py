@@ -15,7 +15,7 @@ from tests.cli.commands import Command, Done, environment
 from tests.cluster.nodes import PROCESSES
 
 
-@pytest.fixture
+@pytest.fixture(scope="session")
 def p2pledger() -> Command:
     """Runs one command to its end, here: an interpreter that starts takes longer than most commands."""
     from p2pledger.cli.app import app

@@ -73,7 +73,7 @@ def swap(seller: bytes, buyer: bytes, units: int) -> list[Leg]:
     return [Leg(seller, buyer, BOND, units), Leg(buyer, seller, CASH, 100 * units)]
 
 
-def plant(directory: Path, secrets: Secrets) -> Planted:
+def plant(directory: Path, secrets: Secrets, *, is_closed: bool = True, **parameters: int) -> Planted:
     owner, partner, units = account(secrets.owner), account(secrets.partner), secrets.units
     everybody = f"csdc vault hidden {secrets.owner} {secrets.partner} issuer icbc sse auditor regulator court dealer"
     everybody += " deployer"
@@ -120,8 +120,9 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         AgreeRepoTerms(HIDDEN, partner, CASH, (Eligible(BOND, read_rate("10%")),), (AUDITOR,), 30, 100),
     ]
     request = requesting(HIDDEN, [[Transfer(HIDDEN, CAROL, BOND, units)]], draft.expires_ms)
-    with trading_days(directory) as days:
-        days.close_network()
+    with trading_days(directory, **parameters) as days:
+        if is_closed:
+            days.close_network()
         days.block(at(TODAY, 8), *(([each], everybody) for each in standing))
         first = days.world.height
         days.block(

@@ -10,7 +10,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from dataclasses import is_dataclass
+from dataclasses import is_dataclass, replace
 from functools import partial
 from itertools import chain, product
 
@@ -31,6 +31,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.fields import Blob
 from p2pledger.primitives.schema.forms import Field, ListOf
 from p2pledger.services.web.app import RESOURCES
+from p2pledger.services.web.guests import require_route
 from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import Resource
@@ -110,6 +111,7 @@ def requests(resource: Resource, planted: Planted) -> Iterator[dict[str, str]]:
 
 def questions(planted: Planted, look: ReadContext, reader: str) -> Iterator[tuple[str, Callable[[], object]]]:
     def get(resource: Resource, given: dict[str, str]) -> object:
+        require_route(look.scope, resource)
         return json_of(resource.respond(look, **resource.values(look, given)), look)
 
     def export(name: str, party: bytes) -> object:
@@ -153,9 +155,12 @@ def blanked(text: str, planted: Planted) -> str:
     return re.sub("-[0-9a-f]{16}-", "-#-", text)  # The cursor of an event has the first bytes of its block.
 
 
-def answers(planted: Planted, reader: str) -> dict[str, str]:
+def answers(planted: Planted, reader: str, non_members: tuple[str, ...] = ()) -> dict[str, str]:
     found = {}
     with closing(Past.beside(planted.directory)) as past:
+        past.genesis = replace(
+            past.genesis, members=tuple(x for x in past.genesis.members if x.name not in non_members)
+        )
         session = {"key": key(reader).public_key, "session": reader, "config": load_config(planted.directory)}
         look = ReadContext(past, past.index.height, until_s=time.monotonic() + 3_600, **session)
         for question, ask in questions(planted, look, reader):
@@ -176,6 +181,18 @@ def test_an_outsider_cannot_tell_the_networks_apart(networks: list[Planted], out
     assert [question for question, text in one.items() if HIDDEN.hex()[:8] in text] == []
     if outsider == "carol":
         assert VAULT.hex() in one["/trades {}"], "she gets her own trades"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_closed", [False, True], ids=["open", "closed"])
+def test_a_guest_learns_neither_secrets_nor_who_else_invests(tmp_path_factory, is_closed) -> None:
+    twins = (plant(tmp_path_factory.mktemp("guest"), each, is_closed=is_closed, party_access=1) for each in VARIANTS)
+    one, other = (answers(each, "carol", non_members=("alice", "bob", "carol", "dave")) for each in twins)
+    assert {question: (one[question], other[question]) for question in one if one[question] != other[question]} == {}
+    marks = re.compile("|".join([HIDDEN.hex()[:8], *(f"{name}|{account(name).hex()}" for name in ("bob", "dave"))]))
+    served = {question: text for question, text in one.items() if question.startswith("/")}  # Exports need the files.
+    assert {question: text for question, text in served.items() if marks.search(text)} == {}
+    assert VAULT.hex() in one["/trades {}"], "she gets her own trades"
 
 
 @pytest.mark.slow

@@ -74,7 +74,7 @@ class Counter:
     def access_roots(self, state):
         return b"", b""
 
-    def access(self, state, key, session, node_key):
+    def access(self, state, key, session, node_key, genesis):
         return Everything()
 
     def effort(self, query, state):

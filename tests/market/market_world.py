@@ -127,7 +127,7 @@ def genesis(**parameters: int) -> Genesis:
             Register("CMBC", "cmbc", "cash at CMBC"),
         ),
         parameters=replace(PARAMETERS, **parameters),
-        rules=NEWEST_RULES if parameters.get("retention_days") else FIRST_RULES,
+        rules=NEWEST_RULES if parameters.get("retention_days") or parameters.get("party_access") else FIRST_RULES,
     ).check()
 
 

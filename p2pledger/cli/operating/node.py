@@ -555,7 +555,12 @@ def _show(what: str, institution: Institution, as_json: bool, **more: object) ->
 
 
 def _say_next(institution: Institution, proposal: Path | None) -> None:
-    if proposal is not None:
+    from p2pledger.engine.directory.config import load_genesis
+
+    if proposal and not institution.card.has_node and load_genesis(institution.directory).parameters.party_access:
+        say("next: have a depository register this name and key (see 'p2pledger docs investors')")
+        say(f"To become a member instead, send {proposal} to one. A clerk sends card.toml to its firm")
+    elif proposal is not None:
         say(f"next: send {proposal} to a member, who runs 'p2pledger network proposal make'")
         if not (institution.card.roles or institution.card.has_node):
             say("A clerk needs no admission: send card.toml to your firm instead (see 'p2pledger docs approvals')")

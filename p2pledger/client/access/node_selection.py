@@ -166,9 +166,11 @@ def _redirect_submissions(
 def _connection_error(institution: Institution, failures: Sequence[P2PLedgerError]) -> P2PLedgerError:
     for failure in failures:
         if failure.code == "stranger":
+            ways = "voted in first (see 'p2pledger docs running-a-network')"
+            if not institution.card.has_node:
+                ways += ", or registered under this name on a network with party_access=1 ('p2pledger docs investors')"
             failure.hint = (
-                f"{institution.card.name} has to be voted in first (see 'p2pledger docs running-a-network'). "
-                "If its key was replaced, put the new key file into keys/"
+                f"{institution.card.name} has to be {ways}. If its key was replaced, put the new key file into keys/"
             )
             return failure
     for failure in failures:

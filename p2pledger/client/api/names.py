@@ -46,7 +46,12 @@ async def fetch_node_names(client: Client) -> dict[bytes, str]:
             seat = Fields(values, what="seat", count=3)
             key, _, name = seat.binary("key", 32), seat.integer("weight"), seat.text("name", most=64)
             seats.append((key, name))
-    rows = await rows_of_kind(client, _GOVERNANCE_TABLE, _READERS_PREFIX)
+    try:
+        rows = await rows_of_kind(client, _GOVERNANCE_TABLE, _READERS_PREFIX)
+    except RequestFailed as error:
+        if error.code != "not_entitled":
+            raise
+        rows = {}  # A guest knows only the validators.
     readers = [(key[1:33], _decode_single_field(data).text("name", most=64)) for key, data in rows.items()]
     return node_names(client.genesis.engine, seats, readers)
 
@@ -107,6 +112,8 @@ async def fetch_rows(client: Client, table: int, prefixes: Sequence[bytes]) -> d
     queries = [("rows", (table, _key_before(prefix), 1 if len(prefix) == 32 else 2)) for prefix in prefixes]
     for prefix, reply in zip(prefixes, await client.read_shared(RowsAnswer, queries), strict=True):
         if isinstance(reply, RequestFailed):
+            if reply.code == "not_entitled" and len(prefix) < 32:
+                continue  # A guest must give the whole key.
             raise reply
         found.update(line for line in reply.lines if line[0].startswith(prefix))
     return found

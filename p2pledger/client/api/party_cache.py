@@ -1,7 +1,8 @@
 """Looks up single parties, by name or by account, with the results that the whole directory would give.
 
 Names are found in the table of look-alikes, and accounts in the table of parties. Both tables are public on a closed
-network too, and nodes of all releases serve their rows.
+network too, and nodes of all releases serve their rows. A guest can look up single rows, but its directory has only the
+members and itself, so its cache is never complete.
 
 A page of parties costs little more than a lookup. So a caller that needs many parties reads all instead, but only if
 the ledger has few for each one that it needs (``PARTIES_PER_NAME``, ``PARTIES_PER_LOOKUP``).
@@ -48,6 +49,8 @@ PARTIES_PER_NAME: Final = 10
 """The parties that may be downloaded in place of one name in a batch of lookups."""
 PARTIES_PER_LOOKUP: Final = 250
 """The parties that may be downloaded in place of a lookup with its own round trips."""
+_UNLISTED: Final = 2**256
+"""The number of parties that a guest assumes, so that it always prefers lookups."""
 _MIN_PASSES: Final = 8
 """The passes of ``run_with_display`` before it considers a download."""
 
@@ -127,7 +130,9 @@ class PartyCache:
     async def load_if_few(self, client: Client, limit: int = 0) -> None:
         """Read all parties if one small response holds them, or if there are at most about ``limit``."""
         if self._party_count is None and not self.is_complete:
-            lines = (await client.rows(_PARTIES_TABLE, limit=_FEW_PARTIES)).lines
+            if (lines := await _fetch_first_parties(client)) is None:
+                self._party_count = _UNLISTED
+                return
             await self._add(client, {_party_name(row): account for account, row in lines})
             self._party_count = _extrapolate_count(lines)
             self.is_complete = len(lines) < _FEW_PARTIES
@@ -137,7 +142,7 @@ class PartyCache:
     async def load_all(self, client: Client) -> None:
         if not self.is_complete:
             await self._add(client, await fetch_accounts_by_name(client))
-            self.is_complete = True
+            self.is_complete = self._party_count != _UNLISTED
 
     async def load_nodes(self, client: Client) -> None:
         if not self.nodes:
@@ -217,7 +222,18 @@ async def fetch_names(client: Client, required: Sequence[str] = (), optional: It
 
 
 async def estimate_party_count(client: Client) -> int:
-    return _extrapolate_count((await client.rows(_PARTIES_TABLE, limit=_FEW_PARTIES)).lines)
+    lines = await _fetch_first_parties(client)
+    return _UNLISTED if lines is None else _extrapolate_count(lines)
+
+
+async def _fetch_first_parties(client: Client) -> Sequence[tuple[bytes, bytes]] | None:
+    """Return the first rows of the table of parties; None for a guest."""
+    try:
+        return (await client.rows(_PARTIES_TABLE, limit=_FEW_PARTIES)).lines
+    except RequestFailed as error:
+        if error.code != "not_entitled":
+            raise
+        return None
 
 
 def _extrapolate_count(first_rows: Sequence[tuple[bytes, bytes]]) -> int:

@@ -105,6 +105,7 @@ _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
         "voted_powers": (0, 1),
         "accredited_issuers": (0, 1),
         "idempotency_days": (1, MAX_IDEMPOTENCY_DAYS),
+        "party_access": (0, 1),
         "program_gas": (0, _MAX_VALUE),
     }
 )
@@ -216,6 +217,8 @@ def _change_refusal_reason(name: str, value: int, context: BlockContext) -> str:
         return f"{name} is fixed by the genesis"
     if name in _SIMPLEX_PARAMETERS and engine != "simplex":
         return f"{name} means nothing under {engine}"
+    if name == "party_access" and context.spec.profile == "public":
+        return "party_access means nothing on a public network"
     least, most = _RANGES[name]
     if value < least:
         return f"{name} must be at least {least}"

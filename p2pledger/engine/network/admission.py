@@ -9,7 +9,9 @@
 leaving one for one more epoch, in which it serves data. *Producers* are the validators and, under a chain engine, the
 stakes of the genesis. A node also admits its own key as a client, for its operator.
 
-The application decides about everybody else, from the final state (``Application.gatekeeper``).
+The application decides about everybody else, from the final state (``Application.gatekeeper``). It may admit clients
+that belong to no member. These *guests* may be many, so together they get a bounded share of a node: of its sessions
+and requests (``transport/guests.py``), its workers (``guest_queries.py``) and its mempool (``sender_of``).
 """
 
 from __future__ import annotations
@@ -28,6 +30,7 @@ __all__ = ["Admission"]
 
 
 NON_MEMBER_REFUSAL: Final = "stranger", "this key belongs to no member of the network"
+_GUESTS: Final = b"guests"
 _MAX_REFUSED_KEYS: Final = 1_024
 
 
@@ -53,6 +56,7 @@ class Admission:
         self._state = state
         self._gatekeeper = application_or_default(application).gatekeeper(genesis, serves_parties=serves_parties)
         self._member_of = getattr(self._gatekeeper, "member_of", None)
+        self._guest_of = getattr(self._gatekeeper, "guest_of", None)
         self._genesis_keys = {key for member in genesis.members for key, _ in member.policy.keys}
         if genesis.profile == "private":
             self._genesis_keys.update(
@@ -73,8 +77,20 @@ class Admission:
             self._refused.put_newest(identity.node_key, None)
         return refusal
 
+    def guest_of(self, identity: Identity) -> bytes:
+        """Return the party of an admitted guest; empty for other callers."""
+        key = identity.node_key
+        if self.is_open or identity.role != CLIENT or key == self._own_key or self._is_validator(key):
+            return b""
+        if self._state is None or self._guest_of is None:
+            return b""
+        party: bytes = self._guest_of(self._state(), key, identity.name)
+        return party
+
     def sender_of(self, identity: Identity) -> bytes:
-        """Return the member that a session belongs to, or else its key."""
+        """Return the member that a session belongs to, or else its key. All guests count as one member."""
+        if self.guest_of(identity):
+            return _GUESTS
         if self.is_open or self._state is None or self._member_of is None:
             return identity.node_key
         return self._member_of(self._state(), identity.node_key, identity.name) or identity.node_key

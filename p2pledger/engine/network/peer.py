@@ -73,6 +73,7 @@ from p2pledger.engine.network.events import (
 from p2pledger.engine.network.fetch import Fetcher
 from p2pledger.engine.network.freshness import Freshness
 from p2pledger.engine.network.gaps import HistoryGaps
+from p2pledger.engine.network.guest_queries import GuestQueries
 from p2pledger.engine.network.heaviest import HeaviestChainExchange
 from p2pledger.engine.network.heavy_queries import HeavyQueries, HeavyQuery
 from p2pledger.engine.network.last_vote import LAST_VOTE, REQUEST_ID, LastVotes
@@ -91,6 +92,7 @@ from p2pledger.engine.network.queries import (
     answer_check,
     answer_clock,
     answer_or_fail,
+    can_run_in_worker,
     effort_of,
     refuse_undecodable_batch,
     session_access,
@@ -243,6 +245,7 @@ class Peer:
         self._out: list[Effect] = []
         self._runs = SubmissionRuns(self)
         self._heavy_queries = HeavyQueries(self, self._sessions, self._send_if_connected)
+        self._guest_queries = GuestQueries(self, self._sessions, self._send_if_connected)
         self.is_dirty = False
         """Whether an event since the last ``poll`` may have changed this peer's state outside its ``Node``."""
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
@@ -346,6 +349,10 @@ class Peer:
         if self._scores.is_banned(identity.node_key, self.now_ms):
             return "shunned", "this key is temporarily banned for repeated protocol violations"
         return None
+
+    def guest_of(self, identity: Identity) -> bytes:
+        """Return the party of an admitted guest; empty for other callers."""
+        return self._admission.guest_of(identity)
 
     def status(self) -> NodeStatus:
         node, head = self.node, self.node.head
@@ -483,6 +490,7 @@ class Peer:
                 return
         self._sessions[session.number] = session
         if session.is_client:
+            session.guest = self.guest_of(session.identity)
             return
         self.nodes[session.key] = session
         self.send(session, self.chain_status())
@@ -590,6 +598,8 @@ class Peer:
         match message:
             case Follow(wanted):
                 self.node.set_following(session.number, wanted=wanted)
+            case Query() if self._is_denied(session, message):
+                self._reads.on_query(session, message, size_bytes)  # A refusal needs its freshness mark too.
             case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
                 self._send_answer(session, self._last_votes.answer(session, message))
             case Query() if message.kind == DETOUR_QUERY and self._detours is not None and not session.is_client:
@@ -605,10 +615,18 @@ class Peer:
             case Query():
                 self._reads.on_query(session, message, size_bytes)
 
+    def _is_denied(self, session: PeerSession, query: Query) -> bool:
+        return bool(session.guest) and query.kind not in self.node.application.guest_queries
+
     def _respond(self, session: PeerSession, query: Query, finish: AnswerMarker) -> None:
         if session.number not in self._sessions:
             return  # It has left while its query waited.
-        if query.kind == CHECK_QUERY:
+        if self._is_denied(session, query):
+            sentence = f"only members may send the query {query.kind!r}"
+            self._send_answer(session, finish(Answer(query.request, "not_entitled", (sentence,))))
+        elif session.guest and can_run_in_worker(query, self.node):
+            self._guest_queries.schedule(HeavyQuery(session, query, finish, QueryEffort.HEAVY))
+        elif query.kind == CHECK_QUERY:
             work = partial(answer_check, query, self.node, session.key, session.identity.name)
             self._send_answer(session, finish(answer_or_fail(query, work)), overtakes=True)
         elif query.kind == BLOCK_AGES_QUERY:

@@ -219,7 +219,7 @@ def _refusal_answer(query: Query, error: NoAnswer | NotEntitled | PeerFault | Pr
 
 def session_access(node: Node, key: bytes, session: str) -> Access:
     """Return the rights of a session, by its key and its name."""
-    access: Access = node.application.access(node.final_version, key, session, node.keypair.public_key)
+    access: Access = node.application.access(node.final_version, key, session, node.keypair.public_key, node.genesis)
     return access
 
 
@@ -286,6 +286,11 @@ def effort_of(query: Query, node: Node) -> QueryEffort:
     if query.kind in node.application.query_kinds:
         return node.application.effort(query, node)
     return QueryEffort.HEAVY if query.kind in _HEAVY_KINDS else QueryEffort.LIGHT
+
+
+def can_run_in_worker(query: Query, node: Node) -> bool:
+    """Return whether ``prepare_heavy_answer`` can answer a query, even a light one."""
+    return query.kind in node.application.query_kinds or query.kind in _HEAVY_KINDS
 
 
 def runs_programs(query: Query, node: Node) -> bool:

@@ -65,6 +65,8 @@ class PeerSession:
     recheck_sent_ms: int | None = None
     rechecks_ms: tuple[int, ...] = ()
     """The last round trips that were measured because the other end is a slow leader."""
+    guest: bytes = b""
+    """The party of a guest (``admission.py``); empty for members and nodes."""
 
     @property
     def key(self) -> bytes:

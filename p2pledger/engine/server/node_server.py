@@ -99,6 +99,7 @@ class NodeServer:
             LocalIdentity(node.genesis.hash, node.keypair, VALIDATOR if _may_produce(node) else OBSERVER, config.name),
             NodeCertificate.fresh(),
             admit=node.peer.admit,
+            guest_of=node.peer.guest_of,
             deliver=self._driver.deliver,
             log=journal.write,
             clock_us=None if tracer is None else clock_us,

@@ -19,6 +19,7 @@ from p2pledger.engine.network.events import (
     MetersSet,
     OperatorSettings,
 )
+from p2pledger.engine.network.queries import session_access
 from p2pledger.engine.network.read_only import ConfigurablePeer
 from p2pledger.engine.server.attendance import Attendance, attendance_of
 from p2pledger.engine.server.health import Monitor, node_status
@@ -119,8 +120,7 @@ class OperatorServices:
         match query.arguments:
             case (bytes(key), str(name)) if len(key) == 32 and len(name) <= _MAX_NAME_LENGTH:
                 is_admitted = self._admission.check_identity(Identity(key, CLIENT, name)) is None
-                node = self._peer.node
-                reads_all = node.application.access(node.final_version, key, name, node.keypair.public_key).reads_all
+                reads_all = session_access(self._peer.node, key, name).reads_all
                 return Answer(query.request, "", (int(is_admitted), int(reads_all)))
         return Answer(query.request, "bad_arguments", ("access takes a public key and a session name",))
 

@@ -165,6 +165,7 @@ async def _run(directory: Path, node_port: int, priority: Priority) -> None:
             LocalIdentity(genesis.hash, keypair, OBSERVER, config.name),
             NodeCertificate.fresh(),
             admit=lambda identity: service.admit(identity),
+            guest_of=lambda identity: service.guest_of(identity),
             deliver=lambda events: service.deliver(events),
             log=lambda level, event, fields: None,
             max_sessions_per_address=config.max_sessions_per_address,

@@ -32,7 +32,7 @@ class AccessLimit:
 
     def confirms(self, reader: Reader, *, needs_admission: bool) -> bool:
         """Return whether a reader may use a lagging index. The node cannot confirm rights to single accounts."""
-        if any(reader.key) and is_closed(reader.books):
+        if reader.is_guest or (any(reader.key) and is_closed(reader.books)):
             return self.is_confirmed and self.reads_all
         return self.is_confirmed or not needs_admission
 

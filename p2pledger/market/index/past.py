@@ -203,7 +203,7 @@ class Past:
     def reader(self, key: bytes = _NO_KEY, session: str = "") -> Reader:
         """Return the read permissions of a client, given its key and the name of its session."""
         is_outdated = self.needed_height > 0 and self.index.height < self.needed_height
-        return Reader(self._newest(), key, session, self.node_key, is_outdated=is_outdated)
+        return Reader(self._newest(), key, session, self.node_key, is_outdated=is_outdated, genesis=self.genesis)
 
     def place(self, height: int) -> BlockContext:
         """Return the context of a view at a height. Raises NotKept if the index has not reached that height."""

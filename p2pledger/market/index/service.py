@@ -128,6 +128,7 @@ class Service:
         self._follower = follower
         self._past = Past(genesis, own_key, finals, index, lambda: follower.version)
         self._workers = trio.CapacityLimiter(_MOST_WORKERS)
+        self._guest_workers = trio.CapacityLimiter(1)
         self._nursery = nursery
         self._send = send
         self._hang_up = hang_up
@@ -136,6 +137,7 @@ class Service:
         )
         self._clients: dict[int, Identity] = {}
         self._open: Counter[int] = Counter()
+        self._running: dict[int, set[trio.CancelScope]] = {}
         self._news: dict[bytes, trio.Event] = {}
         """For each account or stream that readers wait for, an event that is set when it has new entries."""
         self._samples = deque[tuple[float, int]](maxlen=16)
@@ -160,6 +162,13 @@ class Service:
             return "no_node", "this is the index of a node, which talks to clients only"
         return self._admission.check_identity(identity)
 
+    def guest_of(self, identity: Identity) -> bytes:
+        """Return the party of an admitted guest; empty for other callers."""
+        return self._admission.guest_of(identity)
+
+    def _workers_for(self, reader: Identity) -> trio.CapacityLimiter:
+        return self._guest_workers if self.guest_of(reader) else self._workers
+
     @property
     def has_waiting_readers(self) -> bool:
         return bool(self._news)
@@ -175,9 +184,12 @@ class Service:
             match event:
                 case SessionOpened(session, identity):
                     self._clients[session] = identity
+                    self._running[session] = set()
                 case SessionClosed(session):
                     self._clients.pop(session, None)
                     self._open.pop(session, None)
+                    for scope in self._running.pop(session, ()):
+                        scope.cancel()
                 case Received(session, payload):
                     self._hear(session, payload)
 
@@ -194,7 +206,15 @@ class Service:
             self._send(session, Answer(message.request, "busy", (sentence,)).encode())
             return
         self._open[session] += 1
-        self._nursery.start_soon(self._answer, session, self._clients[session], message)
+        self._nursery.start_soon(self._answer_while_connected, session, self._clients[session], message)
+
+    async def _answer_while_connected(self, session: int, reader: Identity, query: Query) -> None:
+        """Answer a query, unless its session ends first. Otherwise reconnecting would evade the limit on queries."""
+        if (scopes := self._running.get(session)) is not None:
+            with trio.CancelScope() as scope:
+                scopes.add(scope)
+                await self._answer(session, reader, query)
+            scopes.discard(scope)
 
     async def _answer(self, session: int, reader: Identity, query: Query) -> None:
         try:
@@ -310,7 +330,7 @@ class Service:
         def answer() -> Answer:
             return answer_or_fail(query, lambda: self._answer_at(height, query, reader))
 
-        found = await trio.to_thread.run_sync(answer, limiter=self._workers)
+        found = await trio.to_thread.run_sync(answer, limiter=self._workers_for(reader))
         if found.code:
             raise _NoAnswer(found.code, str(found.result[0]))
         return found.result
@@ -339,7 +359,7 @@ class Service:
             height, scope = self._index.height, self._past.reader(reader.node_key, reader.name)
             try:
                 return await trio.to_thread.run_sync(
-                    part_of, self._past, scope, identifier, number, limiter=self._workers
+                    part_of, self._past, scope, identifier, number, limiter=self._workers_for(reader)
                 )
             except NoView as refusal:
                 if refusal.code != "not_ready" or trio.current_time() > until:

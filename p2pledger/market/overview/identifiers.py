@@ -19,6 +19,7 @@ from p2pledger.market.conditions.retired import day_key
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.exchange.rows import FinishedOrder
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.guests import GUEST_IDENTIFIERS
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.identifiers import (
@@ -79,6 +80,8 @@ def line_of(read: Reading, name: str, identifier: bytes, row: Any, digits: str) 
         return None
     kind = KINDS[name]
     sides = tuple(filter(any, kind.sides(row)))
+    if read.scope.is_guest and name not in GUEST_IDENTIFIERS and not read.scope.may_read_any(sides):
+        return None
     if read.scope.reads_all or (
         kind.may_read(read, identifier, row) if kind.may_read else read.scope.may_read_any(sides)
     ):

@@ -13,6 +13,7 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.custody import is_supervisor
 from p2pledger.market.conditions.parties import (
     accounts_of,
     holder_of,
@@ -51,7 +52,7 @@ class Reading:
     def __init__(self, version: Readable, place: BlockContext, reader: bytes, scope: Reader | None = None) -> None:
         self.version, self.place, self.reader = version, place, reader
         self.scope = scope or Reader(version, reader)
-        self.books = Books(version)
+        self.books = Books(self.scope.listed(version))
         self.subjects: frozenset[bytes] = frozenset()
         """The accounts to which an exposure report is limited; empty if it covers all.
 
@@ -216,6 +217,8 @@ class Reading:
         row = self.scope.books.account(account)
         if row is None or self.reader not in (key for key, _ in row.policy.keys):
             raise NoView("not_entitled", "this session's key is not a signing key of the account given as the reader")
+        if self.scope.is_guest and is_supervisor(self.scope.books, account):
+            raise NoView("not_entitled", "a regulator or auditor must be a member to look through accounts")
         if holder_of(self.scope.books, account) != account:
             raise NoView(
                 "not_entitled",

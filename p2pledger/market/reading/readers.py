@@ -24,6 +24,10 @@ or keepers opens a network (``features/governance/keepers.py``).
 In every network, an omnibus account's beneficiaries are visible only to entitled readers (``conditions/custody.py``).
 All this concerns clients: a node receives every block, and ``network/admission.py`` decides which nodes may connect.
 
+**Guests** (``guests.py``) read by the same table in every network, but never everything, and only part of its last row.
+Where there may be guests, a key counts as one unless it is a member's or a node's. So a key that has just been replaced
+gains nothing while its session lasts.
+
 **The session key identifies the reader**: it may read an account's data if it is in the policy of an entitled account.
 No table maps keys to parties, so a supervisor also gives its name as the session name.
 
@@ -44,7 +48,7 @@ from typing import TYPE_CHECKING, Final
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
-from p2pledger.engine.ledger.tables import Asset, Register, Table
+from p2pledger.engine.ledger.tables import Asset, Party, Register, Table
 from p2pledger.market.conditions.claims import Claim, topic_key
 from p2pledger.market.conditions.cross_ledger import Checkpoint, VoteRow
 from p2pledger.market.conditions.custody import SUPERVISORS, entitled_to, is_supervisor
@@ -58,7 +62,10 @@ from p2pledger.market.conditions.parties import (
     holder_of,
     party_named,
 )
-from p2pledger.market.reading.redaction import Redacted
+from p2pledger.market.reading.guests import GUEST_TABLES, may_have_guests
+from p2pledger.market.reading.member_keys import MemberKeys
+from p2pledger.market.reading.redaction import Redacted, Unlisted
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import genesis_account_id
@@ -134,17 +141,27 @@ class Reader:
     """The read access of one key in one version of the state.
 
     ``name`` is the name of its session, and ``node_key`` the key of the node that answers. ``is_outdated``: the state
-    is that of a lagging index.
+    is that of a lagging index. ``genesis`` names the founders; without it, no key counts as a member's.
     """
 
     def __init__(
-        self, state: Readable, key: bytes, name: str = "", node_key: bytes = b"", *, is_outdated: bool = False
+        self,
+        state: Readable,
+        key: bytes,
+        name: str = "",
+        node_key: bytes = b"",
+        *,
+        is_outdated: bool = False,
+        genesis: Genesis | None = None,
     ) -> None:
         self.key, self.name = key, name
         self._is_outdated = is_outdated and key != node_key
         self._books = Books(state)
         self._remembered: dict[tuple[bytes, bytes | None], str] = {}
-        self.all_because = NODES if key == node_key != b"" else self._all_because(state)
+        self._genesis = genesis
+        is_operator = key == node_key != b""
+        self.is_guest = not is_operator and self._is_guest(state)
+        self.all_because = NODES if is_operator else self._all_because(state)
         """The reason why the reader may read everything; empty if it may not."""
 
     @property
@@ -184,7 +201,7 @@ class Reader:
         is_entitled = (
             self.all_because == NODES
             or any(map(self._signs_for, filter(None, (customer, *entitled))))
-            or any(is_supervisor(self._books, party) for party in self.parties())
+            or (not self.is_guest and any(is_supervisor(self._books, party) for party in self.parties()))
         )
         if is_entitled:
             self.require_current()
@@ -213,7 +230,23 @@ class Reader:
                 return True
             return any(state.get(Table.HOLDINGS, each + account) is not None for each in self._whole_assets)
 
-        return Redacted(state, {Table.OWNERS: knows, Table.PARTY_ACCOUNTS: lambda key: knows(key[32:])})
+        return Redacted(self.listed(state), {Table.OWNERS: knows, Table.PARTY_ACCOUNTS: lambda key: knows(key[32:])})
+
+    def listed(self, state: Readable) -> Readable:
+        """Return a state whose list of parties is the one that the reader may see. A guest's has members and itself."""
+        if not self.is_guest:
+            return state
+
+        def parties() -> Iterator[bytes]:
+            yield from self.parties()
+            if self._genesis is not None:
+                yield from MemberKeys.of(self._genesis).accounts(self._books)
+
+        return Unlisted(state, Table.PARTIES, parties)
+
+    def party_entry(self, account: bytes, party: Party) -> Party:
+        """Return a party's entry as the reader may see it. Of another party, a guest gets the name and roles."""
+        return Party(party.name, party.roles) if self.is_guest and not self.may_read(account) else party
 
     @cached_property
     def _whole_assets(self) -> tuple[bytes, ...]:
@@ -226,14 +259,14 @@ class Reader:
 
     def may_read_table(self, table: int) -> bool:
         """Return whether the reader may read a whole table."""
-        return self.reads_all or TABLES[table] is Tells.PUBLIC
+        return self.reads_all or self._audience(table) is Tells.PUBLIC
 
     def may_read_row(self, table: int, key: bytes) -> bool:
         """Return whether the reader may read the row under a key."""
-        tells = TABLES[table]
+        tells = self._audience(table)
         if self.reads_all or tells in (Tells.PUBLIC, Tells.NAMED):
             return True
-        if table == Table.LEDGER_LINKS and key[0] in (VoteRow.kind, Checkpoint.kind):
+        if table == Table.LEDGER_LINKS and not self.is_guest and key[0] in (VoteRow.kind, Checkpoint.kind):
             return True  # Anybody may relay them, and they name no account or amount.
         if not isinstance(tells, Keyed):
             return False
@@ -253,15 +286,16 @@ class Reader:
         """Return whether the reader may have the proof that ``key`` is absent, which reveals the row at key ``beside``.
 
         A party's own account has no row in OWNERS, so a proof of its holding needs such a proof there, and this is
-        allowed. The account determines which row is revealed, so nobody can enumerate the table in this way.
+        allowed. The account determines which row is revealed, so nobody can enumerate the table in this way. A guest
+        does not get even that row.
         """
-        if self.reads_all or TABLES[table] is Tells.PUBLIC:
+        if self.reads_all or self._audience(table) is Tells.PUBLIC:
             return True
-        if table == Table.OWNERS and self._books.read(Table.PARTIES, key) is not None:
+        if table == Table.OWNERS and not self.is_guest and self._books.read(Table.PARTIES, key) is not None:
             return True
         if table == Table.LEDGER_LINKS and beside[0] == VoteRow.kind:
             return False
-        return TABLES[table] is not Tells.NAMED and self.may_read_row(table, beside)
+        return self._audience(table) is not Tells.NAMED and self.may_read_row(table, beside)
 
     def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
         """Raise NotEntitled unless the reader may have all these row proofs.
@@ -296,6 +330,9 @@ class Reader:
             return NotEntitled(f"an anonymous reader may not read {what} in this closed network")
         if self.is_withdrawn:
             return NotEntitled(f"{self.name} may not read {what} with this key, which is not one of its current keys")
+        if self.is_guest:
+            name = self.name or self.key.hex()[:16]
+            return NotEntitled(f"{name} may not read {what}. A party that is not a member reads only its own business")
         keepers = ", ".join(map(self._called, keepers_of(self._books)))
         sentence = (
             f"{self.name or self.key.hex()[:16]} may not read {what}. In this closed network members read only their "
@@ -314,10 +351,33 @@ class Reader:
         """Whether the session's name is a party's, and its key does not sign for that party."""
         return not self.parties() and any(self._books.account(each) is not None for each in self._named())
 
+    def _is_guest(self, state: Readable) -> bool:
+        # A session can prove the key of zeros, but a guest's session always has a name.
+        is_local = not any(self.key) and not self.name
+        if is_local or not may_have_guests(self._books):
+            return False
+        if (genesis := self._genesis) is not None:
+            if genesis.profile == "public" or any(
+                MemberKeys.of(genesis).members_with(self._books, self.key, self.name)
+            ):
+                return False
+        return not self._is_node(state)
+
+    def _is_node(self, state: Readable) -> bool:
+        is_validator = validators_in_force(state, U64_MAX).signer_index(self.key) is not None
+        return is_validator or is_reader(self._books, self.key)
+
+    def _audience(self, table: int) -> Tells | Keyed:
+        if self.is_guest and TABLES[table] is Tells.PUBLIC and table not in GUEST_TABLES:
+            return _PARTY_TABLES.get(table, Tells.ALL)
+        return TABLES[table]
+
     def _all_because(self, state: Readable) -> str:
+        if self.is_guest:
+            return ""
         if not is_closed(self._books):
             return "this network is open"
-        if validators_in_force(state, U64_MAX).signer_index(self.key) is not None or is_reader(self._books, self.key):
+        if self._is_node(state):
             return NODES
         if any(is_supervisor(self._books, party) and self._signs_for(party) for party in self._named()):
             return SUPERVISORS
@@ -487,3 +547,5 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
     }
 )
 """The audience of each table's rows. A table marked ALL is read through views, which filter each line."""
+_PARTY_TABLES: Final[Mapping[int, Tells | Keyed]] = {Table.PARTIES: Keyed((0,)), Table.LOOKALIKES: Tells.NAMED}
+"""The audience of the parties' entries and names among guests."""

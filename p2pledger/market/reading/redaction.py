@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from itertools import islice
 
 from p2pledger.engine.ledger.books import Readable
 
@@ -31,3 +32,25 @@ class Redacted:
             found += [(key, row) for key, row in page if self._shows[table](key)]
             after = page[-1][0]
         return found[:limit]
+
+
+class Unlisted:
+    """A state in which a scan of one table finds only the ``listed`` keys. Its other rows can still be read by key.
+
+    Unlike with ``Redacted``, the cost of a scan does not grow with the number of hidden rows.
+    """
+
+    def __init__(self, state: Readable, table: int, listed: Callable[[], Iterable[bytes]]) -> None:
+        self._state, self._table, self._listed = state, table, listed
+        self.is_metered = getattr(state, "is_metered", False)
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        return self._state.get(table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
+    ) -> list[tuple[bytes, bytes]]:
+        if table != self._table:
+            return self._state.scan(table, prefix, after, limit)
+        keys = sorted({key for key in self._listed() if key.startswith(prefix) and key > (after or b"")})
+        return list(islice(((key, row) for key in keys if (row := self.get(table, key)) is not None), limit))

@@ -12,7 +12,7 @@ from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table, asset_of
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Party, Table, asset_of
 from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answer_or_refuse
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.parties import signer_of
@@ -124,9 +124,9 @@ def _has_due_tasks(state: FinalState) -> bool:
 
 def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[], answers.Reply], int]:
     """Return the function that answers a market query, and the query's estimated cost in microseconds."""
-    if query.kind in _OF_STATES:
-        return partial(_about, state, query, reader), 1
     height, version = state.final_height, state.final_version
+    if query.kind in _OF_STATES:
+        return partial(_about, _Fixed(height, version), query, reader), 1
     if query.kind == CHECK_QUERY:
         fields = Fields(query.arguments, what="query check", count=4)
         time_ms = state.final_block.header.time_ms + 1
@@ -142,13 +142,13 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
     if query.arguments:
         raise NoAnswer("bad_arguments", f"query {query.kind} takes no arguments")
     rows = sum(map(version.count, (Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.ASSETS)))
-    return partial(_supply, height, _GivingWay(state), state.final_outcome.state_root), _ROW_US * rows
+    return partial(_supply, height, _GivingWay(state), state.final_outcome.state_root, reader), _ROW_US * rows
 
 
 def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Answer:
     """Answer one of the queries in ``OF_ANY_STATE`` from a given state, whose Merkle root is ``root``."""
     if query.kind == "supply":
-        return answer_or_refuse(query, lambda: _supply(state.final_height, state.final_version, root))
+        return answer_or_refuse(query, lambda: _supply(state.final_height, state.final_version, root, reader))
     return answer_or_refuse(query, lambda: _about(state, query, reader))
 
 
@@ -207,6 +207,8 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
     if table not in KEY_WIDTHS:
         raise NoAnswer("bad_arguments", f"there is no table {table}")
     reader.require_table(table)
+    if reader.is_guest and table in (Table.PARTIES, Table.LOOKALIKES):
+        return _named_party_row(state, table, fields, reader)
     if not reader.may_read_table(table):
         raise reader.refusal(f"the whole table {Table(table).name}")
     after, limit = _after(fields, KEY_WIDTHS[table]), fields.integer("limit", most=_PAGE)
@@ -219,6 +221,19 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
     if not Gate.TRADES_SETTLE_ONCE.applies(rules_version):
         found = [(key, _as_in_version_6(table, data)) for key, data in found]
     return answers.RowsAnswer(state.final_height, tuple(found))
+
+
+def _named_party_row(state: State, table: int, fields: Fields, reader: Reader) -> answers.RowsAnswer:
+    """Answer a guest's lookup of one party or name. It gets the row whose key is the cursor plus one, and no other."""
+    width = KEY_WIDTHS[table]
+    after, limit = _after(fields, width), fields.integer("limit", most=_PAGE)
+    if limit != 1 or after == b"\xff" * width:
+        raise reader.refusal("the list of parties")
+    key = (int.from_bytes(after) + 1 if after else 0).to_bytes(width)
+    data = state.final_version.get(table, key)
+    if data is not None and table == Table.PARTIES:
+        data = reader.party_entry(key, Party.decode(data)).encode()
+    return answers.RowsAnswer(state.final_height, () if data is None else ((key, data),))
 
 
 def _as_in_version_7(table: int, data: bytes) -> bytes:
@@ -345,10 +360,12 @@ def _is_signed(data: bytes, final: FinalState) -> bool:
     return all(verify(key, signature, message) for key, signature in signed.signatures)
 
 
-def _supply(height: int, version: Readable, root: bytes) -> answers.SupplyAnswer:
+def _supply(height: int, version: Readable, root: bytes, reader: Reader) -> answers.SupplyAnswer:
     """Return each asset's issued and redeemed units, the sums of its holdings, locks and encumbrances, and any
     discrepancies.
     """
+    if reader.is_guest:
+        raise reader.refusal("the supply of all assets")
     holdings = ((key, Holding.decode(row)) for key, row in ledger.rows(version, Table.HOLDINGS))
     held = _sums((key, holding.free, holding.locked) for key, holding in holdings)
     locks = _sums(

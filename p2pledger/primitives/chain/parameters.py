@@ -35,7 +35,13 @@ FORK_HORIZON: Final = 8_192
 value.
 """
 RETENTION_PARAMETERS: Final = ("retention_days", "duplicate_window_days")
-OPTIONAL_GROUPS: Final = (RETENTION_PARAMETERS, ("voted_powers",), ("accredited_issuers",), ("idempotency_days",))
+OPTIONAL_GROUPS: Final = (
+    RETENTION_PARAMETERS,
+    ("voted_powers",),
+    ("accredited_issuers",),
+    ("idempotency_days",),
+    ("party_access",),
+)
 """The groups of parameters at the end of the list. An encoded genesis omits trailing groups that are all zero, so that
 earlier networks keep their identifiers.
 """
@@ -86,6 +92,7 @@ _BOUNDS: Final = (
     ("voted_powers", 1, "1 is on, and 0 is off"),
     ("accredited_issuers", 1, "1 is on, and 0 is off"),
     ("idempotency_days", MAX_IDEMPOTENCY_DAYS, "every key of the period stays in the state"),
+    ("party_access", 1, "1 is on, and 0 is off"),
 )
 """The upper bounds of parameters, as (name, maximum, explanation)."""
 
@@ -171,6 +178,8 @@ class Parameters:
     """1 = a security can be issued only after it has reference data, which requires an accredited issuer."""
     idempotency_days: Annotated[int, since(8)] = 0
     """Calendar days for which an idempotency key refuses repeats; 0 = 5. A vote can only raise it."""
+    party_access: Annotated[int, since(8)] = 0
+    """1 = registered parties that are not members may connect as clients, and read only their own business."""
 
     def check(self) -> None:
         """Raise BadConfiguration if the limits are inconsistent."""

@@ -28,6 +28,7 @@ from p2pledger.primitives.responses.freshness import STALE, Staleness
 from p2pledger.primitives.text.display import to_json_value
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.freshness import MIN_HEIGHT_HEADER, STALE_HEADER
+from p2pledger.services.web.guests import GuestRequests, guest_party, require_route
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_files import Shelf, height_of
 from p2pledger.services.web.node_session import Desk, FinalBlock
@@ -56,6 +57,7 @@ class Answers:
     def __init__(self, shelf: Shelf, desk: Desk, tray: Tray, live: Live, at_once: int) -> None:
         self.shelf, self.desk, self.live, self._tray = shelf, desk, live, tray
         self.limiter = trio.CapacityLimiter(at_once)
+        self.guests = GuestRequests()
         self._admitted_until_s: dict[Token | None, float] = {}
         self._checks: dict[Token | None, trio.Event] = {}
 
@@ -71,7 +73,7 @@ class Answers:
 
         register = given.get("asset", "").partition("@")[2].encode().ljust(4, b"\0")
         # The status names the network and the node, which one has to know to make a token.
-        reader = _Reader(self, request, token, at, register, is_for_all=resource.name == "status")
+        reader = _Reader(self, resource, request, token, at, register, is_for_all=resource.name == "status")
         await reader.apply_consistency(given)
         body = await reader.look(answer)
         tag = f'"{sha256(body).hexdigest()[:32]}"'
@@ -87,7 +89,7 @@ class Answers:
 
     async def do(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Run a handler that does more than read, and return its response."""
-        given, body, reader = parameters_of(request), await request.body(), _Reader(self, request, token)
+        given, body, reader = parameters_of(request), await request.body(), _Reader(self, resource, request, token)
         required_height = await reader.apply_consistency(given) if resource.method == "GET" else 0
 
         def write(answer: Any, at: ReadContext | FinalBlock) -> bytes:
@@ -102,7 +104,7 @@ class Answers:
         errand = Errand(
             self.desk, self._tray, body, reader.look, has_token=bool(token), write=write, reach=reader.reach
         )
-        errand.required_height = required_height
+        errand.required_height, errand.guest = required_height, reader.guest
         answer = await resource.respond(errand, **values)
         headers = {"Cache-Control": "no-store"}
         if isinstance(answer, File):
@@ -128,6 +130,8 @@ class Answers:
         finally:
             if not checked.is_set():
                 self._checks.pop(token).set()
+        if reader.guest:  # Its admission depends on the route.
+            return
         if len(self._admitted_until_s) >= _MAX_ADMITTED:
             self._admitted_until_s.clear()
         self._admitted_until_s[token] = now_s + _ADMITTED_S
@@ -139,6 +143,7 @@ class _Reader:
     def __init__(
         self,
         answers: Answers,
+        resource: Resource,
         request: Request,
         token: Token | None,
         at: str = "",
@@ -147,6 +152,9 @@ class _Reader:
         is_for_all: bool = False,
     ) -> None:
         self._answers, self._request, self._token = answers, request, token
+        self._resource = resource
+        self.guest = b""
+        """The reader's party, if the last read found it to be a guest."""
         self._at, self._register, self._is_for_all = at, register, is_for_all
         self._min_height = _parse_height(request.headers.get(MIN_HEIGHT_HEADER, "0"), MIN_HEIGHT_HEADER)
         self._required_height = self._confirmed_height = 0
@@ -204,7 +212,8 @@ class _Reader:
 
     async def look_now(self, do: Callable[[ReadContext], Any], min_height: int = 0, *, shows_data: bool = True) -> Any:
         """Call a function with a read context, in a thread and within the time limit."""
-        shelf, limiter = self._answers.shelf, self._answers.limiter
+        shelf, guests = self._answers.shelf, self._answers.guests
+        limiter = guests.workers if guests.party_of(self._token) else self._answers.limiter
         limit = await self._answers.live.limit_of(self._token)
         if not shows_data:
             limit = AccessLimit(limit.is_admitted)
@@ -214,7 +223,11 @@ class _Reader:
                 if (newest := past.index.height) < min_height:
                     raise _IndexBehind(newest)
                 height = height_of(past, self._at, self._register) if self._at else newest
-                return do(shelf.look(past, height, self._token, is_for_all=self._is_for_all, limit=limit))
+                look = shelf.look(past, height, self._token, is_for_all=self._is_for_all, limit=limit)
+                self.guest = guest_party(look.scope)
+                guests.note(look.scope.key, self.guest)
+                require_route(look.scope, self._resource)
+                return do(look)
 
         if limiter.statistics().tasks_waiting >= _MAX_WAITING:
             raise Problematic("too many requests are queued", hint="Ask again in a second", code="busy")

@@ -110,11 +110,18 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
 
     def answering(resource: Resource) -> Callable[[Request], Awaitable[Response]]:
         async def respond(request: Request) -> Response:
+            token = token_of(request)
+            if not (guest := answers.guests.party_of(token)):
+                return await answer(request, token)
+            async with answers.guests.track_request(guest, resource):
+                return await answer(request, token)
+
+        async def answer(request: Request, token: Token | None) -> Response:
             if not resource.is_errand:
-                return marked(request, await answers.read(resource, request, token_of(request)))
+                return marked(request, await answers.read(resource, request, token))
             is_strict = "consistency" in request.query_params
             with nullcontext() if is_strict else allow_stale(partial(setattr, request.state, "stale")):
-                return marked(request, await answers.do(resource, request, token_of(request)))
+                return marked(request, await answers.do(resource, request, token))
 
         return respond
 

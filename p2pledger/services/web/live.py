@@ -30,6 +30,7 @@ from p2pledger.primitives.responses.history import Position
 from p2pledger.primitives.schema.forms import Account
 from p2pledger.services.web.chain import block_line
 from p2pledger.services.web.freshness import Watch
+from p2pledger.services.web.guests import guest_party
 from p2pledger.services.web.members import happened
 from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.problems import Problematic, problem_of
@@ -40,6 +41,8 @@ from p2pledger.services.web.tokens import Token
 __all__ = ["Live"]
 
 MOST_STREAMS: Final = 256
+_MAX_GUEST_STREAMS: Final = 64
+_MAX_STREAMS_PER_GUEST: Final = 8
 _LOOK_EVERY_S: Final = 0.1
 _HEARTBEAT_S: Final = 15.0
 _BLOCKS: Final = 200
@@ -51,10 +54,11 @@ _WHOLE_BLOCK: Final = 2**32
 
 @dataclass(frozen=True, slots=True)
 class _Asked:
-    """The account whose events are requested, if any, and the reader's token."""
+    """The account whose events are requested, if any, the reader's token, and its party if it is a guest."""
 
     account: bytes
     token: Token | None
+    guest: bytes = b""
 
 
 _Write: TypeAlias = Callable[[str], Awaitable[None]]
@@ -97,6 +101,9 @@ class Live:
         self._watch = watch
         self._mark: Staleness | None = None
         self._limiter = trio.CapacityLimiter(1)
+        self._guest_limiter = trio.CapacityLimiter(1)
+        self._guest_streams: list[bytes] = []
+        """The party of each stream of a guest."""
         self._news = trio.Event()
         self._streams: dict[str, list[trio.CancelScope]] = {}
         """The open streams by client address, oldest first."""
@@ -173,7 +180,21 @@ class Live:
         first, position = await self._page(asked, position)
         # Whoever loses the stream before its first event resumes from here, and not from a later "now".
         first = first or f"id: {position.height if after == 'now' else after.strip()}\n\n"
-        return _Stream(partial(self._follow, asked, first, position), self._place(client))
+        place = self._guest_place(asked.guest) if asked.guest else self._place(client)
+        return _Stream(partial(self._follow, asked, first, position), place)
+
+    @contextmanager
+    def _guest_place(self, party: bytes) -> Iterator[None]:
+        """Like ``_place``. All guests count as one client, whose share has a limit."""
+        streams = self._guest_streams
+        if len(streams) >= _MAX_GUEST_STREAMS or streams.count(party) >= _MAX_STREAMS_PER_GUEST:
+            raise Problematic("too many streams are open", hint="Read the events in pages", code="busy")
+        streams.append(party)
+        try:
+            with self._place("guests"):
+                yield
+        finally:
+            streams.remove(party)
 
     @contextmanager
     def _place(self, client: str) -> Iterator[None]:
@@ -226,7 +247,8 @@ class Live:
 
     async def _page(self, asked: _Asked, position: Position) -> tuple[str, Position]:
         limit = await self.limit_of(asked.token)
-        return await trio.to_thread.run_sync(self._read, asked, position, limit, limiter=self._limiter)
+        limiter = self._guest_limiter if asked.guest else self._limiter
+        return await trio.to_thread.run_sync(self._read, asked, position, limit, limiter=limiter)
 
     def _begin(self, who: str, after: str, token: Token | None) -> tuple[_Asked, Position]:
         with self._shelf.past() as past:
@@ -235,7 +257,7 @@ class Live:
             if account:
                 look.require("the events of", account)
             position = Position(look.height, b"", _WHOLE_BLOCK) if after == "now" else parse_cursor(after)
-            return _Asked(account, token), position
+            return _Asked(account, token, guest_party(look.scope)), position
 
     def _read(self, asked: _Asked, position: Position, limit: AccessLimit) -> tuple[str, Position]:
         """Return the events after a position as text, and the new position."""

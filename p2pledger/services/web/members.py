@@ -64,6 +64,8 @@ def party(look: ReadContext, who: Account) -> PartyAnswer:
     if row is None:
         raise InvalidInput(f"there is no account {who.hex()}", code="unknown_account")
     told = None if owner is None else look.read.books.row(Party, owner)
+    if owner is not None and told is not None:
+        told = look.scope.party_entry(owner, told)
     words = ("", (), "", "") if told is None else (told.name, told.roles, told.lei, told.country)
     accounts = look.read.accounts(who)
     keys = ", ".join(f"{key.hex()}{'' if weight == 1 else f':{weight}'}" for key, weight in row.policy.keys)

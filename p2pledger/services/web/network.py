@@ -26,6 +26,7 @@ class Status:
     ``final_height`` is the node's height, and ``at.height`` that of its index, which can be read. ``is_closed``:
     members read only their own business. ``all_because`` is the reason why you may read everything, or empty.
     ``reader`` is the name in your token. The ledger's clock differs from the server's only in a development cluster.
+    ``is_guest``: your key is not a member's, so you read only your own business.
     """
 
     network: str
@@ -41,6 +42,7 @@ class Status:
     all_because: str
     reader: str
     ledger_now_ms: int
+    is_guest: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +116,7 @@ def status(look: ReadContext) -> Status:
         told.all_because,
         look.scope.name,
         now_ms + clocks_ahead_ms(look.directory),
+        look.scope.is_guest,
     )
 
 

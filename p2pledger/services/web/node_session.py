@@ -6,6 +6,7 @@ down, the session keeps reconnecting, and requests that read only the node's fil
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -41,6 +42,8 @@ _INDEX_WAIT_MS: Final = 500
 MAX_WAITING: Final = 4_096
 MAX_WAITING_BYTES: Final = 32 * 2**20
 """The maximum total size of the transactions that wait in this process for their outcomes."""
+MAX_GUEST_BYTES: Final = 65_536
+"""The part of that size for one guest. All guests together get four times as much."""
 _URGENT_RESERVE: Final = 64
 _RESERVE_BYTES_EACH: Final = 16_384
 
@@ -73,6 +76,7 @@ class Desk:
         """Limits the concurrent requests that need many queries to the node."""
         self.turns = Turns()
         self._waiting = self._waiting_bytes = 0
+        self._guest_bytes: Counter[bytes] = Counter()
         self._answered_height = 0
         self._block: FinalBlock | None = None
         self._next_block: trio.Event | None = None
@@ -144,21 +148,29 @@ class Desk:
             return self._health
 
     @contextmanager
-    def room_for(self, transactions: Sequence[OutboxEntry]) -> Iterator[None]:
+    def room_for(self, transactions: Sequence[OutboxEntry], *, guest: bytes = b"") -> Iterator[None]:
         """Count transactions as waiting. Problematic ``busy`` if too many wait already.
 
-        Urgent ones have a reserve, so that queued trades do not keep a vote from the node.
+        Urgent ones have a reserve, so that queued trades do not keep a vote from the node. Guests share a small part.
         """
         count, size_bytes = len(transactions), sum(len(each.signed) for each in transactions)
-        reserve = _URGENT_RESERVE if all(each.is_urgent for each in transactions) else 0
+        reserve = _URGENT_RESERVE if not guest and all(each.is_urgent for each in transactions) else 0
+        guest_bytes = size_bytes if guest else 0
+        if guest_bytes > MAX_GUEST_BYTES:
+            hint = f"A party that is not a member may send {MAX_GUEST_BYTES:,} bytes of transactions at a time"
+            raise Problematic("the request is too large", hint=hint, code="too_large")
         is_full = self._waiting + count > MAX_WAITING + reserve
+        is_full |= self._guest_bytes[guest] + guest_bytes > MAX_GUEST_BYTES
+        is_full |= self._guest_bytes.total() + guest_bytes > 4 * MAX_GUEST_BYTES
         if is_full or self._waiting_bytes + size_bytes > MAX_WAITING_BYTES + reserve * _RESERVE_BYTES_EACH:
             hint = "Nothing was submitted. Send the same request again in a second"
             raise Problematic("too many transactions are waiting for the node", hint=hint, code="busy")
         self._waiting, self._waiting_bytes = self._waiting + count, self._waiting_bytes + size_bytes
+        self._guest_bytes[guest] += guest_bytes
         try:
             yield
         finally:
+            self._guest_bytes -= Counter({guest: guest_bytes})
             self._waiting, self._waiting_bytes = self._waiting - count, self._waiting_bytes - size_bytes
 
     async def deliver(self, transactions: Sequence[OutboxEntry], timeout_s: float) -> dict[bytes, Outcome]:

@@ -50,6 +50,8 @@ class Errand:
         self.desk, self.tray, self.body = desk, tray, body
         self._looking, self._write, self.require_height = looking, write, reach
         self.has_token, self.written = has_token, b""
+        self.guest = b""
+        """The party of a guest; empty for other readers."""
         self.required_height = 0
         """The block that the response must include. ``look`` ensures that by itself."""
 

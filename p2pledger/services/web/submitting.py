@@ -111,7 +111,7 @@ async def _outcomes(
     begun_s = time.monotonic()
     given = _identified(transactions, errand.desk.genesis, is_list=is_list)
     _require_equal_copies(given)
-    with errand.desk.room_for(given):
+    with errand.desk.room_for(given, guest=errand.guest):
         note(outcomes=[(each.id, "pending") for each in given])
         found = await errand.desk.deliver(given, seconds + _MIN_WAIT_S)
     took_s = round(time.monotonic() - begun_s, 4)

@@ -31,7 +31,7 @@ def address_group(source: str, destination: str) -> str:
 @dataclass(slots=True)
 class Caller:
     """The connections of one address. ``connections`` counts all, ``pending`` those whose handshake is not over, and
-    ``sessions`` the admitted ones."""
+    ``sessions`` the admitted ones, including those of ``guests``."""
 
     group: str
     limit: float
@@ -39,6 +39,7 @@ class Caller:
     pending: int = 0
     sessions: int = 0
     refused: int = 0
+    guests: int = field(default=0, kw_only=True)
     handshakes: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(MAX_HANDSHAKES_PER_ADDRESS))
 
 

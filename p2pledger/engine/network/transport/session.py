@@ -165,6 +165,11 @@ class Session:
             self.on_frame_queued(self)
         return True
 
+    def limit_queue(self, size_bytes: int) -> None:
+        """Lower the limit of the send queue."""
+        self._queue_limit_bytes = min(self._queue_limit_bytes, size_bytes)
+        self._bulk_limit_bytes = min(self._bulk_limit_bytes, size_bytes)
+
     def limit_unsent(self, size_bytes: int) -> None:
         """Limit the kernel's buffer of unsent bytes, so that the queue reflects a slow peer's progress."""
         system.limit_unsent(self._stream.socket, size_bytes)

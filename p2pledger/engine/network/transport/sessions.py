@@ -5,7 +5,7 @@ session after a second, since the first may lack its address. A second session w
 (``duplicate_session``). A failed dial is retried after 0.1 s, doubling up to 3 s, and at once if the address changes.
 ``dial`` tries once, and accepts any key: it is for addresses from ``discovery.py``. At most 1,024 sessions are open.
 The last 64 are reserved for outbound ones, so that a flood of callers cannot isolate the node. One address gets only a
-share of the sessions and handshakes (``callers.py``).
+share of the sessions and handshakes (``callers.py``), and so do guests (``guests.py``).
 
 One task writes for all sessions, so a broadcast costs one task switch rather than one per peer. The first frame in an
 empty queue wakes it. It runs after the sending task yields, and does one non-blocking write for each session with new
@@ -42,6 +42,7 @@ from p2pledger.engine.network.events import (
 from p2pledger.engine.network.handshake import Admission, LocalIdentity, Refused
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Caller, Callers
+from p2pledger.engine.network.transport.guests import GUEST_QUEUE_BYTES, GuestLimits
 from p2pledger.engine.network.transport.listening import open_listeners
 from p2pledger.engine.network.transport.log_limit import LogLimit
 from p2pledger.engine.network.transport.opening import Address, CannotConnect, LogLine, connect, open_session
@@ -108,14 +109,17 @@ class Sessions:
         clock_us: Callable[[], int] | None = None,
         max_sessions: int = MAX_SESSIONS,
         max_sessions_per_address: int = MAX_SESSIONS_PER_ADDRESS,
+        guest_of: Callable[[Identity], bytes] = lambda identity: b"",
     ) -> None:
         """Set up a node's sessions.
 
-        With ``clock_us``, frames are delivered as ``TimedReceived``, with their arrival times.
+        With ``clock_us``, frames are delivered as ``TimedReceived``, with their arrival times. ``guest_of`` returns the
+        party of an admitted guest.
         """
         self._local = local
         self._certificate = certificate
         self._admit = admit
+        self._guest_of, self._guests = guest_of, GuestLimits(max_sessions)
         self._deliver = deliver
         self._log = log
         self._log_limit = LogLimit(lambda kind, count: log("warning", "omitted", (("kind", kind), ("count", count))))
@@ -399,8 +403,10 @@ class Sessions:
         """
         held: list[bytes] = []
         counted: list[Caller] = []
+        guest, guest_slot = b"", ExitStack()
 
         def admit(identity: Identity) -> tuple[str, str] | None:
+            nonlocal guest
             key = identity.node_key + identity.name.encode() if self._local.shares_keys else identity.node_key
             if met is not None:
                 met.append(key)
@@ -415,6 +421,10 @@ class Sessions:
             if is_node and key in self._connected_keys:
                 return "duplicate_session", "a session with this node key is open"
             refusal = self._admit(identity)
+            if refusal is None and caller is not None and (guest := self._guest_of(identity)):
+                if refusal := self._guests.refusal(guest, caller):
+                    return refusal
+                guest_slot.enter_context(self._guests.track_session(guest, caller))
             if refusal is None and is_node:
                 self._connected_keys.add(key)
                 held.append(key)
@@ -452,7 +462,7 @@ class Sessions:
                 host, _, port = session.address.rpartition(":")
                 numbers = (host, int(port)) if port.isdecimal() else ("", 0)
                 await self._deliver([SessionOpened(number, session.identity, not is_server, *numbers, called)])
-                ending = await self._run_session(number, session)
+                ending = await self._run_session(number, session, guest)
             finally:
                 session.close()
                 del self._sessions[number]
@@ -470,11 +480,12 @@ class Sessions:
             self.on_refusal(refusal.code)
             raise
         finally:
+            guest_slot.close()
             self._connected_keys.difference_update(held)
             for one in counted:
                 one.sessions -= 1
 
-    async def _run_session(self, number: int, session: Session) -> CloseReason:
+    async def _run_session(self, number: int, session: Session, guest: bytes) -> CloseReason:
         clock_us = self._clock_us
 
         def events_of(payloads: list[bytes]) -> Sequence[Received]:
@@ -483,6 +494,15 @@ class Sessions:
             now_us, begun = clock_us(), zip(payloads, session.first_byte_times_us, strict=True)
             return [TimedReceived(number, payload, begun_us, now_us) for payload, begun_us in begun]
 
+        async def deliver_paced(payloads: list[bytes]) -> None:
+            for event in events_of(payloads):
+                await session.wait_queued_below(GUEST_QUEUE_BYTES // 4)
+                await self._guests.pace(guest, len(event.payload))
+                await self._deliver([event])
+
+        if guest:
+            session.limit_queue(GUEST_QUEUE_BYTES)
+            return await session.run(deliver_paced)
         if self._polled is None:
             return await session.run(lambda payloads: self._deliver(events_of(payloads)))
         poller, take = self._polled

@@ -22,7 +22,7 @@ _IMMEDIATE: Final = NotApplicable("its operations take effect at once, and leave
 
 
 def _may_read_account(read: Reading, account: bytes, row: Account) -> object:
-    return read.name(account) or read.scope.may_read(account)
+    return (read.name(account) and not read.scope.is_guest) or read.scope.may_read(account)
 
 
 ACCOUNTS: Final = Feature(

@@ -9,9 +9,10 @@ from p2pledger.primitives.responses.offerings import Campaign, OfferingLine
 from p2pledger.primitives.responses.views import TaskLine
 
 
-def _withdraw(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:
-    command = f"company offering withdraw {who} {task.reference.hex()}"
-    return viewer.view("offering", task.reference), {"withdraw": command}
+def _subscription(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:
+    verb, rest = ("subscribe", " QUANTITY") if task.what == "subscribe" else ("withdraw", "")
+    command = f"company offering {verb} {who} {task.reference.hex()}{rest}"
+    return viewer.view("offering", task.reference), {verb: command}
 
 
 def _vote(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:
@@ -28,9 +29,9 @@ def _vote(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, s
 
 EXPLORER: Final = Explorer(
     "offering",
-    ("offering",),
+    ("offering", "offerings"),
     (
-        DecisionKind(("withdraw_subscription",), "offering", OfferingLine, _withdraw),
+        DecisionKind(("subscribe", "withdraw_subscription"), "offering", OfferingLine, _subscription),
         DecisionKind(("vote_in_campaign",), "campaign", Campaign, _vote),
     ),
 )

@@ -57,7 +57,7 @@ const MENU = {
   overview: ["overview"],
   desks: ["members", "work", "drafts"],
   settlement: ["trades", "instructions", "exceptions", "clearing", "links"],
-  securities: ["instruments", "books", "board", "repos", "contracts", "programs"],
+  securities: ["instruments", "offerings", "books", "board", "repos", "contracts", "programs"],
   oversight: ["reports", "orders", "proposals"],
   network: ["network", "blocks", "proofs"],
 };
@@ -65,6 +65,7 @@ const MENU = {
 const LISTS = {
   attention: "overview", decisions: "members", statement: "members", trading_order: "books", transaction: "blocks",
   ...Object.fromEntries(EXTENSIONS.flatMap(({ pages }) => pages.map((page) => [page, "instruments"]))),
+  offering: "offerings", offerings: "offerings",
 };
 
 const main = h("main", { id: "main" });
@@ -79,6 +80,7 @@ async function navigate({ isFirst = false } = {}) {
   main.setAttribute("aria-busy", "true");
   await loadWords(place().parameters.get("lang"));
   const status = at() || token() ? await get("status").catch(() => null) : null;
+  if (!signal.aborted && status?.is_guest && place().page === "overview") return go(address("member", status.reader), { replace: true });
   if (!signal.aborted) drawFrame(status);
   if (!main.firstChild) show(main, h("p", { class: "empty" }, t("loading")));
   const { page, id, parameters } = place();
@@ -117,7 +119,7 @@ function drawFrame(status) {
       searchForm(parameters.get("search")),
       h("div", { class: "live", role: "status" }, h("span", { class: "on" }, t("live.on")), h("span", { class: "lost" }, t("live.lost"))),
       h("div", { class: "switches" }, momentSwitch(), languageSwitch(), themeSwitch(), readerSwitch(status))),
-    navigation(page),
+    status?.is_guest ? guestNavigation(page, status.reader) : navigation(page),
     healthBanner(),
     h("div", { class: "stale", role: "alert" }, h("p", {}, t("stale"))),
     at() && h("div", { class: "past", role: "status" },
@@ -134,6 +136,16 @@ function navigation(page) {
       h("a", { href: address(names[0]), title: names.map((name) => t(`menu.${name}`)).join(" · "), "aria-current": names === siblings && "true" }, t(`group.${group}`)))),
     siblings.length > 1 && h("div", { class: "subpages" }, h("div", { class: "pages" }, siblings.map((name) =>
       h("a", { href: address(name), "aria-current": name === current && "page" }, t(`menu.${name}`))))));
+}
+
+/** A party that is not a member gets one row, with its own business. */
+function guestNavigation(page, party) {
+  const items = [
+    ["member", party, t("menu.own")], ["decisions", party, t("decision.all")], ["statement", party, t("statement")],
+    ...["offerings", "instruments", "drafts"].map((name) => [name, "", t(`menu.${name}`)]),
+  ];
+  return h("nav", { "aria-label": t("menu") }, h("div", { class: "pages" }, items.map(([name, id, label]) =>
+    h("a", { href: address(name, id), "aria-current": [page, `${page}s`].includes(name) && "page" }, label))));
 }
 
 function readerSwitch(status) {

@@ -1,11 +1,13 @@
 // A holders' vote: its terms and its count.
 
 import { address } from "../address.js";
-import { get } from "../api.js";
+import { Problem, get } from "../api.js";
 import { h } from "../dom.js";
 import { account, asset, link, short, text } from "../links.js";
-import { block, empty, pages, table } from "../parts.js";
+import { allPages, block, empty, pages, table } from "../parts.js";
 import { shares } from "../plots.js";
+import { answerForm, choiceField, numberField } from "../signing/answer.js";
+import { unitsOf } from "../signing/operations.js";
 import { stage } from "../states.js";
 import { number, said, t } from "../words.js";
 import { listed, minute, termsPage } from "./terms.js";
@@ -60,6 +62,30 @@ const voteTable = ({ rows, more }) =>
 export default async ({ id }) => termsPage(id, vote(await get("views/vote", { vote: id })));
 
 export const decisionSubject = (line) => [[t("vote.question"), voteLink(line.vote)], ...voteTerms(line.vote)];
+
+/** Returns a form for each holding that the task's account votes, as its holder or its proxy. */
+export async function decisionForms({ task, vote: line }) {
+  const { rows } = await allPages("views/voting_rights", { vote: line.vote, party: task.account });
+  return rows.filter((right) => [right.holder, right.proxy].includes(task.account) && [null, "", "custodian"].includes(right.cast_as)).map((right) => [
+    h("p", {}, account(right, "holder"), " · ", asset(right.asset), " · ", t("vote.available", { votes: number(right.available) })),
+    ballotForm(line, right, task.account),
+  ]);
+}
+
+function ballotForm(line, right, by) {
+  const fields = line.seats
+    ? line.choices.map((choice, place) => numberField(`votes${place}`, text(choice)))
+    : choiceField("choice", t("vote.choice"), line.choices.map((choice) => [choice, said("answer", choice)]));
+  const cumulated = (values) => {
+    const given = line.choices.map((choice, place) => [choice, unitsOf(values[`votes${place}`] || "0", right.decimals)]).filter(([, votes]) => votes);
+    if (!given.length) throw new Problem({ code: "empty_ballot", detail: "" }); // It would withdraw the ballot.
+    return { choices: given.map(([choice]) => choice), votes: given.map(([, votes]) => votes) };
+  };
+  return answerForm("cast_ballot", fields, (values) => [by, {
+    by, vote: line.vote, asset: right.asset, holder: right.holder, omnibus: right.omnibus ?? "",
+    ...(line.seats ? cumulated(values) : { choices: [values.choice], votes: [] }),
+  }]);
+}
 
 export async function instrumentBlocks(name) {
   const votes = await pages("views/votes", { asset: name });

@@ -1,11 +1,12 @@
-// An investor's open decisions: the terms and the deadline of each, what silence means, and the commands that answer it.
+// An investor's open decisions: the terms and the deadline of each, what silence means, and the forms and commands that answer it.
 
 import { address } from "../address.js";
 import { get, part } from "../api.js";
-import { h } from "../dom.js";
+import { h, show } from "../dom.js";
 import { EXTENSIONS, deciding, scriptOf } from "../extensions.js";
 import { account, link, sentence, text } from "../links.js";
-import { block, empty, following, heading, mark, record } from "../parts.js";
+import { block, empty, failure, following, heading, mark, record } from "../parts.js";
+import { mayAnswer } from "../signing/answer.js";
 import { duration, said, t, time } from "../words.js";
 
 const URGENT_MS = 86_400_000;
@@ -14,11 +15,13 @@ export default async function ({ id, parameters, signal }) {
   const path = `parties/${part(id)}`;
   const load = () => get(`${path}/decisions`, { after: parameters.get("after") });
   const [party, first, ...scripts] = await Promise.all([get(path), load(), ...EXTENSIONS.map(scriptOf)]);
-  const subject = (line) => scripts[EXTENSIONS.indexOf(deciding(line.task))].decisionSubject(line);
+  const script = (line) => scripts[EXTENSIONS.indexOf(deciding(line.task))];
+  const hasForms = (line) => mayAnswer() && script(line).decisionForms;
+  const controls = (line) => (hasForms(line) ? forms(script(line), line) : line.answers.map(answer));
   const name = party.name || id;
   const view = ({ lines, time: now, next }) => [
-    lines.length > 0 && h("p", { class: "why how" }, t("decision.how")),
-    lines.length ? h("div", { class: "sections" }, lines.map((line) => decision(line, subject(line), now, party))) : block("", empty(t("decision.none"))),
+    !lines.every(hasForms) && h("p", { class: "why how" }, t("decision.how")),
+    lines.length ? h("div", { class: "sections" }, lines.map((line) => decision(line, script(line).decisionSubject(line), controls(line), now, party))) : block("", empty(t("decision.none"))),
     next && h("p", {}, link(address("decisions", id, { after: new URL(next, location.href).searchParams.get("after") }), t("table.more"))),
   ];
   return {
@@ -30,8 +33,13 @@ export default async function ({ id, parameters, signal }) {
   };
 }
 
-function decision(line, subject, now, party) {
-  const { task, answers } = line;
+function forms(script, line) {
+  const place = h("div", {});
+  Promise.resolve(script.decisionForms(line)).catch(failure).then((found) => show(place, found));
+  return place;
+}
+
+function decision({ task }, subject, controls, now, party) {
   const left = Date.parse(task.deadline_at) - Date.parse(now);
   return block([said("task", task.what), " ", mark(left < URGENT_MS ? "warn" : "wait", t("time_left", { time: duration(Math.max(left, 0)) }))], [
     h("p", { class: "why" }, sentence(task.sentence)),
@@ -42,7 +50,7 @@ function decision(line, subject, now, party) {
         ...subject,
         [t("decision.silence"), said("silence", task.what)],
       ]),
-      h("div", {}, answers.map(answer))),
+      h("div", {}, controls)),
   ], { wide: true });
 }
 

@@ -1,12 +1,17 @@
 // An offering or a crowdfunding campaign: its terms, its results, and a campaign's milestones and votes.
 
 import { address } from "../address.js";
-import { get } from "../api.js";
+import { get, token } from "../api.js";
 import { h } from "../dom.js";
 import { account, accounts, asset, link, sentence, short, text } from "../links.js";
-import { block, figures, heading, pages, record, table } from "../parts.js";
+import { allPages, block, empty, figures, heading, pages, record, table } from "../parts.js";
+import { answerForm, choiceField, mayAnswer, numberField } from "../signing/answer.js";
+import { unitsOf } from "../signing/operations.js";
 import { stage } from "../states.js";
 import { amount, number, said, t, time } from "../words.js";
+
+const PRICE_DECIMALS = 8;
+const VERDICTS = { release: 1, reject: 2, stop: 3 };
 
 const kindOf = (line) => (line.is_campaign ? t("offering.campaign") : t("offering"));
 const minute = (moment) => time(moment, { seconds: false });
@@ -24,9 +29,53 @@ const offeringTerms = (line) => [
   [t("offering.closes"), minute(line.closes_at)],
 ];
 
-export default async function ({ id }) {
+/** Returns the parties that the reader signs for, and their subscriptions. */
+async function ownBusiness(offering = "") {
+  const own = token() ? await get("own-parties") : { parties: [] };
+  const lists = await Promise.all(own.parties.map((investor) => allPages("views/subscriptions", { offering, investor })));
+  return { parties: own.parties.map((each, place) => [each, own.parties_names[place]]), subscriptions: lists.flatMap(({ rows }) => rows) };
+}
+
+/** `investors` are [account, name] pairs. Without a price, a bid in an auction is non-competitive. */
+function subscribeForm(line, investors) {
+  const decimals = line.quantity.split(".")[1]?.length ?? 0;
+  const fields = [
+    investors.length > 1 && choiceField("investor", t("account"), investors),
+    numberField("quantity", t("board.quantity"), { required: true }),
+    line.method === "price_auction" && numberField("price", t("offering.limit")),
+  ];
+  return answerForm("subscribe", fields, ({ investor = investors[0][0], quantity, price: limit }) =>
+    [investor, { investor, offering: line.offering, quantity: unitsOf(quantity, decimals), price: unitsOf(limit || "0", PRICE_DECIMALS) }]);
+}
+
+const subscriptionBlock = (rows) => rows.length > 0 && block(t("offering.yours"), table({
+  caption: t("offering.yours"),
+  rows,
+  columns: [
+    { head: t("board.security"), cell: (line) => link(address("offering", line.offering), text(line.security_name || line.security)) },
+    { head: t("account"), cell: (line) => account(line, "investor") },
+    { head: t("board.quantity"), cell: (line) => amount(line.quantity), number: true },
+    { head: t("set_aside"), cell: (line) => amount(line.funds, line.money), number: true },
+    { head: t("stage.allotted"), cell: (line) => amount(line.allotted), number: true },
+    { head: t("state"), cell: (line) => [stage(line.result), h("span", { class: "why" }, sentence(line.reason))] },
+  ],
+}), { wide: true });
+
+async function allOfferings() {
+  const [offerings, own] = await Promise.all([pages("views/offerings"), ownBusiness()]);
+  const list = offerings.rows.length || offerings.more ? offeringTable(offerings, { showsSecurity: true }) : empty(t("offering.none"));
+  return {
+    title: t("menu.offerings"),
+    body: [heading("", t("menu.offerings")), h("div", { class: "sections" }, block("", list, { wide: true }), subscriptionBlock(own.subscriptions))],
+  };
+}
+
+export default async function ({ page, id }) {
+  if (page === "offerings") return allOfferings();
   const line = await get("views/offering", { offering: id });
   const campaign = line.is_campaign && await get("views/campaign", { campaign: id });
+  const own = await ownBusiness(line.offering);
+  const investors = own.parties.filter(([party]) => party !== line.by);
   const money = (label, value) => [label, number(value), line.money];
   return {
     title: `${kindOf(line)} ${line.registration}`,
@@ -39,6 +88,8 @@ export default async function ({ id }) {
           : [[t("offering.sold"), number(line.sold)], [t("offering.demand"), number(line.demand)], [t("offering.subscribers"), number(line.subscribers)]]),
       ]),
       h("div", { class: "sections" },
+        mayAnswer() && line.status === "open" && investors.length > 0 && block(t("act.subscribe"), subscribeForm(line, investors), { wide: true }),
+        subscriptionBlock(own.subscriptions),
         block(t("terms"), record([[t("issuer"), account(line, "by")], ...offeringTerms(line), [t("offering.withdraw_until"), minute(line.withdraw_until_at)]])),
         block(t("offering.conditions"), record([
           [t("book.lot"), amount(line.lot)],
@@ -91,13 +142,14 @@ const reportTable = ({ reports, offering }) =>
     ],
   });
 
-const offeringTable = ({ rows, more }) =>
+const offeringTable = ({ rows, more }, { showsSecurity = false } = {}) =>
   table({
     caption: t("offering.all"),
     rows: rows.toSorted((one, other) => other.opened_at.localeCompare(one.opened_at)),
     more,
     columns: [
       { head: t("offering.registration"), cell: offeringLink },
+      ...(showsSecurity ? [{ head: t("board.security"), cell: (line) => text(line.security_name || line.security) }] : []),
       { head: t("kind"), cell: kindOf },
       { head: t("board.quantity"), cell: (line) => amount(line.quantity), number: true },
       { head: t("board.price"), cell: price, number: true },
@@ -110,6 +162,17 @@ const offeringTable = ({ rows, more }) =>
 export async function instrumentBlocks(name) {
   const offerings = await pages("views/offerings", { security: name });
   return [(offerings.rows.length > 0 || offerings.more) && [t("offering.all"), offeringTable(offerings)]];
+}
+
+export function decisionForms({ task: { what, account: investor, reference }, offering, campaign }) {
+  if (what === "subscribe") return subscribeForm(offering, [[investor]]);
+  if (offering) return answerForm("withdraw_subscription", [], () => [investor, { investor, offering: reference }]);
+  const verdicts = choiceField("verdict", t("vote.choice"), Object.keys(VERDICTS).map((each) => [each, said("answer", each)]));
+  return [
+    answerForm("vote_in_campaign", verdicts, ({ verdict }) =>
+      [investor, { investor, campaign: reference, verdict: VERDICTS[verdict], report: verdict === "stop" ? "" : campaign.reports.at(-1).document }]),
+    investor !== campaign.lead && answerForm("leave_campaign", [], () => [investor, { investor, campaign: reference, keep: false }]),
+  ];
 }
 
 export function decisionSubject({ offering, campaign }) {

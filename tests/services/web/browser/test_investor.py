@@ -1,0 +1,70 @@
+"""An investor who is no member works in the browser, with only her key file."""
+
+import pytest
+from selenium.webdriver.support.select import Select
+
+from tests.access.investors import OTHER, SHARE, investor_network
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.services.web.browser.conftest import Page
+
+pytestmark = pytest.mark.slow
+
+
+class InvestorPage(Page):
+    def find(self, selector):
+        return self.until("return document.querySelector(arguments[0])", selector)
+
+    def follow(self, words):
+        self.driver.find_element("link text", words).click()
+        self.wait()
+        assert not self.run("return document.querySelector('.failure')?.innerText")
+        assert OTHER not in self.text()
+        self.picture(f"investor-{words}")
+
+    def sign(self, operation):
+        self.find(f"button[name={operation}]").click()
+        button = self.find("dialog [name=sign]")
+        self.picture(f"investor-{operation}")
+        button.click()
+        self.find("dialog [role=alert]")
+        assert self.run("return document.querySelector('dialog .notice.good')"), self.text("dialog")
+        self.find("dialog [name=close]").click()
+        self.until("return !document.querySelector('dialog, [aria-busy]')")
+
+
+@pytest.mark.parametrize("is_closed", [False, True], ids=["open", "closed"])
+def test_an_investor_reads_subscribes_and_votes(driver, tmp_path, p2pledger, is_closed):
+    with investor_network(tmp_path, p2pledger, is_closed=is_closed) as network:
+        ida, _ = network.register("Ida", 60), network.register(OTHER, 731)
+        offering, vote = network.open_offering_and_vote()
+        page = InvestorPage(driver, network.web.address)
+        page.open("")
+        page.picture("investor-sign-in")
+        page.choose("main input[name=key]", ida.key_file)
+        page.sees("Acme shares")
+        page.logged("browser")
+        for words in ("Holdings and tasks", "Statement", "Drafts", "Instruments", "Offerings", "R-1"):
+            page.follow(words)
+
+        page.find("[name=quantity]").send_keys("1.5\n")
+        assert "1.5" in page.find(".failure").text
+        page.find("[name=quantity]").clear()
+        page.find("[name=quantity]").send_keys("25")
+        page.sign("subscribe")
+        page.sees("Your subscriptions")
+        page.picture("investor-subscribed")
+        assert [each.quantity for each in network.admin.subscriptions(offering)] == [25]
+
+        page.follow("Open decisions")
+        Select(page.find("[name=choice]")).select_by_value("against")
+        page.sign("cast_ballot")
+        assert [(each.holder, each.votes) for each in network.admin.ballots(vote)] == [("Ida", {"against": 60})]
+        page.sign("withdraw_subscription")
+        assert network.admin.offering(offering).demand == 0
+        assert [each for each in page.logged("browser") if each["level"] == "SEVERE"] == []
+
+        page.go(f"?instrument={SHARE}")
+        page.picture("investor-instrument")
+        assert OTHER not in page.text()
+        page.go(f"?member={OTHER}")
+        page.sees("You may not read this")
