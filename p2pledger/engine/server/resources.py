@@ -9,11 +9,13 @@ from typing import Final, NamedTuple
 
 from p2pledger.engine import system
 
-_MEMORY_FILES: Final = {
-    2: ("memory.max", "memory.current", "inactive_file", "active_file"),
-    1: ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file", "total_active_file"),
+_LIMIT_FILES: Final = {2: ("memory.max", "memory.high"), 1: ("memory.limit_in_bytes",)}
+"""By cgroup version. Above memory.high the kernel throttles a process so much that a validator would miss its views."""
+_USAGE_FILES: Final = {
+    2: ("memory.current", "inactive_file", "active_file"),
+    1: ("memory.usage_in_bytes", "total_inactive_file", "total_active_file"),
 }
-"""By cgroup version: the files with the memory limit and usage, then the lines of memory.stat that count caches."""
+"""By cgroup version: the file with the memory usage, then the lines of memory.stat that count caches."""
 _QUOTA_FILES: Final = {2: ("cpu.max",), 1: ("cpu.cfs_quota_us", "cpu.cfs_period_us")}
 """By cgroup version, the files that hold the CPU quota and its period."""
 _CACHE_MEMORY_DIVISOR: Final = 64
@@ -31,12 +33,13 @@ def read_memory(root: Path = Path("/")) -> Memory:
     """Return the least free memory and the lowest limit of the machine and of all enclosing control groups."""
     total, free = system.machine_memory(root)
     for version, folder in system.control_groups(root, "memory"):
-        limit_file, use_file, *caches = _MEMORY_FILES[version]
-        with suppress(OSError, ValueError):  # No limit is spelt "max".
-            limit, used = (int((folder / file).read_text()) for file in (limit_file, use_file))
-            total = min(total, limit)
-            stat = system.read_counters(folder / "memory.stat")
-            free = min(free, max(0, limit - used + sum(stat.get(cache, 0) for cache in caches)))
+        use_file, *caches = _USAGE_FILES[version]
+        for limit_file in _LIMIT_FILES[version]:
+            with suppress(OSError, ValueError):  # No limit is spelt "max".
+                limit, used = (int((folder / file).read_text()) for file in (limit_file, use_file))
+                total = min(total, limit)
+                stat = system.read_counters(folder / "memory.stat")
+                free = min(free, max(0, limit - used + sum(stat.get(cache, 0) for cache in caches)))
     return Memory(min(free, total), total)
 
 

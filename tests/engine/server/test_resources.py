@@ -54,3 +54,10 @@ def test_caches_shrink_with_the_memory_limit(tmp_path: Path, groups: str, limit:
     assert cache_kib(32_768, machine(tmp_path, groups, {})) == 32_768
     machine(tmp_path, groups, {limit: str(2**29), used: "0"})
     assert (read_memory(tmp_path), cache_kib(32_768, tmp_path)) == ((2**29, 2**29), 8_192)
+
+
+@pytest.mark.parametrize(("maximum", "high"), [("max", 2**29), (2**30, 2**29), (2**29, "max"), (2**29, 2**30)])
+def test_the_lower_of_both_limits_counts(tmp_path: Path, maximum: object, high: object) -> None:
+    limits = {"memory.max": str(maximum), "memory.high": str(high)}
+    machine(tmp_path, "0::/", {**limits, "memory.current": "4096", "memory.stat": "active_file 0"})
+    assert read_memory(tmp_path) == (2**29 - 4096, 2**29)
