@@ -5,9 +5,10 @@ The help of a group imports all its commands, so heavy imports go inside their f
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import cached_property
 from importlib import import_module
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 from typer.core import TyperGroup
@@ -18,6 +19,8 @@ from p2pledger.cli.layout import GUESSES, MAIN_COMMANDS, ROOT, SECTIONS, Entry, 
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit
 from p2pledger.cli.usage import Commands, narrowed
+
+_MAX_SUGGESTIONS: Final = 6
 
 
 class Group(TyperGroup):
@@ -74,7 +77,10 @@ class Group(TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name = args[0]
         if not (ctx.resilient_parsing or name.startswith("-") or self.get_command(ctx, name)):
-            near = " or ".join(map(repr, self._nearest(name)))
+            paths = self._nearest(name)
+            near = " or ".join(map(repr, paths[:_MAX_SUGGESTIONS]))
+            if len(paths) > _MAX_SUGGESTIONS:
+                near += f", or one of {len(paths) - _MAX_SUGGESTIONS} more with that name"
             ctx.fail(f"No such command {name!r}." + (f" Did you mean {near}?" if near else ""))
         return super().resolve_command(ctx, args)
 
@@ -85,15 +91,13 @@ class Group(TyperGroup):
         if meant := GUESSES.get(f"{self.path} {typo}".lstrip()):
             return [f"p2pledger {path}" for path in meant]
         spellings: dict[str, list[str]] = {}
-        for path, entry in entries_below(self.entry, self.path):
+        paths = _paths_below(self.entry, self.path)
+        for path in sorted(paths, key=lambda path: (not path.startswith("tx "), path.count(" "))):
             if self.path or not path.startswith("tx raw "):  # Each has a simpler command.
-                spellings.setdefault(entry.name, []).append(f"p2pledger {path}")
-        for path, entry in entries_below(self.entry) if self.entry is ROOT else ():
-            for name in _built(_load(entry.target)).commands if path == "tx" else ():
-                spellings.setdefault(name, []).insert(0, f"p2pledger tx {name}")
+                spellings.setdefault(path.rpartition(" ")[2], []).append(f"p2pledger {path}")
         spellings |= {name: [f"p2pledger {path}"] for name, (path, _) in self.former().items()}
         spellings |= {name: [name] for name in self.visible()}
-        return [each for name in get_close_matches(typo, spellings, n=1) for each in spellings[name]][:4]
+        return [each for name in get_close_matches(typo, spellings, n=1) for each in spellings[name]]
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         names = self.visible()
@@ -135,6 +139,24 @@ def build_app() -> typer.Typer:
     )
     app.callback()(root)
     return app
+
+
+def _paths_below(group: Entry, group_path: str) -> Iterator[str]:
+    """Yield the paths of all visible commands and groups below a group. It imports them all."""
+    for path, entry in entries_below(group, group_path):
+        yield path
+        if entry.target and isinstance(app := _load(entry.target), typer.Typer):
+            yield from _paths_in_app(app, path)
+
+
+def _paths_in_app(app: typer.Typer, path: str) -> Iterator[str]:
+    for info in app.registered_commands:
+        if info.callback is not None and not info.hidden:
+            yield f"{path} {info.name or typer.main.get_command_name(info.callback.__name__)}"
+    for group in app.registered_groups:
+        if group.typer_instance is not None and not group.hidden:
+            yield f"{path} {group.name}"
+            yield from _paths_in_app(group.typer_instance, f"{path} {group.name}")
 
 
 def _command_of(entry: Entry, *, is_former: bool = False) -> Any:
