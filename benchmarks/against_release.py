@@ -32,7 +32,6 @@ from __future__ import annotations
 import argparse
 import json
 import re
-import signal
 import subprocess
 import sys
 import tempfile
@@ -50,6 +49,7 @@ from p2pledger.cli.output import say, table
 from p2pledger.client.access.consortium import validator_names
 from p2pledger.client.access.development import development_parameters
 from p2pledger.lab.bench.finality import costs_of, why_not_sustained
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.plots import Line, plot
 from p2pledger.lab.bench.predict.placement import in_regions, placed
@@ -469,7 +469,6 @@ def main() -> int:
         parser.error("a fault is dead or line:MS")
     if options.own_generator and {"pretrade", "hold", "faulty"} & set(options.rows):
         parser.error("--own-generator needs --rows without pretrade, hold and faulty")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         for rates, seconds in (
             ([*options.rates, *options.broadcast, options.light], options.seconds),
@@ -486,4 +485,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -21,7 +21,6 @@ import heapq
 import random
 import statistics
 import struct
-import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
@@ -35,6 +34,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.lab.bench.chain import START_MS
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import cpu_model
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
@@ -317,4 +317,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

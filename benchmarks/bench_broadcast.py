@@ -26,6 +26,7 @@ from typing import Final
 from p2pledger.cli.output import say, table
 from p2pledger.engine.network.dispersal import DISPERSING_WIRE_VERSION
 from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
 from p2pledger.lab.sim.timed import Costs
 from p2pledger.primitives.chain.messages import Piece, decode_message
@@ -121,4 +122,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -32,6 +32,7 @@ import trio
 from p2pledger.client.access.consortium import BANK
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.predict.placement import names_of
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.bench.workloads import BROKERS
@@ -157,4 +158,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

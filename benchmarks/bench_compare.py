@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 
 from p2pledger.lab.bench.compare import compare
 from p2pledger.lab.bench.finality import Settings, measure_finality
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.predict.trial import Silent
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import Plan
@@ -68,4 +69,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_script(main)

@@ -12,6 +12,7 @@ import gc
 from statistics import mean, median
 from time import process_time
 
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
@@ -122,4 +123,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_script(main)

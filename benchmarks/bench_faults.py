@@ -28,7 +28,6 @@ import argparse
 import os
 import re
 import subprocess
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -38,6 +37,7 @@ import trio
 
 from p2pledger import Cluster
 from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.load.generator import percentile
 from p2pledger.lab.sim.timed import Costs
@@ -160,4 +160,4 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -17,6 +17,8 @@ import time
 from collections import Counter
 from pathlib import Path
 
+from p2pledger.lab.bench.interruption import run_script
+
 COMMAND = (sys.executable, "-m", "p2pledger")
 
 
@@ -109,4 +111,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

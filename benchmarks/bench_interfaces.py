@@ -15,6 +15,7 @@ import argparse
 import json
 import os
 import re
+import signal
 import ssl
 import subprocess
 import sys
@@ -215,4 +216,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))  # Releases lack run_script.
     sys.exit(main())

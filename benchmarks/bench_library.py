@@ -39,6 +39,7 @@ from postgres_server import pgbench_rate, postgres_server
 
 import p2pledger
 from p2pledger.cli.output import say, table
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
@@ -246,4 +247,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -10,6 +10,7 @@ from dataclasses import replace
 from statistics import median
 
 from p2pledger.lab.bench.chain import START_MS, Chain
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.features.idempotency.rules import KeyPeriod, UsedKey
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import Define, Issue, SignedTransaction, Transfer
@@ -68,4 +69,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_script(main)

@@ -29,6 +29,7 @@ from typing import Any, Final
 from against_release import Silent
 
 from p2pledger.cli.output import say, table
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -117,4 +118,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

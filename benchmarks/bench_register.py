@@ -35,6 +35,7 @@ from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig, write_
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.store import Store
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.history.by_account import first_history, history_of
@@ -228,4 +229,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_script(main)

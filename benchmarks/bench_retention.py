@@ -18,6 +18,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.chain.versions import NEWEST_RULES
@@ -86,4 +87,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_script(main)

@@ -23,6 +23,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 import trio
 
 from p2pledger.client.access.directory import usage_of
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.rscoin import SHARD_SIZE, Note
 from p2pledger.services.rscoin.audit import audit
@@ -94,4 +95,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -47,6 +47,7 @@ from p2pledger.engine.directory.config import (
 from p2pledger.engine.ledger.state_size import memory_bytes
 from p2pledger.engine.server.disk_usage import bytes_on_disk, usage_of
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.application import MARKET
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.errors import P2PLedgerError
@@ -277,4 +278,4 @@ async def main() -> None:
 
 
 if __name__ == "__main__":
-    trio.run(main)
+    run_script(lambda: trio.run(main))

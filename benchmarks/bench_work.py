@@ -41,6 +41,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.rule import MATCHES_PER_BLOCK, BlockContext, Refused
 from p2pledger.engine.ledger.tables import Holding, ReplayRow, Table, holding_key, replay_key
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.conditions.holders import MOST_COUNTED
 from p2pledger.market.conditions.permissions import MOST_PERMISSIONS
@@ -561,4 +562,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from p2pledger.lab.bench.finality import why_not_sustained
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.tables import histogram_of
 
@@ -82,4 +83,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -17,7 +17,6 @@ from __future__ import annotations
 import argparse
 import json
 import re
-import signal
 import subprocess
 import sys
 import tempfile
@@ -39,6 +38,7 @@ from p2pledger.cli.output import say
 from p2pledger.lab.bench.core import Amounts, measure
 from p2pledger.lab.bench.finality import why_not_sustained
 from p2pledger.lab.bench.index_lag import final_lag_s
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import busy_cores, describe_machine
 from p2pledger.lab.bench.report import stages_plot, standalone_svg
 from p2pledger.lab.bench.settlement_run import Plan
@@ -412,7 +412,6 @@ def main() -> int:
     options = parser.parse_args()
     if options.seconds is not None and not options.hold:
         parser.error("--seconds needs --hold")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         return produce(options)
     except (P2PLedgerError, subprocess.CalledProcessError, OSError, json.JSONDecodeError) as error:
@@ -423,4 +422,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -51,6 +51,7 @@ from p2pledger.cli.output import listing, say
 from p2pledger.client.access.directory import usage_of
 from p2pledger.lab.bench.finality import rows_of
 from p2pledger.lab.bench.histogram import Histogram
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import commit_of, cpu_model
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
@@ -328,7 +329,6 @@ def main() -> int:
     if options.rounds < 1:
         parser.error("--rounds must be positive")
     peers = {TUNED: SETTINGS[TUNED]} if options.tuned_only or options.store else SETTINGS
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         plans = plans_of(options)
         programs, version = programs_in(options.programs)
@@ -350,4 +350,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

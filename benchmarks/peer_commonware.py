@@ -26,7 +26,6 @@ import argparse
 import json
 import os
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -45,6 +44,7 @@ from peer_cometbft import OURS, TUNED, Launch, Steps, cometbft_run, free_ports, 
 from p2pledger.cli.measurement.bench_options import warn_if_busy
 from p2pledger.cli.output import say, table
 from p2pledger.lab.bench.finality import costs_of
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import commit_of, cpu_model
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
@@ -175,7 +175,6 @@ def main() -> int:
     options = parser.parse_args()
     if options.rounds < 1:
         parser.error("--rounds must be positive")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     settings = {"commonware": options.tune, "CometBFT": peer_cometbft.SETTINGS[TUNED]}
     software = {OURS: commit_of()}
     try:
@@ -202,4 +201,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -24,6 +24,7 @@ from pathlib import Path
 from nacl.signing import SigningKey
 
 from p2pledger import core
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import cpu_model
 
 MESSAGE = 200
@@ -90,4 +91,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_script(main)

@@ -44,6 +44,7 @@ from typing import Any, Final
 import anyio
 
 from p2pledger import gossip
+from p2pledger.lab.bench.interruption import run_script
 
 SYSTEMS: Final = ("trio", "asyncio", "nats")
 _TIME: Final = struct.Struct("d")
@@ -185,4 +186,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_script(main)

@@ -27,6 +27,7 @@ import vyper
 
 from p2pledger import core
 from p2pledger.core import evm
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import cpu_model
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
@@ -141,4 +142,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

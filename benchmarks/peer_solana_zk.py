@@ -39,6 +39,7 @@ from p2pledger.client.confidential.notes import (
     read_as_viewer,
     zero_statement,
 )
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import cpu_model
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.confidential import EnterPool, NoteLeg, OpenPool, TransferNotes, note_id
@@ -207,4 +208,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_script(main)

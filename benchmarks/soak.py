@@ -33,6 +33,7 @@ import trio
 import p2pledger
 from p2pledger import gossip
 from p2pledger.engine.system import resident_bytes
+from p2pledger.lab.bench.interruption import run_script
 from p2pledger.primitives.errors import leaf_exceptions
 from p2pledger.replication import Entry, replicate
 
@@ -285,4 +286,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    run_script(main)

@@ -1,5 +1,8 @@
 """``p2pledger bench size``: its answers for a fake cluster with known limits, and its real parts."""
 
+import signal
+import subprocess
+import sys
 from dataclasses import asdict, dataclass, field, replace
 from itertools import combinations
 from math import inf
@@ -11,6 +14,7 @@ import pytest
 from p2pledger.client.access.consortium import Consortium, validator_names
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.capacity_vote import terms_to_vote
+from p2pledger.lab.bench.early_end import FELL_BEHIND
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.network_plan import NetworkPlan
 from p2pledger.lab.bench.outage import most_central
@@ -20,6 +24,7 @@ from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan, trades_for
 from p2pledger.lab.bench.size.links import has_latency, in_local_order, with_round_trips
 from p2pledger.lab.sim.timed import Costs
+from p2pledger.primitives.errors import P2PLedgerError
 from tests.lab.bench.sample_results import MACHINE
 from tests.lab.bench.surfaces import Surface
 
@@ -39,14 +44,23 @@ class Network:
     floor_ms: int = 200
     change: object = lambda plan: {}
     plans: list = field(default_factory=list)
+    overhead_s: float = 0.0
+    """The time of a run beside its window. At 0, the clock stands still."""
+    now_s: float = 0.0
 
-    def run(self, kind, values, progress):
+    def run(self, kind, values, progress, options):
         self.plans.append(plan := Plan(**values))
         rate, parameters = rate_of(plan), plan.parameters
         uplink = Topology.parse(plan.network).uplink_bytes_per_s or inf
         carried = min(
             rate, self.peak if plan.seconds < 30 else self.lasting, uplink / 400, parameters["block_bytes"] * 20 / 460
         )
+        signing_s = self.overhead_s * 1e-5 * rate * plan.seconds
+        ends_early = options["ends_early"] and plan.seconds > 10 and carried < 0.75 * rate
+        if self.overhead_s:
+            self.now_s += self.overhead_s + signing_s + (10 if ends_early else plan.seconds)
+        if ends_early:
+            raise P2PLedgerError("the backlog grows", code=FELL_BEHIND)
         latency_ms = (self.floor_ms + parameters["block_interval_ms"]) * (2 if kind == "outage" else 1)
         series = [(at, rate * at, carried * at) for at in range(int(plan.seconds) + 1)]
         return Surface(
@@ -54,7 +68,12 @@ class Network:
             block_bytes=carried * 460 // 20,
             cores=2 * carried / self.peak,
             bytes_per_s=400 * carried,
-            change=lambda *_: {"committed_per_s": carried, "series": series, **self.change(plan)},
+            change=lambda *_: {
+                "committed_per_s": carried,
+                "series": series,
+                "signing_s": signing_s,
+                **self.change(plan),
+            },
         ).measure("", plan, inf) | ({} if plan.trace else {"nodes": [], "blocks": 20 * plan.seconds})
 
 
@@ -64,6 +83,7 @@ def network(monkeypatch, tmp_path):
     monkeypatch.setattr("p2pledger.lab.bench.machine.busy_cores", lambda: 0.0)
     monkeypatch.setattr("p2pledger.lab.bench.size.run.describe_machine", lambda _: MACHINE)
     monkeypatch.setattr("p2pledger.lab.bench.size.run.fresh_run", (fake := Network()).run)
+    monkeypatch.setattr("p2pledger.lab.bench.size.budget.monotonic", lambda: fake.now_s)
     return fake
 
 
@@ -136,7 +156,7 @@ def test_all_runs_avoid_a_lucky_order_of_leaders(size, network):
 @pytest.mark.slow
 @pytest.mark.parametrize("committed_per_s", [150, 100])
 def test_one_stall_is_not_the_peak(size, network, committed_per_s):
-    network.change = lambda plan: {"committed_per_s": committed_per_s} if len(network.plans) == 1 else {}
+    network.change = lambda plan: {"committed_per_s": committed_per_s} if len(network.plans) == 2 else {}
     assert size("--json").values["peak_per_s"] == 10_000
 
 
@@ -403,3 +423,50 @@ def test_a_long_run_that_missed_the_goal_gets_no_second_try(size, network):
     network.change = lambda plan: next(slow, {}) if plan.seconds > 30 else {}
     found = size("--rate 6000 --json").values
     assert (found["sustained"]["offered_per_s"], found["objective"], found["within_goal"]) == (6_000, "missed", None)
+
+
+@pytest.mark.quick_cases("3000-14")
+@pytest.mark.parametrize("overhead_s", [2, 7, 14])
+@pytest.mark.parametrize("lasting", [7_000, 3_000])
+def test_a_slow_machine_keeps_the_budget_and_names_rough_figures(size, network, overhead_s, lasting):
+    network.overhead_s = overhead_s
+    network.lasting = lasting
+    found = size("--json").values
+    assert network.now_s <= (300 if lasting == 7_000 else 360)  # After failed holds, one more must judge the goal.
+    assert found["objective"] == "met"
+    assert (found["sustained"]["seconds"] < 60) == ("Sustained rate" in found["rough"])
+    assert bool(found["rough"]) == (overhead_s > 2)
+    assert all(topic in found["findings"]["Rough figures"] for topic in found["rough"])
+
+
+@pytest.mark.slow
+def test_an_explicit_hold_extends_the_budget(size, network):
+    network.overhead_s = 2
+    network.lasting = 5_000
+    found = size("--hold 600 --json").values
+    assert (found["sustained"]["offered_per_s"], found["sustained"]["seconds"], found["rough"]) == (4_000, 600, {})
+
+
+@pytest.mark.slow
+def test_the_goal_is_judged_even_without_time(size, network):
+    network.overhead_s = 100
+    found = size("--budget 60 --rate 1000 --json").values
+    assert (found["objective"], found["latency"]["offered_per_s"]) == ("met", 1_000)
+    assert "lost" not in found["verdict"]
+    assert {"Peak rate", "Sustained rate", "One validator lost", "Latency"} <= set(found["rough"])
+
+
+@pytest.mark.slow
+def test_sigterm_leaves_the_first_finding_and_a_page(tmp_path, monkeypatch):
+    (scratch := tmp_path / "scratch").mkdir()
+    monkeypatch.setenv("TMPDIR", str(scratch))
+    as_background_job = ["sh", "-c", 'trap "" INT; exec "$@"', "sh", sys.executable, "-m", "p2pledger"]
+    command = [*as_background_job, "bench", "size", "-n", "1", "--rate", "20", "--out", str(tmp_path / "out")]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        assert any(line.startswith("Latency. At 20 trades a second") for line in process.stderr)
+        process.send_signal(signal.SIGTERM)
+        process.send_signal(signal.SIGTERM)
+        rest = process.stderr.read()
+    assert (process.returncode, "Traceback" in rest) == (130, False)
+    assert "At 20 trades a second" in (tmp_path / "out/report.html").read_text(encoding="utf-8")
+    assert list(scratch.iterdir()) == []

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pledger.cli.measurement.bench_options import benchmark_command
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import emit, say
 from p2pledger.cli.shared.fitting import table, wrap
 from p2pledger.primitives.errors import InvalidInput
 
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from p2pledger.lab.sim.attacks import Attack
 
 
-@command
+@benchmark_command
 def attacks(
     engines: Annotated[
         list[str] | None,

@@ -23,6 +23,7 @@ from p2pledger.cli.measurement.bench_options import (
     ValidatorsOption,
     WarmupOption,
     WorkloadOption,
+    benchmark_command,
     folder_of,
     keeping,
     measure_into,
@@ -32,7 +33,7 @@ from p2pledger.cli.measurement.bench_options import (
     tell,
 )
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import emit, say
 from p2pledger.cli.shared.fitting import listing, table, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
@@ -54,7 +55,7 @@ def bench() -> None:
 
 
 @app.command("core")
-@command
+@benchmark_command
 def bench_core(
     rounds: Annotated[
         int,
@@ -143,7 +144,7 @@ def _core_table(figures: Sequence[Figure]) -> str:
 
 
 @app.command("contracts")
-@command
+@benchmark_command
 def bench_contracts(
     count: Annotated[
         int, typer.Option("--count", min=1, max=10**7, help="The number of contracts of each type.")
@@ -173,7 +174,7 @@ def _contracts_table(figures: Sequence[Projected]) -> str:
 
 
 @app.command("day")
-@command
+@benchmark_command
 def bench_day(
     trades: Annotated[
         Path, typer.Option("--trades", metavar="DIR", help="One day of Xetra one-minute bars, *.csv.gz.")
@@ -220,7 +221,7 @@ def _days_text(days: Sequence[Day]) -> str:
 
 
 @app.command("coupon")
-@command
+@benchmark_command
 def bench_coupon(
     holders: Annotated[
         int, typer.Option("--holders", min=1, max=10**9, help="Accounts that hold the security.")
@@ -288,7 +289,7 @@ def bench_coupon(
 
 
 @app.command("netting")
-@command
+@benchmark_command
 def bench_netting(
     instructions: Annotated[
         int, typer.Option("--instructions", min=1, max=10**9, help="Trades in the cycle.")
@@ -315,7 +316,7 @@ def bench_netting(
 
 
 @app.command("programs")
-@command
+@benchmark_command
 def bench_programs(
     only: Annotated[str, typer.Option("--only", metavar="TEXT", help="Only programs whose name contains this.")] = "",
     rounds: Annotated[int, typer.Option("--rounds", min=1, max=1_000, help="Blocks of each program.")] = 5,
@@ -381,7 +382,7 @@ def _phases_table(phases: Sequence[Phase]) -> str:
 
 
 @app.command("finality")
-@command
+@benchmark_command
 def bench_finality(
     rates: Annotated[
         str,
@@ -483,7 +484,7 @@ def bench_finality(
 
 
 @app.command("gossip")
-@command
+@benchmark_command
 def bench_gossip(
     load: Annotated[
         list[str] | None,
@@ -530,7 +531,7 @@ def bench_gossip(
 
 
 @app.command("capacity")
-@command
+@benchmark_command
 def bench_capacity(
     quick: Annotated[
         bool, typer.Option("--quick", help="Use short probes, which give indicative results in minutes.")
@@ -609,7 +610,7 @@ def bench_capacity(
 
 
 @app.command("storage")
-@command
+@benchmark_command
 def bench_storage(
     trades: Annotated[int, typer.Option("--trades", min=1, max=10**9, help="The number of trades to settle.")] = 20_000,
     workload: WorkloadOption = "dvp",
@@ -638,7 +639,7 @@ def bench_storage(
 
 
 @app.command("year")
-@command
+@benchmark_command
 def bench_year(
     days: Annotated[int, typer.Option("--days", min=1, max=2_500, help="The number of business days.")] = 50,
     trades: Annotated[int, typer.Option("--trades", min=10, max=5_000_000, help="Trades a day.")] = 300,
@@ -686,7 +687,7 @@ def bench_year(
 
 
 @app.command("all")
-@command
+@benchmark_command
 def bench_all(
     out: Annotated[Path | None, typer.Option("--out", metavar="DIR", help="A folder for all results.")] = None,
     runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row.")] = 3,
@@ -726,7 +727,7 @@ def bench_all(
 
 
 @app.command("rerun")
-@command
+@benchmark_command
 def bench_rerun(
     folder: ResultsArgument,
     out: OutOption = None,
@@ -747,7 +748,7 @@ def bench_rerun(
 
 
 @app.command("surge")
-@command
+@benchmark_command
 def bench_surge(
     block_bytes: Annotated[
         int, typer.Option("--block-bytes", min=16_384, max=1_048_576, help="The capacity before the vote.")
@@ -799,7 +800,7 @@ def _surge_table(phases: Sequence[SurgePhase]) -> str:
 
 
 @app.command("confidential")
-@command
+@benchmark_command
 def bench_confidential(
     rate: Annotated[float, typer.Option("--rate", min=1, max=5_000, help="The trades offered each second.")] = 200.0,
     seconds: Annotated[
@@ -840,7 +841,7 @@ def bench_confidential(
 
 
 @app.command("report")
-@command
+@benchmark_command
 def bench_report(folder: ResultsArgument) -> None:
     """Regenerate report.html in a result folder, even a partial one.
 
@@ -854,7 +855,7 @@ def bench_report(folder: ResultsArgument) -> None:
 
 
 @app.command("links")
-@command
+@benchmark_command
 def bench_links(
     network: NetworkOption = None,
     samples: Annotated[

@@ -16,16 +16,17 @@ from p2pledger.cli.measurement.bench_options import (
     SecondsOption,
     SeedOption,
     WarmupOption,
+    benchmark_command,
     folder_of,
     measure_into,
     show,
 )
 from p2pledger.cli.options import DEFAULT_DIRECTORY, JsonOption
-from p2pledger.cli.output import ExitCode, command, say
+from p2pledger.cli.output import ExitCode, say
 from p2pledger.primitives.errors import InvalidInput
 
 
-@command
+@benchmark_command
 def load(
     directory: Annotated[
         Path,
@@ -118,7 +119,7 @@ def load(
     show(results, as_json)
 
 
-@command
+@benchmark_command
 def merge(
     folders: Annotated[list[Path], typer.Argument(help="The result folders of the generators.")],
     out: OutOption = None,

@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Self, TypeVar
 
 import typer
 
-from p2pledger.cli.output import counted, root_cause, say
+from p2pledger.cli.output import command, counted, root_cause, say
 from p2pledger.cli.shared.fitting import table, wrap
+from p2pledger.lab.bench.interruption import interrupt_on_sigterm
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -131,6 +132,11 @@ def warn_if_busy() -> str:
     if warning := busy_warning():
         say(wrap(f"warning: {warning}"))
     return warning
+
+
+def benchmark_command(function: Callable[..., None]) -> Callable[..., None]:
+    """Wrap a benchmark as ``command`` does. SIGTERM ends it like Ctrl-C."""
+    return interrupt_on_sigterm()(command(function))
 
 
 def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> Results:

@@ -15,6 +15,7 @@ from p2pledger.cli.measurement.bench_options import (
     OutOption,
     SeedOption,
     WorkloadOption,
+    benchmark_command,
     folder_of,
     measure_into,
     read_network,
@@ -22,7 +23,7 @@ from p2pledger.cli.measurement.bench_options import (
     tell,
 )
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, command, say
+from p2pledger.cli.output import ExitCode, say
 from p2pledger.cli.shared.fitting import terminal_width, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.primitives.errors import InvalidInput
@@ -35,7 +36,7 @@ _VALIDATORS_PER_CORE: Final = 4
 """With more, a measurement shows mostly how the validators wait for each other's cores."""
 
 
-@command
+@benchmark_command
 def size(
     validators: Annotated[
         int | None,
@@ -52,8 +53,15 @@ def size(
         int, typer.Option("--objective", metavar="MS", min=1, max=60_000, help="The latency goal for 99 % of them.")
     ] = 1_000,
     hold: Annotated[
-        int, typer.Option("--hold", metavar="SECONDS", min=10, max=3_600, help="How long the sustained rate must hold.")
-    ] = 60,
+        int | None,
+        typer.Option(
+            "--hold",
+            metavar="SECONDS",
+            min=10,
+            max=3_600,
+            help="How long the sustained rate must hold, on top of the budget. Default: up to 60, within it.",
+        ),
+    ] = None,
     predict: Annotated[
         bool | None,
         typer.Option(
@@ -65,8 +73,11 @@ def size(
     seed: SeedOption = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
+    budget: Annotated[
+        int, typer.Option("--budget", metavar="SECONDS", min=60, max=86_400, help="The time to plan the runs for.")
+    ] = 300,
 ) -> None:
-    """Find a network's latency, sustained rate, block size, bottleneck and settings, in five to eight minutes.
+    """Find a network's latency, sustained rate, block size, bottleneck and settings, in five minutes.
 
     It runs temporary local clusters, and writes a page with the conclusion and plots. With --from it also reads a
     running network's round trips, but sends it no load. --set fixes a parameter. Exit code 1 unless the goal is met.
@@ -84,9 +95,11 @@ def size(
     question = _read_network(start, network, regions, validators)
     if predict is None:
         predict = question.validators > min(MAX_VALIDATORS, _VALIDATORS_PER_CORE * processor_count())
-    question = replace(question, rate=rate, objective_ms=objective, workload=workload, hold_s=hold)
+    question = replace(question, rate=rate, objective_ms=objective, workload=workload, budget_s=budget)
+    question = replace(question, hold_s=hold or question.hold_s, may_shorten_hold=hold is None)
     question = replace(question, is_predicted=predict, fixed=read_overrides(set_options), seed=seed)
-    show_answer(measure_into(folder_of("size", out), partial(size_network, question)), as_json)
+    measure = partial(size_network, question, on_finding=lambda text: say(wrap(text)))
+    show_answer(measure_into(folder_of("size", out), measure), as_json)
 
 
 def show_answer(results: Results, as_json: bool) -> None:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.cli.measurement.bench_options import FromOption, NetworkOption, keeping, read_plan
+from p2pledger.cli.measurement.bench_options import FromOption, NetworkOption, benchmark_command, keeping, read_plan
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, command, emit, say
+from p2pledger.cli.output import ExitCode, emit, say
 from p2pledger.cli.shared.fitting import table, wrap
 from p2pledger.primitives.errors import InvalidInput
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _TITLES: Final = ("registrar (measured)", "consortium (measured)", "T+1 (modelled)")
 
 
-@command
+@benchmark_command
 def costs(
     trades: Annotated[int, typer.Option("--trades", min=20, max=200_000, help="The number of sales.")] = 15_000,
     rate: Annotated[int, typer.Option("--rate", min=10, max=10_000, help="Paced trades a second.")] = 100,

@@ -11,12 +11,13 @@ from p2pledger.cli.measurement.bench_options import (
     FromOption,
     NetworkOption,
     Watched,
+    benchmark_command,
     keeping,
     read_network,
     read_plan,
 )
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit
+from p2pledger.cli.output import emit
 from p2pledger.cli.shared.fitting import listing, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 _IDLE_LOAD = 1.0
 
 
-@command
+@benchmark_command
 def predict(
     validators: Annotated[
         list[int] | None,

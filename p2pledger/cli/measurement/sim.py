@@ -12,10 +12,11 @@ import typer
 from p2pledger.cli.measurement.attacks import attacks
 from p2pledger.cli.measurement.bench_options import (
     EngineOption,
+    benchmark_command,
 )
 from p2pledger.cli.measurement.predict import predict
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, say
+from p2pledger.cli.output import ExitCode, counted, emit, say
 from p2pledger.cli.shared.fitting import table, wrap
 
 if TYPE_CHECKING:
@@ -65,7 +66,7 @@ def sim() -> None:
 
 
 @app.command()
-@command
+@benchmark_command
 def run(
     seed: Annotated[int | None, typer.Option("--seed", min=0, help="A single seed; by default 1.")] = None,
     seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="All seeds from A to B.")] = "",
@@ -160,7 +161,7 @@ def run(
 
 
 @app.command()
-@command
+@benchmark_command
 def model(
     views: Annotated[int, typer.Option("--views", min=1, max=8, help="The number of views.")] = 3,
     faulty: Annotated[
@@ -285,7 +286,7 @@ def model(
 
 
 @app.command()
-@command
+@benchmark_command
 def campaign(
     seeds: Annotated[str, typer.Option("--seeds", metavar="A..B", help="All seeds from A to B.")],
     engine: EngineOption = "simplex",
@@ -367,7 +368,7 @@ def _tell(progress: Progress) -> None:
 
 
 @app.command()
-@command
+@benchmark_command
 def views(
     validators: Annotated[
         int, typer.Option("--validators", min=1, max=1_000, help="The number of validators, all of equal weight.")
@@ -419,7 +420,7 @@ def views(
 
 
 @app.command()
-@command
+@benchmark_command
 def engines(
     trades: Annotated[int, typer.Option("--trades", min=1, max=100_000, help="The number of trades.")] = 2_000,
     seed: Annotated[int, typer.Option("--seed", min=0, help="The random seed for trades and simulations.")] = 1,
@@ -479,7 +480,7 @@ def engines(
 
 
 @app.command()
-@command
+@benchmark_command
 def baseline(
     trades: Annotated[int, typer.Option("--trades", min=1, max=100_000, help="The number of sales.")] = 200,
     seed: Annotated[int, typer.Option("--seed", min=0, help="The random seed for trades and the simulation.")] = 1,

@@ -14,6 +14,7 @@ from p2pledger.cli.measurement.bench_options import (
     SeedOption,
     ValidatorsOption,
     WorkloadOption,
+    benchmark_command,
     folder_of,
     measure_into,
     read_network,
@@ -21,12 +22,12 @@ from p2pledger.cli.measurement.bench_options import (
     tell,
 )
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, command
+from p2pledger.cli.output import ExitCode
 from p2pledger.cli.shared.fitting import wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 
-@command
+@benchmark_command
 def tune(
     rate: Annotated[float, typer.Option("--rate", help="Trades per second.")],
     objective: Annotated[float, typer.Option("--objective", metavar="MS", help="The latency objective.")],

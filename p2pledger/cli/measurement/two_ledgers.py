@@ -11,11 +11,12 @@ from p2pledger.cli.measurement.bench_options import (
     FromOption,
     NetworkOption,
     ValidatorsOption,
+    benchmark_command,
     keeping,
     read_plan,
 )
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import emit, say
 from p2pledger.cli.shared.fitting import listing, wrap
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 _Seed = Annotated[int, typer.Option("--seed", help="The random seed for trades, faults and DEV KEYS.")]
 
 
-@command
+@benchmark_command
 def speed(
     rate: Annotated[float, typer.Option("--rate", min=1, max=5_000, help="Trades across ledgers a second.")] = 200.0,
     seconds: Annotated[float, typer.Option("--seconds", min=1, max=600, help="The duration of each load.")] = 30.0,
@@ -78,7 +79,7 @@ def _phases_table(phases: Sequence[Phase]) -> str:
     )
 
 
-@command
+@benchmark_command
 def faults(
     trades: Annotated[int, typer.Option("--trades", min=12, max=20_000, help="The number of trades.")] = 1_000,
     seed: _Seed = 1,

@@ -18,6 +18,7 @@ from statistics import fmean, median
 from typing import Any, Final
 
 from p2pledger.lab.bench.custom_workload import digest_of
+from p2pledger.lab.bench.early_end import MAX_BACKLOG_GROWTH
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.machine import describe_machine
@@ -47,8 +48,6 @@ _MAX_INDEX_LAG_S: Final = 3.0
 
 An index lets up to 64 blocks gather, and needs nearly as long again to write them.
 """
-_MAX_BACKLOG_GROWTH: Final = 0.02
-"""The largest backlog growth of a sustained run, as a share of the offered rate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,7 +240,7 @@ def why_not_sustained(run: Mapping[str, Any]) -> list[str]:
     if run["rejected"] != run.get("expected", {}) or run["timed_out"] or run["unfinished"] or histogram_of(run).over:
         why.append("transactions were rejected or late")
     backlog = [(at_s, due - final) for at_s, due, final in run["series"] if plan["warmup_s"] <= at_s < plan["seconds"]]
-    if len(backlog) > 1 and least_squares(backlog).slope > _MAX_BACKLOG_GROWTH * run["offered_per_s"]:
+    if len(backlog) > 1 and least_squares(backlog).slope > MAX_BACKLOG_GROWTH * run["offered_per_s"]:
         why.append("the backlog grows")
     if run["index_lags"] and final_lag_s(run["index_lags"], plan["seconds"]) > _MAX_INDEX_LAG_S:
         why.append("the index falls behind")

@@ -28,13 +28,16 @@ def fresh_run(
     within_s: float | None = None,
     command: Sequence[str] = _WORKER,
     stop_within_s: float = _END_WITHIN_S,
+    *,
+    options: Mapping[str, Any] | None = None,
 ) -> dict[str, Any]:
     """Run a plan in a fresh process, and return the run's values (``Run.values``).
 
     Raises the run's P2PLedgerError, or a new one if the process ends without a result. An interruption is passed on to
     the process, and this waits until the run's cluster is down. After ``within_s`` the run is interrupted in the same
     way, and the error has the code ``overdue``; the process is killed if it has not stopped ``stop_within_s`` later.
-    ``command`` starts the process, which gets the plan on its standard input.
+    ``command`` starts the process, which gets the plan on its standard input. ``options`` are keywords of
+    ``run_plan``, for the kind *settling*.
     """
     if command is _WORKER:  # Its options depend on the working folder of this moment.
         command = module_command("p2pledger.lab.bench.worker")
@@ -55,7 +58,7 @@ def fresh_run(
         alarm.start()
     try:
         with suppress(BrokenPipeError), process.stdin:  # A process that has ended is reported below.
-            process.stdin.write(json.dumps({"kind": kind, "plan": dict(plan)}).encode())
+            process.stdin.write(json.dumps({"kind": kind, "plan": dict(plan), "options": dict(options or {})}).encode())
         values: dict[str, Any] | None = None
         for line in process.stdout:
             told = json.loads(line)

@@ -40,6 +40,7 @@ from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
 from p2pledger.lab.bench.capacity_vote import put_in_force, terms_to_vote
 from p2pledger.lab.bench.credit import CreditDesk
 from p2pledger.lab.bench.custom_workload import Script, script_of
+from p2pledger.lab.bench.early_end import end_when_behind
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.index_lag import child_of, patient_index, sample_lags, wait_indexed
 from p2pledger.lab.bench.instructions import ThousandLegs
@@ -68,6 +69,7 @@ from p2pledger.lab.load.direct import DirectSession
 from p2pledger.lab.load.generator import Ended, Generator, percentile
 from p2pledger.lab.load.market_flow import INVESTORS, MIN_INVESTORS
 from p2pledger.lab.load.orders import Order, OrderDesk
+from p2pledger.lab.load.signature_cache import sign_cached
 from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.timer import alarm
 from p2pledger.lab.load.trades import TradeSource, World
@@ -310,6 +312,8 @@ class Run:
     """The counts, by reason, of the refusals in ``rejected`` that a user's workload provoked on purpose."""
     timeline: dict[str, Histogram] = field(default_factory=dict)
     """A script's latencies over time, as in ``Tally.timeline``."""
+    signing_s: float = 0.0
+    """The time that it took to sign the load before the window."""
 
     @property
     def is_correct(self) -> bool:
@@ -340,12 +344,15 @@ async def run_plan(
     *,
     rules: int | None = None,
     signs_first: bool = False,
+    signature_folder: str = "",
+    ends_early: bool = False,
 ) -> Run:
     """Run a plan on a new cluster. Raises P2PLedgerError if it could not be run at all.
 
     ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to completion.
     ``rules`` is the cluster's rules version; by default the newest. With ``signs_first``, even a long run signs all
-    its trades before the window.
+    its trades before the window. So does one with a ``signature_folder``, where runs share signed plain trades. With
+    ``ends_early``, a run that falls behind raises the error of ``end_when_behind``.
     """
     plan.check()
     count = sum(1 for _ in moments_of(plan))
@@ -374,7 +381,10 @@ async def run_plan(
             index=plan.has_index,
             rules=rules,
         )
-        return await _run_on(cluster, plan, count, source, script, progress, meanwhile, signs_first)
+        signs_first = signs_first or bool(signature_folder)
+        return await _run_on(
+            cluster, plan, count, source, script, progress, meanwhile, signs_first, signature_folder, ends_early
+        )
 
 
 def trades_for(plan: Plan, count: int) -> TradeSource:
@@ -399,6 +409,8 @@ async def _run_on(
     progress: Progress,
     meanwhile: _Task | None,
     signs_first: bool,
+    signature_folder: str,
+    ends_early: bool,
 ) -> Run:
     async with cluster, alarm() as sleep_until, AsyncExitStack() as stack:
         if script is None:
@@ -437,9 +449,14 @@ async def _run_on(
             instructions = ThousandLegs(cluster, source.world, count, plan.seed)
             await instructions.prepare(progress)
             orders = instructions.orders()
+        elif signature_folder:
+            # The height after the opening differs a little from run to run.
+            valid_until -= height % ceil(cluster.genesis.parameters.replay_window / 50)
+            orders = sign_cached(cluster.consortium, plan.seed, source.trades, valid_until, Path(signature_folder))
         else:
             desk = OrderDesk(cluster.consortium, plan.seed)
             orders = (desk.sign(trade, valid_until) for trade in source.trades)
+        signing_began_s = trio.current_time()
         books = None
         if scripted is None:
             books = Books(source.world)
@@ -486,6 +503,7 @@ async def _run_on(
         if plan.engine in ("dpos", "poa"):
             tally.on_wait = waits.add
         await load.sign_ahead()
+        signing_s = round(trio.current_time() - signing_began_s, 3)
         processes, index_lags = {"generator": os.getpid()}, list[tuple[float, float]]()
         if calls is not None:
             calls.on_outcome, processes["service"] = load.seen_final, calls.interface.pid
@@ -510,6 +528,8 @@ async def _run_on(
             for name in cluster.nodes:
                 others.start_soon(_measure_usage, cluster, name, plan, load, usage)
             nursery.start_soon(sample_series, load, plan, tally, series, progress)
+            if ends_early:
+                nursery.start_soon(end_when_behind, load, plan.warmup_s, plan.seconds)
             # A user's process has no real-time priority, and would starve the nodes with it.
             with ahead_of_others() if calls is None else nullcontext():
                 await load.run()
@@ -540,7 +560,7 @@ async def _run_on(
     nodes = [usage[name] for name in cluster.nodes]
     run = run_of(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
     stages = read_breakdown(journeys, cluster.directory, weights)
-    return replace(run, stages=stages, index_lags=tuple(index_lags), cores=cores)
+    return replace(run, stages=stages, index_lags=tuple(index_lags), cores=cores, signing_s=signing_s)
 
 
 async def _calls(stack: AsyncExitStack, cluster: Cluster, plan: Plan, flow: OrderFlowDesk | None) -> Calls | None:

@@ -16,6 +16,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from p2pledger.lab.bench.interruption import interrupt_on_sigterm
+
 if TYPE_CHECKING:
     from p2pledger.lab.bench.progress import Progress
 
@@ -48,8 +50,8 @@ def main(execute: Callable[[dict[str, Any], Progress], object] | None = None) ->
     ``execute`` replaces the known kinds of run: it gets the task, and returns the run's values.
     """
     try:
-        # Importing takes longer than many an interruption waits.
-        _tell("run", (execute or _run)(json.load(sys.stdin), _Told()))
+        with interrupt_on_sigterm():  # Importing takes longer than many an interruption waits.
+            _tell("run", (execute or _run)(json.load(sys.stdin), _Told()))
     except BaseException as error:
         from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
@@ -83,7 +85,7 @@ def _run(task: dict[str, Any], progress: Progress) -> object:
     # Elsewhere than at a checkpoint, Ctrl-C can hit Trio while it starts a task.
     run = partial(trio.run, restrict_keyboard_interrupt_to_checkpoints=True)
     if task["kind"] == "settling":
-        return run(run_plan, Plan(**task["plan"]), progress).values()
+        return run(partial(run_plan, **task.get("options", {})), Plan(**task["plan"]), progress).values()
     if task["kind"] == "outage":
         return run(run_with_outage, Plan(**task["plan"]), progress).values()
     if task["kind"] == "spreading":

@@ -41,7 +41,8 @@ class Answer:
     """The findings so far.
 
     ``before`` has the latency with the starting parameters, if others are recommended. ``within_goal`` is the highest
-    rate tried that lasts and also meets the goal.
+    rate tried that lasts and also meets the goal. ``rough`` has the findings for which time ran out, each with the
+    consequence.
     """
 
     point: Point
@@ -59,6 +60,7 @@ class Answer:
     trade_bytes: float = 0.0
     outage: Row | None = None
     lost_validator: str = ""
+    rough: dict[str, str] = field(default_factory=dict)
 
 
 def round_rate(rate: float) -> int:

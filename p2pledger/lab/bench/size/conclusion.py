@@ -32,6 +32,9 @@ def summary_of(question: Question, answer: Answer, *, is_complete: bool) -> dict
             findings["Settings"] = f"The figures so far are for {_point_text(answer)}."
         return summary | {"useful_block_bytes": None}
     findings["Settings"] = _settings_text(question, answer)
+    if answer.rough:
+        consequences = " ".join(f"{topic}: {text}." for topic, text in answer.rough.items())
+        findings["Rough figures"] = f"The time was too short for all runs; --budget gives more. {consequences}"
     values = question.parameters(answer.point)
     values |= terms_to_vote(values, question.plan(answer.point, 1, 1, 0).cluster_parameters())
     changed = [name for name, value in values.items() if value != question.start.get(name)]
@@ -62,6 +65,8 @@ def _judge_goal(question: Question, answer: Answer) -> tuple[str, str]:
         return "missed", f"{goal} missed: trades take longer."
     if answer.sustained is None or answer.sustained.offered_per_s < question.rate:
         return "borderline", f"{goal} met for seconds, but this rate is above the sustained one."
+    if answer.outage is None and question.can_lose_one:
+        return "met", f"{goal} met while all validators run."
     if answer.outage is None or not question.is_in_time(answer.outage):
         return "met", f"{goal} met, but only while all validators run."
     return "met", f"{goal} met, even with one validator lost."
@@ -77,12 +82,14 @@ def _findings(question: Question, answer: Answer, basis: str, is_complete: bool)
         if question.is_predicted:
             how = f"(predicted: {SUSTAINED_SHARE:.0%} of the model's peak of {answer.peak_per_s:,})"
         else:
-            how = f"(measured for {question.hold_s:,} s; the peak of a few seconds is {answer.peak_per_s:,})"
+            how = f"(measured for {row.seconds:,.0f} s; the peak of a few seconds is {answer.peak_per_s:,})"
         late = "" if question.is_in_time(row) else ", which misses the goal"
         yield "Sustained rate", f"{row.offered_per_s:,} trades a second {how}. There, {_latency_text(row)}{late}."
         if late and (row := answer.within_goal):
-            how = "predicted" if question.is_predicted else f"measured for {question.hold_s:,} s"
+            how = "predicted" if question.is_predicted else f"measured for {row.seconds:,.0f} s"
             yield "Rate within the goal", f"{row.offered_per_s:,} trades a second ({how}). There, {_latency_text(row)}."
+    elif answer.peak_per_s and not is_complete:
+        yield "Peak rate", f"{answer.peak_per_s:,} trades a second, for a few seconds ({basis})."
     elif is_complete and (tried := [row for row in answer.rows if row.phase == "hold"]):
         yield "Sustained rate", f"None was found. At {tried[-1].offered_per_s:,} a second, {tried[-1].why} ({basis})."
     if is_complete and (size := answer.useful_block_bytes):

@@ -2,6 +2,9 @@
 
 The load rises in steps, even towards the requested rate: a network that is overloaded many times over takes minutes to
 drain, and its throughput says little. Short runs only choose; the stated latency and rate come from runs of their own.
+
+The runs that judge the goal are always made: the steps up to the requested rate, its latency, and a hold. Every other
+run is made only if it fits the time budget and leaves a share of it for the later steps.
 """
 
 from __future__ import annotations
@@ -14,11 +17,13 @@ from typing import Any, Final
 from p2pledger.client.access.consortium import validator_names
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.capacity.settings import sized
+from p2pledger.lab.bench.early_end import FELL_BEHIND
 from p2pledger.lab.bench.finality import costs_of, why_not_sustained
 from p2pledger.lab.bench.machine import Machine
 from p2pledger.lab.bench.outage import most_central
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate, round_size
+from p2pledger.lab.bench.size.budget import Budget
 from p2pledger.lab.bench.size.question import Question
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.bench.tune.bottleneck import bottleneck_of
@@ -52,6 +57,12 @@ _OVERLOAD_REASONS: Final = frozenset({"busy", "not_ready", "block_full", "expire
 _MAX_STEPS: Final = 12
 _MAX_HOLDS: Final = 5
 _MAX_SIZES: Final = 5
+_LATENCY_RUNS: Final = 3
+_MIN_HOLD_S: Final = 10
+_AFTER_SETTINGS: Final = 0.7
+"""The share of the budget that the choice of settings leaves to the later steps. The next two are alike."""
+_AFTER_PEAK: Final = 0.4
+_AFTER_HOLD: Final = 0.15
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,66 +89,112 @@ class _Run:
 class Measurement:
     """Fills an answer. Raises P2PLedgerError if a run cannot be made, or fails its correctness checks."""
 
-    def __init__(self, question: Question, answer: Answer, machine: Machine, run: Runner) -> None:
-        self._question, self._answer, self._machine, self._runner = question, answer, machine, run
+    def __init__(
+        self, question: Question, answer: Answer, machine: Machine, run: Runner, budget: Budget | None = None
+    ) -> None:
+        self._question = question
+        self._answer = answer
+        self._machine = machine
+        self._runner = run
+        self._budget = budget or Budget(question.budget_s)
 
-    def steps(self) -> Iterator[tuple[str, float]]:
-        """Yield the title and the expected seconds of each step, and then take it."""
+    def steps(self) -> Iterator[str]:
+        """Yield the title of each step, and then take it."""
         question, answer, rate = self._question, self._answer, self._question.rate
-        yield "settings", 45
+        yield "latency"
+        self._measure_latency(min(rate, _FIRST_RATE))
+        yield "settings"
         runs = self._raise_load([self._probe(min(rate, _FIRST_RATE))], until=rate)
         if is_carried := runs[-1].row.offered_per_s == rate and not runs[-1].row.why:
             runs = [self._choose_pace(runs[-1])]
-        yield "peak rate", 65
-        if is_carried and rate > _FIRST_RATE:
-            self._probe(round_rate(rate / 4))
+        yield "peak rate"
         runs = self._raise_load(runs)
         top = max(runs, key=lambda run: run.row.offered_per_s)
         peak = max(min(run.carried_per_s, run.row.offered_per_s) for run in runs)
         answer.peak_per_s, answer.bottleneck, answer.evidence = round_rate(peak), top.bottleneck, top.sentence
-        yield "latency", 30
         rate = rate if is_carried else round_rate(peak / 2)
-        self.measure_stages(rate)
-        self._measure_latency(rate)
-        if answer.point != question.first_point:
-            at_start = (row for row in answer.rows if _point_of(row) == question.first_point)
-            answer.before = next((row for row in at_start if row.offered_per_s == rate), None)
-            if answer.before and not answer.before.why:  # That run was traced, which would overstate the gain.
-                answer.before = self._run("before", self._plan(question.first_point, rate, _LATENCY_S), rate).row
-        yield "lost validator", 20
+        latency = self._measure_latency(rate, _AFTER_PEAK)
         if question.can_lose_one:
-            plan = self._plan(answer.point, rate, _LATENCY_S)
-            answer.outage = self._run("outage", plan, rate).row
-            local = validator_names(question.validators)
-            lost = most_central(local, Topology.parse(plan.network))
-            answer.lost_validator = (question.names or local)[local.index(lost)]
-        yield "sustained rate", 1.6 * question.hold_s
-        held = self._hold(peak * (_SUSTAINED_LINK_SHARE if top.bottleneck == "bandwidth" else SUSTAINED_SHARE))
-        yield "block size", 95
-        self._measure_latency(rate)
-        if held is not None and not question.is_elastic:
-            self._shrink_blocks(held)
-        latency = self._measure_latency(rate)
-        yield "rate within the goal", 1.3 * question.hold_s
+            yield "lost validator"
+            self._measure_outage(rate)
+        yield "sustained rate"
+        candidate = round_rate(peak * (_SUSTAINED_LINK_SHARE if top.bottleneck == "bandwidth" else SUSTAINED_SHARE))
+        if "Peak rate" in answer.rough:  # A lack of time must not make the goal look borderline.
+            candidate = max(candidate, rate)
+        held = self._hold(candidate)
         if held and question.is_in_time(held.row):
             answer.within_goal = held.row
         elif held and question.is_in_time(latency):
+            yield "rate within the goal"
             self._hold_within_goal(held.row, rate)
+        if held and not question.is_elastic:
+            yield "block size"
+            self._shrink_blocks(held)
+        yield "stages of a trade"
+        self.measure_stages(rate)
+        if answer.latency and answer.latency.phase != "hold":
+            for _ in range(len(self._rows_of("latency", answer.point, rate)), _LATENCY_RUNS):
+                self._measure_latency(rate)
+            if (count := len(self._rows_of("latency", answer.point, rate))) < _LATENCY_RUNS:
+                answer.rough["Latency"] = f"from {count} of {_LATENCY_RUNS} runs"
+        if answer.point != question.first_point:
+            self._measure_before(rate)
 
-    def _measure_latency(self, rate: int) -> Row:
+    def _fits(self, plan: Plan, rate: int, later_share: float = 0.0, runs: int = 1) -> bool:
+        """Return whether there is time for such runs, beside the share of the budget that later steps need."""
+        needed_s = runs * self._budget.estimate_s(plan.cluster_parameters(), rate, plan.seconds)
+        return needed_s + later_share * self._question.budget_s <= self._budget.left_s
+
+    def _rows_of(self, phase: str, point: Point, rate: int) -> list[Row]:
+        rows = self._answer.rows
+        return [row for row in rows if row.phase == phase and _point_of(row) == point and row.offered_per_s == rate]
+
+    def _measure_latency(self, rate: int, later_share: float = 0.0) -> Row:
         """Add a run without tracing, and state the middle one so far, since a machine's speed drifts within minutes."""
-        self._run("latency", self._plan(self._answer.point, rate, _LATENCY_S), rate)
-        runs = [_Run(row) for row in self._answer.rows if row.phase == "latency"]
+        answer = self._answer
+        plan = self._plan(answer.point, rate, _LATENCY_S)
+        if not self._rows_of("latency", answer.point, rate) or self._fits(plan, rate, later_share):
+            self._describe_load(self._run("latency", plan, rate))
+        runs = [_Run(row) for row in self._rows_of("latency", answer.point, rate)]
         # With the late runs last, the middle one meets the goal exactly if most of them do.
         runs.sort(key=lambda run: (not self._question.is_in_time(run.row), run.median_ms))
-        self._answer.latency = middle = runs[len(runs) // 2].row
-        return middle
+        answer.latency = runs[len(runs) // 2].row
+        return answer.latency
 
-    def measure_stages(self, rate: int) -> None:
-        run = self._run("stages", replace(self._plan(self._answer.point, rate), stages=True), rate)
-        self._answer.stages, self._answer.trade_bytes = run.values["stages"], run.values["transaction_bytes"]
+    def _describe_load(self, run: _Run) -> None:
         submitted, refused = run.values["submitted"], run.values["rejected"]
         self._answer.refused_shares = {reason: round(count / submitted, 4) for reason, count in refused.items()}
+        self._answer.trade_bytes = run.values["transaction_bytes"]
+
+    def _measure_before(self, rate: int) -> None:
+        """State the latency with the starting parameters. A traced run that kept up would overstate the gain."""
+        start = self._question.first_point
+        plan = self._plan(start, rate, _LATENCY_S)
+        traced = self._rows_of("load", start, rate)
+        if untraced := self._rows_of("latency", start, rate):
+            self._answer.before = replace(untraced[0], phase="before")
+        elif traced and traced[0].why:
+            self._answer.before = traced[0]
+        elif traced and self._fits(plan, rate):
+            self._answer.before = self._run("before", plan, rate).row
+
+    def _measure_outage(self, rate: int) -> None:
+        question, answer = self._question, self._answer
+        plan = self._plan(answer.point, rate, _LATENCY_S)
+        if not self._fits(plan, rate, 2 * _AFTER_HOLD):
+            answer.rough["One validator lost"] = "not measured"
+            return
+        local = validator_names(question.validators)
+        lost = most_central(local, Topology.parse(plan.network))
+        answer.lost_validator = (question.names or local)[local.index(lost)]
+        answer.outage = self._run("outage", plan, rate).row
+
+    def measure_stages(self, rate: int) -> None:
+        plan = replace(self._plan(self._answer.point, rate), stages=True)
+        if self._fits(plan, rate):
+            self._answer.stages = self._run("stages", plan, rate).values["stages"]
+        else:
+            self._answer.rough["Stages of a trade"] = "not measured"
 
     def _probe(self, rate: int) -> _Run:
         """Make a short run at a rate. If the block size holds it back, repeat it with larger blocks.
@@ -174,7 +231,11 @@ class Measurement:
                 if low >= until or room < 1.1:
                     break
                 rate = low * min(room, 4 if low < 2_000 else 2)
-            runs = [*runs, self._probe(int(until) if rate >= until else max(low + 1, round_rate(rate)))]
+            rate = int(until) if rate >= until else max(low + 1, round_rate(rate))
+            if until == inf and not self._fits(self._plan(self._answer.point, rate), rate, _AFTER_PEAK):
+                self._answer.rough["Peak rate"] = "the search ended early, so both rates may be higher"
+                break
+            runs = [*runs, self._probe(rate)]
         return runs
 
     def _choose_pace(self, first: _Run) -> _Run:
@@ -184,31 +245,66 @@ class Measurement:
         def run_at(point: Point) -> _Run:
             return self._run("settings", replace(self._plan(point, rate), trace=True), rate)
 
+        def has_time(runs: int) -> bool:
+            fits = self._fits(self._plan(start, rate), rate, _AFTER_SETTINGS, runs)
+            if not fits:
+                self._answer.rough["Settings"] = "other intervals and delays were not fully compared"
+            return fits
+
         def beats(one: _Run, other: _Run) -> bool:
             is_met, was_met = ((run.row.p99_ms or inf) <= question.objective_ms for run in (one, other))
             return is_met >= was_met and one.median_ms * (1 if is_met > was_met else _CLEAR_GAIN) < other.median_ms
 
         points = {question.change(start, block_interval_ms=pace, batch_delay_ms=delay) for pace, delay in _PACES_MS}
-        rivals = (point for point in sorted(points - {start}) if point.block_interval_ms < first.median_ms)
-        best = min(map(run_at, rivals), key=lambda run: run.median_ms, default=first)
-        if beats(best, first) and beats(run_at(_point_of(best.row)), run_at(start)):
+        best = first
+        for point in sorted(points - {start}):
+            if point.block_interval_ms < first.median_ms and has_time(1):
+                run = run_at(point)
+                best = run if best is first or run.median_ms < best.median_ms else best
+        if beats(best, first) and has_time(2) and beats(run_at(_point_of(best.row)), run_at(start)):
             self._answer.point = _point_of(best.row)
             return best
         return first
 
-    def _hold(self, rate: float) -> _Run | None:
-        """Offer a rate for the whole holding time, and lower it until the network keeps up."""
+    def _hold_plan(self, rate: int) -> Plan | None:
+        """Return the longest hold that fits, or None. Half of its time takes precedence over the later steps."""
+        point, hold_s = self._answer.point, self._question.hold_s
+        if not self._question.may_shorten_hold:
+            return self._plan(point, rate, hold_s)
+        for seconds in range(hold_s, _MIN_HOLD_S - 1, -5):
+            plan = self._plan(point, rate, seconds)
+            if self._fits(plan, rate, _AFTER_HOLD if 2 * seconds > hold_s else 0.0):
+                return plan
+        return None
+
+    def _run_hold(self, topic: str, plan: Plan | None, rate: int) -> _Run:
+        """Make a hold, without a plan the shortest. ``topic`` names its finding."""
+        began_s = self._budget.elapsed_s
+        run = self._run("hold", plan or self._plan(self._answer.point, rate, _MIN_HOLD_S), rate)
+        if not self._question.may_shorten_hold:
+            self._budget.total_s += self._budget.elapsed_s - began_s
+        elif not run.row.why and (run.row.seconds or 0) < self._question.hold_s:
+            self._answer.rough.setdefault(topic, f"held for {run.row.seconds:.0f} of {self._question.hold_s} s")
+        return run
+
+    def _hold(self, rate: int) -> _Run | None:
+        """Hold a rate, and lower it until the network keeps up. The last attempt is at most at the requested rate."""
+        requested = self._question.rate
         for attempt in range(_MAX_HOLDS):
-            rate = round_rate(rate)
-            if attempt == _MAX_HOLDS - 1:  # The verdict needs at least the requested rate.
-                rate = min(rate, self._question.rate)
-            run = self._run("hold", self._plan(self._answer.point, rate, self._question.hold_s), rate)
+            is_late = attempt > 0 and self._hold_plan(rate) is None
+            if is_late:
+                self._answer.rough["Sustained rate"] = "the search ended early, so it may be much higher"
+            if is_late or attempt == _MAX_HOLDS - 1:
+                rate = min(rate, requested)
+            run = self._run_hold("Sustained rate", self._hold_plan(rate), rate)
             if not run.row.why:
                 self._answer.sustained = run.row
                 return run
             if "index" in run.row.why:
                 self._answer.bottleneck, self._answer.evidence = "index", f"it fell behind at {rate:,} a second"
-            rate *= 2 / 3
+            if is_late:
+                break
+            rate = round_rate(2 * rate / 3)
         return None
 
     def _hold_within_goal(self, held: Row, stated: int) -> None:
@@ -218,8 +314,11 @@ class Measurement:
         if stated <= sustained:
             rates = [*(rate for rate in rates if rate > stated), stated]
         for rate in rates:
-            plan = self._plan(answer.point, rate, question.hold_s)
-            row = held if rate == sustained else self._run("hold", plan, rate).row
+            plan = self._hold_plan(rate)
+            if plan is None and rate != stated:
+                answer.rough["Rate within the goal"] = "the search ended early, so it may be much higher"
+                continue
+            row = held if rate == sustained else self._run_hold("Rate within the goal", plan, rate).row
             if rate == stated:
                 answer.latency = row
             if question.is_in_time(row):
@@ -231,13 +330,20 @@ class Measurement:
         answer, rate = self._answer, held.row.offered_per_s
         mean_bytes = rate * answer.trade_bytes / (costs_of(held.values)["blocks_per_s"] or 1)
         best_p50_ms = best_p99_ms = inf
-        if answer.point.block_bytes > round_size(3 * mean_bytes):  # The plot also shows the recommended limit.
-            self._run("block size", self._plan(answer.point, rate), rate)
+        plan = self._plan(answer.point, rate)
+        if answer.point.block_bytes > round_size(3 * mean_bytes) and self._fits(plan, rate, runs=_MAX_SIZES + 1):
+            self._run("block size", plan, rate)  # The plot also shows the recommended limit.
         for size in dict.fromkeys(round_size(3 * mean_bytes / 2**step) for step in range(_MAX_SIZES)):
             plan = self._plan(answer.point, rate)
             if size < plan.cluster_parameters().max_batch_bytes:
                 plan = sized(plan, size)
             plan = replace(plan, trace=False, parameters=plan.parameters | {"block_bytes": size})
+            if not self._fits(plan, rate):
+                answer.rough["Largest useful block"] = "smaller blocks were not tried"
+                if answer.useful_block_bytes is None:
+                    answer.useful_block_bytes = min(round_size(2 * mean_bytes), answer.point.block_bytes)
+                    answer.rough["Largest useful block"] = "taken as twice the mean block of the sustained run"
+                break
             try:
                 run = self._run("block size", plan, rate)
             except P2PLedgerError as error:
@@ -266,8 +372,19 @@ class Measurement:
         return replace(plan, seconds=seconds, warmup_s=warmup_s)
 
     def _run(self, phase: str, plan: Plan, rate: int) -> _Run:
-        values, point = self._runner(phase, plan), Point(*(plan.parameters[name] for name in Point._fields))
+        point = Point(*(plan.parameters[name] for name in Point._fields))
         row = Row(phase, "measured", *point, rate, seconds=round(plan.seconds - plan.warmup_s, 1))
+        began_s = self._budget.elapsed_s
+        try:
+            values = self._runner(phase, plan)
+        except P2PLedgerError as error:
+            if error.code != FELL_BEHIND:
+                raise
+            self._budget.record_signed(plan.cluster_parameters(), rate * plan.seconds)
+            self._answer.rows.append(replace(row, why=error.what, seconds=None))
+            return _Run(self._answer.rows[-1])
+        overhead_s = self._budget.elapsed_s - began_s - values["signing_s"] - plan.seconds
+        self._budget.record(plan.cluster_parameters(), rate * plan.seconds, values["signing_s"], overhead_s)
         latencies = histogram_of(values)
         if faults := "; ".join(values["faults"]):
             self._answer.rows.append(replace(row, correct=False, why=faults))

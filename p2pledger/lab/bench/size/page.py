@@ -47,7 +47,7 @@ def load_plot(results: Results) -> str:
     lines = _lines(rows, "offered_per_s")
     if held and summary["basis"] == "measured":  # A long run is slower, and does not belong on the same curve.
         lines += _lines((row for row in results.rows if row["phase"] == "hold" and not row["why"]), "offered_per_s")
-        lengths = ["short runs"] * 2 + [f"{results.arguments['hold_s']} s"] * 2
+        lengths = ["short runs"] * 2 + [f"{summary['sustained']['seconds'] or results.arguments['hold_s']:.0f} s"] * 2
         lines = [Line(f"{line.name}, {length}", line.points) for line, length in zip(lines, lengths, strict=True)]
     return plot(
         f"Latency against load, on {results.arguments['validators']} validators ({summary['basis']})",

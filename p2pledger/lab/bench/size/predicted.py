@@ -14,6 +14,7 @@ from p2pledger.lab.bench.predict.calibration import measure_costs
 from p2pledger.lab.bench.predict.placement import names_of, placed
 from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
 from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate, round_size
+from p2pledger.lab.bench.size.budget import Budget
 from p2pledger.lab.bench.size.links import local_names
 from p2pledger.lab.bench.size.measured import Measurement
 from p2pledger.lab.bench.size.question import Question
@@ -34,7 +35,7 @@ _BOTTLENECKS: Final = {
 }
 
 
-def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) -> Iterator[tuple[str, float]]:
+def prediction_steps(question: Question, answer: Answer, stand_in: Measurement, budget: Budget) -> Iterator[str]:
     """Fill an answer, in steps like those of ``Measurement``. Raises P2PLedgerError if the simulation is overloaded."""
     count, simulated = question.validators, min(question.rate, _MAX_SIMULATED_PER_S)
     roomy = answer.point  # The largest blocks that a vote allows, so that the model shows the next limit.
@@ -42,13 +43,16 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
         roomy = larger
     parameters = {name: value for name, value in question.parameters(roomy).items() if name not in VOTE_ONLY_PARAMETERS}
     setup = Setup(count, Topology.parse(question.network), parameters, question.seed)
-    yield "this machine's costs", 25
+    yield "this machine's costs"
     costs = measure_costs(Silent())
     units = capacity.measure_unit_costs(Trial(capacity.probe_setup(setup), costs, Silent()))
 
-    yield f"simulating {count} validators", 5 + count
+    yield f"simulating {count} validators"
     trial = Trial(setup, costs, Silent())
-    base, peak = trial.offer(simulated, _SECONDS, _WARMUP_S), 0
+    began_s = budget.elapsed_s
+    base = trial.offer(simulated, _SECONDS, _WARMUP_S)
+    simulation_s = budget.elapsed_s - began_s
+    peak = 0
     if base.percentile_ms(0.99) < inf:
         units = capacity.measure_batch_cost(trial, base, units)
         limits = capacity.capacity_of(setup, base, units, inf)
@@ -92,8 +96,10 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
     answer.within_goal = max(in_time, key=lambda row: row.offered_per_s, default=None)
     answer.rows += [replace(row_at("block size", each), block_bytes=mean_block_bytes(each)) for each in rates]
 
-    yield "lost validator", 5 + count / 2
-    if question.can_lose_one:
+    yield "lost validator"
+    if question.can_lose_one and budget.left_s < simulation_s:
+        answer.rough["One validator lost"] = "not simulated"
+    elif question.can_lose_one:
         names = names_of(count)
         lost = names.index(most_central(names, setup.links()))
         trial.network.validators[lost].set_fault("dead")
@@ -103,5 +109,5 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement) 
         answer.lost_validator = (question.names or local)[lost]
         answer.outage = row_at("outage", rate, trial.offer(simulated, _SECONDS, _WARMUP_S))
         answer.rows.append(answer.outage)
-    yield "stages of a trade", 15
+    yield "stages of a trade"
     stand_in.measure_stages(simulated)

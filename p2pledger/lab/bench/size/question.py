@@ -27,6 +27,8 @@ class Question:
     or at a founded network's defaults, and ``fixed`` ones stay. A copy of a network has its ``origin`` in words, its
     validators' ``names`` in the order of their local stand-ins, and the ``proposal_options`` for a vote there.
     ``indispensable`` are those that hold a third of its weight or more.
+
+    The sizing aims to end within ``budget_s``. The runs of ``hold_s`` extend that time, unless it ``may_shorten_hold``.
     """
 
     rate: int = 200
@@ -44,6 +46,8 @@ class Question:
     names: tuple[str, ...] = ()
     proposal_options: tuple[str, ...] = ()
     indispensable: tuple[str, ...] = ()
+    budget_s: float = 300.0
+    may_shorten_hold: bool = False
 
     def check(self) -> None:
         """Raise InvalidInput or BadConfiguration if the question cannot be answered."""

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Event, Thread
 from typing import Any
 
+from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.predict.trial import Silent
@@ -18,6 +20,7 @@ from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import Answer
+from p2pledger.lab.bench.size.budget import Budget
 from p2pledger.lab.bench.size.conclusion import summary_of
 from p2pledger.lab.bench.size.links import typical_seed
 from p2pledger.lab.bench.size.measured import Measurement
@@ -27,11 +30,15 @@ from p2pledger.lab.bench.size.question import Question
 from p2pledger.primitives.errors import P2PLedgerError
 
 
-def size_network(question: Question, folder: Path, progress: Progress) -> Results:
+def size_network(
+    question: Question, folder: Path, progress: Progress, *, on_finding: Callable[[str], None] | None = None
+) -> Results:
     """Answer a question. The folder gets each run, report.html and latency.svg, also after an interruption.
 
-    Raises InvalidInput or BadConfiguration before anything runs, and P2PLedgerError if a run fails.
+    ``on_finding``, or else ``progress``, gets each finding when it is new or has changed. Raises InvalidInput or
+    BadConfiguration before anything runs, and P2PLedgerError if a run fails.
     """
+    budget = Budget(question.budget_s)
     question.check()
     with TemporaryDirectory() as beside_the_nodes:
         machine = describe_machine(Path(beside_the_nodes))
@@ -48,24 +55,34 @@ def size_network(question: Question, folder: Path, progress: Progress) -> Result
         question, seed=typical_seed(Topology.parse(question.network), question.validators, question.seed)
     )
     answer = Answer(question.first_point)
-    expected_s = 50 + 1.5 * question.validators if question.is_predicted else 255 + 2.9 * question.hold_s
-    bar = _Bar(progress, expected_s, answer)
+    bar = _Bar(progress, budget, answer)
+    reported: dict[str, str] = {}
 
     def save() -> None:
         results.summary = summary_of(question, answer, is_complete=results.status == "complete")
         results.keep([asdict(row) for row in answer.rows])
 
-    def run(phase: str, plan: Plan) -> dict[str, Any]:
+    def report_findings() -> None:
         save()
-        values = fresh_run("outage" if phase == "outage" else "settling", asdict(plan), Silent())
+        for topic, text in results.summary["findings"].items():
+            if reported.get(topic) != text:
+                reported[topic] = text
+                (on_finding or progress.say)(f"{topic}. {text}")
+
+    def run(phase: str, plan: Plan) -> dict[str, Any]:
+        report_findings()
+        options = {"signature_folder": str(signatures.path), "ends_early": phase in ("hold", "block size")}
+        values = fresh_run("outage" if phase == "outage" else "settling", asdict(plan), Silent(), options=options)
         results.add_run({**values, "phase": phase})
         return values
 
-    real = Measurement(question, answer, machine, run)
+    real = Measurement(question, answer, machine, run, budget)
     bar.start()
     try:
-        for step in prediction_steps(question, answer, real) if question.is_predicted else real.steps():
-            bar.begin_step(*step)
+        with TemporaryFolder("p2pledger-bench-") as signatures:
+            for title in prediction_steps(question, answer, real, budget) if question.is_predicted else real.steps():
+                report_findings()
+                progress.say(f"sizing: {title}")
         results.status = "complete"
     except P2PLedgerError as error:
         if "--seconds" in error.hint:  # It is an option of the other benchmarks.
@@ -85,22 +102,13 @@ def size_network(question: Question, folder: Path, progress: Progress) -> Result
 class _Bar(Thread):
     """Shows the progress of the whole sizing by the clock, since a run reports nothing while it signs its trades."""
 
-    def __init__(self, progress: Progress, expected_s: float, answer: Answer) -> None:
+    def __init__(self, progress: Progress, budget: Budget, answer: Answer) -> None:
         super().__init__(daemon=True)
-        self._progress, self._answer, self._began_s = progress, answer, time.monotonic()
-        self._step_end_s, self._later_s = 0.0, expected_s
+        self._progress = progress
+        self._budget = budget
+        self._answer = answer
         self.ended = Event()
-
-    def begin_step(self, title: str, expected_s: float) -> None:
-        self._step_end_s, self._later_s = time.monotonic() - self._began_s + expected_s, self._later_s - expected_s
-        self._progress.say(f"sizing: {title}")
-        self._show()
 
     def run(self) -> None:
         while not self.ended.wait(1):
-            self._show()
-
-    def _show(self) -> None:
-        if (elapsed_s := time.monotonic() - self._began_s) > self._step_end_s:
-            self._step_end_s += 15
-        self._progress.show(elapsed_s, self._step_end_s + self._later_s, len(self._answer.rows))
+            self._progress.show(self._budget.elapsed_s, self._budget.total_s, len(self._answer.rows))
