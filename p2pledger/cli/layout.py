@@ -573,6 +573,11 @@ ABOUT_TASKS: Final = {
     "cast_ballot": (
         "'p2pledger company ballot show ID' shows a vote; 'company ballot cast WHO ID CHOICE' casts a ballot"
     ),
+    "subscribe": "'p2pledger company offering show ID' shows an offering; 'subscribe' or 'bid' takes part",
+    "fund_action": "'p2pledger asset action fund --action ID --money ASSET --amount AMOUNT' pays in",
+    "appeal_order": "'p2pledger account orders appeal --order ID --party WHO --document HASH' appeals",
+    "attest": "'p2pledger money attest' renews an attestation",
+    "review_draft review_request": "a failed draft or request is listed until three days after its deadline",
     "withdraw_subscription reveal_secret": (
         "'p2pledger company offering show ID' shows an offering; 'withdraw' and 'reveal' are in the same group"
     ),

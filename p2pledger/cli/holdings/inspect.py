@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, table
+from p2pledger.cli.holdings.balances import Balance, balance_columns
+from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, table
 from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, number_named, time_of, who_text
 
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ def holdings(
         bool, typer.Option("--confidential", help="Show its confidential notes instead; needs its key.")
     ] = False,
 ) -> None:
-    """Show a member's free and locked holdings. Without --at, also show its native money, if it has any.
+    """Show a member's free, frozen and locked holdings. Without --at, also show its native money, if it has any.
 
     \b
     Examples: p2pledger holdings broker-1
@@ -44,8 +45,8 @@ def holdings(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork, decimals_of
+    from p2pledger.client.api.frozen import fetch_frozen
     from p2pledger.primitives.names import asset_text
-    from p2pledger.primitives.text.amounts import amount_text
 
     remote = RemoteNetwork(query.directory, hides_lookups=confidential)
     if confidential:
@@ -57,16 +58,21 @@ def holdings(
         return
     account = remote.consortium.account(member)
 
-    async def run() -> tuple[HoldingsAnswer, dict[bytes, int], dict[str, str], dict[str, int]]:
+    async def run() -> tuple[HoldingsAnswer, dict[bytes, Balance], dict[str, str], dict[str, int]]:
         async with (
             remote.connect(query.reader or remote.member_if_local(member), query.node) as client,
             asked_at(client, query.at) as asked,
         ):
             answer = await asked.holdings(account)
             decimals = await decimals_of(client, [line.asset for line in answer.lines])
-            return answer, decimals, time_of(asked), {} if query.at else await _native_money(client, account)
+            frozen = await fetch_frozen(asked, [account])
+            balances = {
+                line.asset: Balance(line.free, line.locked, frozen[account, line.asset], decimals[line.asset])
+                for line in answer.lines
+            }
+            return answer, balances, time_of(asked), {} if query.at else await _native_money(client, account)
 
-    answer, decimals, time, native = trio.run(run)
+    answer, balances, time, native = trio.run(run)
     if query.as_json:
         emit(
             "p2pledger.holdings/1",
@@ -78,25 +84,19 @@ def holdings(
                 **({"native_money": native} if native else {}),
                 "holdings": [
                     {
-                        "asset": asset_text(line.asset),
-                        "free": line.free,
-                        "locked": line.locked,
-                        "decimals": decimals[line.asset],
+                        "asset": asset_text(asset),
+                        "free": each.free,
+                        "locked": each.locked,
+                        "frozen": each.frozen,
+                        "available": each.available,
+                        "decimals": each.decimals,
                     }
-                    for line in answer.lines
+                    for asset, each in balances.items()
                 ],
             },
         )
         return
-    rows = [
-        (
-            asset_text(line.asset),
-            amount_text(line.free, decimals[line.asset]),
-            amount_text(line.locked, decimals[line.asset]),
-        )
-        for line in answer.lines
-    ]
-    print_rows(("asset", ">free", ">locked"), rows)
+    print_list(balances, ("asset", asset_text), *balance_columns(balances))
     say(f"{member} at height {answer.height}")
     if native:
         say(f"native money: {native['free']:,} at height {native['height']}")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pledger.cli.holdings.balances import Balance, balance_columns
 from p2pledger.cli.options import LimitOption, SecurityArgument
 from p2pledger.cli.output import counted, emit, list_command, print_list, print_rows, say, short_id, wants_csv
 from p2pledger.cli.shared.names import account_named_by, known_names
@@ -86,12 +87,13 @@ def holders(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork, decimals_of
+    from p2pledger.client.api.frozen import fetch_frozen
     from p2pledger.primitives.names import asset_id
-    from p2pledger.primitives.text.amounts import amount_text
 
     named = asset_id(asset)
 
     remote = RemoteNetwork(query.directory)
+    balances: dict[bytes, Balance] = {}
 
     async def ask() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
         """Fetch the holders, and look up only their names, since the ledger may have a million parties."""
@@ -111,6 +113,9 @@ def holders(
                     say(f"warning: the pages are of heights {answer.height} to {page.height}. For one state, give --at")
                 answer = replace(answer, lines=tuple(found))
                 names = {line.account: (await asked.party(line.account)).name for line in answer.lines}
+                frozen = await fetch_frozen(asked, list(names), named)
+                for line in answer.lines:
+                    balances[line.account] = Balance(line.free, line.locked, frozen[line.account, named], decimals)
                 return answer, decimals, names, time_of(asked)
 
     answer, decimals, names, time = trio.run(ask)
@@ -123,6 +128,8 @@ def holders(
                 "name": names[line.account] or None,
                 "free": line.free,
                 "locked": line.locked,
+                "frozen": balances[line.account].frozen,
+                "available": balances[line.account].available,
             }
             for line in lines
         ]
@@ -130,11 +137,10 @@ def holders(
         emit("p2pledger.holders/1", {**values, "holders": told, "next": more})
         return
     print_list(
-        lines,
-        ("holder", lambda line: names[line.account] or line.account.hex()),
-        ("+account", lambda line: line.account.hex()),
-        (">free", lambda line: amount_text(line.free, decimals)),
-        (">locked", lambda line: amount_text(line.locked, decimals)),
+        balances,
+        ("holder", lambda account: names[account] or account.hex()),
+        ("+account", bytes.hex),
+        *balance_columns(balances),
     )
     say(f"{counted(len(lines), 'holder')} of {asset} at height {height}")
     if more:

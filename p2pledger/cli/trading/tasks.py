@@ -29,7 +29,7 @@ __all__ = ["break_table", "breaks", "tasks"]
 
 @list_command
 def tasks(who: WhoArgument, query: Query) -> None:
-    """List the actions that a party must take, most urgent first: cover, affirm, release, cancel, pay or explain.
+    """List the actions that a party must take and the restrictions on it, most urgent first.
 
     \b
     Example: p2pledger party tasks broker-2

@@ -18,12 +18,14 @@ from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
 from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
 from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, account_fields, is_eligible, named_signers
+from p2pledger.client.api.frozen import fetch_frozen
 from p2pledger.client.api.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.api.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
 from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
+from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import (
     TYPED_ARGUMENTS,
     expand_references,
@@ -448,8 +450,10 @@ class LedgerBase:
             logging.getLogger("p2pledger").warning("%s", note)
 
     @checks_arguments
-    async def holdings(self, who: str, *, at: str | int = "", confidential: bool = False) -> Holdings:
-        """Return an account's free amounts, by asset.
+    async def holdings(
+        self, who: str, *, at: str | int = "", confidential: bool = False, available: bool = False
+    ) -> Holdings:
+        """Return an account's free amounts, by asset. They include frozen units, unless ``available`` is set.
 
         ``at`` selects an earlier state: a height, a time (``2026-03-02T17:00+08:00``), or the end of a date. That needs
         a node with an index (``--index``). ``confidential`` returns the unfrozen notes, and needs the owner's key.
@@ -460,16 +464,23 @@ class LedgerBase:
             lines = await self._read_with_retry((await self._wallet_for(who)).balances)
             return Holdings({asset_text(line.asset): amount_of(line.free, line.decimals) for line in lines})
 
+        async def fetch_units(source: Queries, account: bytes) -> dict[bytes, int]:
+            free = {line.asset: line.free for line in (await source.holdings(account)).lines}
+            if not available:
+                return free
+            frozen = await fetch_frozen(source, [account])
+            return {asset: max(0, units - frozen[account, asset]) for asset, units in free.items()}
+
         async def fetch_holdings(names: Names) -> Holdings:
             account = await self._resolve_account(who, names)
             if at == "":
-                found = (await self.client.holdings(account)).lines
+                found = await fetch_units(self.client, account)
             else:
                 async with self.client.at(at) as past:
-                    found = (await past.holdings(account)).lines
-            if any(line.asset not in names.decimals for line in found):
+                    found = await fetch_units(past, account)
+            if any(asset not in names.decimals for asset in found):
                 names = await self._resolver.load()
-            free = {line.asset: amount_of(line.free, names.decimals[line.asset]) for line in found}
+            free = {asset: amount_of(units, names.decimals[asset]) for asset, units in found.items()}
             return Holdings({asset_text(asset): amount for asset, amount in free.items()})
 
         return await self._read_with_retry(lambda: self._resolver.run(fetch_holdings, [who]))

@@ -182,7 +182,7 @@ _MEANINGS: Final = {
         "late_quantity": "the units of the asset that bear the penalty",
         "penalty_amount": "in the currency; null until it is charged",
         "paid_amount": "the part of the penalty that has been paid",
-        "free": "the available units",
+        "free": "the units in the free bucket, including frozen ones",
         "encumbered": "the units in all other buckets",
         "total": "free and encumbered together",
         "change": "of the total holding, by this block or movement",

@@ -123,6 +123,7 @@ class InvestorLine:
     """An investor's holding of one instrument in one register, over all of its accounts.
 
     ``held_for_him`` is the part in other parties' omnibus accounts. If ``is_mirror``, the holding carries no title.
+    Frozen units count as ``encumbered``.
     """
 
     instrument: bytes

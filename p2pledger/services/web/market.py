@@ -9,6 +9,7 @@ from typing import Annotated, Final
 from p2pledger.engine.ledger.tables import Asset, Holding, Party, Table
 from p2pledger.market.conditions.instruments import InstrumentRow, circulating
 from p2pledger.market.features.instruments.face_values import FaceValueRow
+from p2pledger.market.reading.frozen import frozen_amount
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.views import Actions
@@ -69,11 +70,12 @@ class InstrumentAnswer:
 
 @dataclass(frozen=True, slots=True)
 class Holder:
-    """A holder of an instrument. ``free`` is available, and ``locked`` is encumbered or under a controller."""
+    """A holder of an instrument. ``frozen`` is a part of ``free``; ``locked`` is encumbered or under a controller."""
 
     account: bytes
     free: int
     locked: int
+    frozen: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +151,7 @@ def holders(look: ReadContext, asset: AssetName, after: After = b"", limit: Limi
     row = _readable(look, asset)
     page = look.read.version.scan(Table.HOLDINGS, asset, asset + after if after else None, limit + 1)
     held = [(key[16:], Holding.decode(data)) for key, data in page[:limit]]
-    lines = tuple([Holder(account, holding.free, holding.locked) for account, holding in held])
+    lines = tuple([_holder(look, asset, account, holding.free, holding.locked) for account, holding in held])
     total = circulating(look.read.books, asset)
     return Holders(asset, row.decimals, total, lines, lines[-1].account if len(page) > limit else b"")
 
@@ -167,8 +169,12 @@ def concentration(look: ReadContext, asset: AssetName) -> Concentration:
         total += sum([amount for amount, _, _ in held])
         squares += sum([amount * amount for amount, _, _ in held])
         largest = nlargest(10, largest + held)
-    lines = tuple([Holder(key[16:], amount - locked, locked) for amount, locked, key in largest])
+    lines = tuple([_holder(look, asset, key[16:], amount - locked, locked) for amount, locked, key in largest])
     return Concentration(asset, row.decimals, total, count, squares / (total * total or 1), not page, lines)
+
+
+def _holder(look: ReadContext, asset: bytes, account: bytes, free: int, locked: int) -> Holder:
+    return Holder(account, free, locked, frozen_amount(look.read, asset, account))
 
 
 def _readable(look: ReadContext, asset: bytes) -> Asset:

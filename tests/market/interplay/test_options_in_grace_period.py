@@ -132,10 +132,11 @@ def test_the_announcer_is_told_one_figure_which_suffices(is_in_grace):
         into_grace(world, terms, "stop")
     (needs,) = view(world, ReorganisationStatus, "reorganisation", terms.id).needs
     assert needs.amount == "24800.00"
-    (task,) = tasks(world, "issuer", ISSUER)
+    task, *notices = tasks(world, "issuer", ISSUER)
+    assert ["register is closed" in str(each) for each in notices] == [True] * is_in_grace
     assert "provides 24,700.00 CNY@ICBC" in str(task)
     world.do(Issue(CASH, ISSUER, 2_470_000), "icbc")
-    assert not tasks(world, "issuer", ISSUER)
+    assert list(tasks(world, "issuer", ISSUER)) == notices
     assert carry_out(world, terms).lapsed == ""
     assert world.free("issuer", CASH) == 0
 

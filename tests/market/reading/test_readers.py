@@ -241,6 +241,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "side_status": (trade.id,),
         "open_trades": (ALICE, "", b"", 100),
         "rivals": ((trade.id,),),
+        "frozen_units": ((ALICE,), b""),
         "own_references": ((trade.id,),),
         "trade_breaks": (ALICE, b""),
         "limits": (ALICE, b""),

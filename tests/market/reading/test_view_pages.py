@@ -58,7 +58,7 @@ SINGLE = {
     "netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers nearest_party sub_accounts",
     "the operations in the question": "booking_warnings explain present_terms shortages signers",
-    "the accounts or instructions in the question": "own_references rivals venue_standing",
+    "the accounts or instructions in the question": "frozen_units own_references rivals venue_standing",
 }
 """The views that need no cursor, by their subject."""
 

@@ -6,12 +6,14 @@ from collections.abc import Iterable, Iterator
 
 from p2pledger.engine.ledger.rule import require_account
 from p2pledger.market.features.approvals.rules import AccountApproval, ApprovalRow, ApprovalStep
+from p2pledger.market.features.drafts.views import NOTICE_MS
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.approvals import from_bitmap
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
 from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.display import escape_invisible
 
 
 def approval(read: Reading, fields: Fields) -> ApprovalSteps:
@@ -41,12 +43,35 @@ def approvals(read: Reading, fields: Fields) -> ApprovalList:
 
 
 def approval_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield the requests that wait for approval, or for the execution of approved steps."""
+    """Yield the requests that wait for approval or execution, and those that expired or a colleague rejected."""
+    now_ms = read.place.time_ms
     for line in requests_of(read, accounts):
+        note = f' "{escape_invisible(line.note)}"' if line.note else ""
         if line.status in ("waiting", "approved"):
             awaited = "approval" if line.status == "waiting" else "execution"
-            what = f"a request waits for {awaited} ({line.pending_count:,} of {line.step_count:,} steps)"
+            what = f"a request{note} waits for {awaited} ({line.pending_count:,} of {line.step_count:,} steps)"
+            what += f"; signed by {_keys_text(read, line, line.signed) or 'nobody'}"
             yield TaskLine("approve_request", line.id, line.by, line.expires_ms, what)
+        elif now_ms <= line.expires_ms + NOTICE_MS and (ending := _failure_text(read, line)):
+            what = f"a request{note} of {_keys_text(read, line, [line.prepared_by])} {ending}"
+            what += f" ({line.executed_count:,} of {line.step_count:,} steps executed)"
+            yield TaskLine(
+                "review_request", line.id, line.by, line.expires_ms if now_ms <= line.expires_ms else 0, what
+            )
+
+
+def _failure_text(read: Reading, line: ApprovalLine) -> str:
+    """Describe why an ended request left steps undone; empty if it left none, or its preparer withdrew them."""
+    if line.status == "expired":
+        return "has expired"
+    if line.status == "incomplete" or line.executed_count == line.step_count or line.rejected_by == line.prepared_by:
+        return ""
+    text = f"was rejected by {_keys_text(read, line, [line.rejected_by])}" if line.rejected_by else "was rejected"
+    return f"{text}: {escape_invisible(line.reason)}" if line.reason else text
+
+
+def _keys_text(read: Reading, line: ApprovalLine, keys: Iterable[bytes]) -> str:
+    return " and ".join(key.hex()[:8] for key in keys)
 
 
 def requests_of(read: Reading, accounts: Iterable[bytes], after: bytes = b"") -> Iterator[ApprovalLine]:

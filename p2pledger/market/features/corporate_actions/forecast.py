@@ -114,7 +114,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
         yield flow(row, income[row.terms.id], "income")
         if row.terms.by in accounts:
             yield flow(
-                row, row.paid_in - row.paid - _still_to_pay(read, forecasts[row.terms.id], row, accounts), "issuer"
+                row, row.paid_in - row.paid - still_to_pay(read, forecasts[row.terms.id], row, accounts), "issuer"
             )
 
 
@@ -122,7 +122,7 @@ def _income(read: Reading, forecast: UnitsForecast, row: ActionRow, accounts: It
     return sum(payable(row.terms, units_due(read, forecast, row, account)) for account in accounts)
 
 
-def _still_to_pay(read: Reading, forecast: UnitsForecast, row: ActionRow, accounts: Iterable[bytes]) -> int:
+def still_to_pay(read: Reading, forecast: UnitsForecast, row: ActionRow, accounts: Iterable[bytes]) -> int:
     """Return the total that an action has yet to pay, without the amounts that have become obligations.
 
     Before the record date it is an estimate.

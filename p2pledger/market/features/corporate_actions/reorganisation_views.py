@@ -22,6 +22,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.frozen import frozen_amount
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.actions import ActionKind
@@ -243,6 +244,7 @@ def _funding_tasks(read: Reading, row: Reorganisation, end_ms: int) -> Iterator[
     terms = row.terms
     for asset, need in (dict.fromkeys(_change(read, terms).others, 0) | needs_of(read, row)).items():
         has = paid_in(read, terms, asset) + read.books.holding(asset, terms.by).free
+        has -= frozen_amount(read, asset, terms.by)
         if has < max(need, 1):
             lacks = _units(read, asset, need - has) if need else "cash for fractions in"
             what = f"{_change(read, terms).title} lapses unless {read.called(terms.by)} provides {lacks}"

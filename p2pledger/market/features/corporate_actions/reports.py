@@ -6,20 +6,25 @@ from collections.abc import Iterator
 from itertools import chain
 
 from p2pledger.engine.ledger.tables import Holding
-from p2pledger.market.conditions.corporate_actions import ActionStatus, Entitled, payable
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, Entitled, payable
 from p2pledger.market.feature import (
     Receivable,
 )
 from p2pledger.market.features.contracts.views import untold_text
 from p2pledger.market.features.corporate_actions import reorganisation_views
 from p2pledger.market.features.corporate_actions.bonds import STALLED, BondRow
+from p2pledger.market.features.corporate_actions.forecast import still_to_pay
+from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
 from p2pledger.market.features.corporate_actions.indexes import WAITING_BONDS
+from p2pledger.market.features.corporate_actions.servicing import drawable_money
 from p2pledger.market.features.corporate_actions.views import lacking, missing_text, unpaid_actions
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.dates import day_text
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -31,10 +36,38 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def _funding_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    for identifier, row in unpaid_actions(read):
-        if row.terms.by in accounts and lacking(read, row):
-            what = f"{row.terms.kind.name.lower()} of {asset_text(row.terms.asset)}: {missing_text(read, row)}"
-            yield TaskLine("fund_action", identifier, row.terms.by, row.pay_ms, what)
+    """Yield the payments that an issuer has yet to fund, from their announcement on.
+
+    The ledger draws a serviced bond's payments, so they are listed only if the issuer's money does not cover them all.
+    """
+    own = [(identifier, row) for identifier, row in unpaid_actions(read) if row.terms.by in accounts]
+    left: dict[tuple[bytes, bytes], int] = {}
+    for identifier, row in sorted(own, key=lambda each: (each[1].pay_ms, each[1].terms.kind)):
+        terms, missing = row.terms, _missing_funds(read, row, accounts)
+        if missing <= 0:
+            continue
+        if row.is_drawn:
+            holding = terms.by, terms.money
+            left[holding] = left.get(holding, drawable_money(read.books, read.place, row)) - missing
+            if left[holding] >= 0 and not lacking(read, row):
+                continue
+        if row.status < ActionStatus.RECORDED:
+            what = f"{read.called(terms.by)} has to pay in {units_text(read, missing, terms.money)} more"
+            what += f", on today's holdings; the record date is {day_text(terms.record_day)}"
+        else:
+            what = missing_text(read, row)
+        sentence = f"{terms.kind.name.lower()} of {asset_text(terms.asset)}: {what}"
+        yield TaskLine("fund_action", identifier, terms.by, row.pay_ms, sentence)
+
+
+def _missing_funds(read: Reading, row: ActionRow, accounts: set[bytes]) -> int:
+    """Return the amount that an action lacks. It is an estimate until the holders are recorded."""
+    if row.status >= ActionStatus.RECORDED:
+        return row.missing
+    if row.is_for_vote or row.terms.kind is ActionKind.REORGANISATION:
+        return 0
+    forecast = UnitsForecast(read, row)
+    return still_to_pay(read, forecast, forecast.action, accounts) - row.paid_in
 
 
 def _bond_tasks(read: Reading, asset: bytes, row: BondRow, accounts: set[bytes]) -> Iterator[TaskLine]:

@@ -587,7 +587,7 @@ def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: Action
             schedule(books, row.pay_ms + GRACE_MS, DueKind.PAY_HOLDERS, identifier)
     if row.missing and row.is_drawn:
         needed_first = sum(missing for _, missing in senior_payments(books, place, row))
-        if not needed_first or needed_first + row.missing <= _available(books, place, row):
+        if not needed_first or needed_first + row.missing <= drawable_money(books, place, row):
             with suppress(Refused):
                 row = _pay_in(books, place, identifier, row, row.missing, 0)
         if row.missing:
@@ -595,7 +595,7 @@ def _may_begin(books: Books, place: BlockContext, identifier: bytes, row: Action
     return not row.missing
 
 
-def _available(books: Books, place: BlockContext, row: ActionRow) -> int:
+def drawable_money(books: Books, place: BlockContext, row: ActionRow) -> int:
     """Return the issuer's free money, except that which its older debts reserve."""
     issuer, money = row.terms.by, row.terms.money
     return max(0, disposable(books, place, money, issuer) - reserved_for_debts(books, place, issuer, money))
@@ -603,7 +603,7 @@ def _available(books: Books, place: BlockContext, row: ActionRow) -> int:
 
 def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, missing: int) -> None:
     """Pay in the issuer's available money, so that all holders share it."""
-    free, mark = _available(books, place, row), books.savepoint()
+    free, mark = drawable_money(books, place, row), books.savepoint()
     try:
         _pay_in(books, place, identifier, row, min(missing, free), 0)
     except Refused:  # There is none, or a guard stops it.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import Final
 
 from p2pledger.market.feature import (
@@ -48,7 +49,7 @@ def declare_drafts(
         indexes=(OPEN_DRAFTS,),
         invariants=(),
         encumbrancers=_NO_UNITS,
-        tasks=tasks,
+        tasks=lambda read, accounts: chain(tasks(read, accounts), views.failed_draft_tasks(read, accounts)),
         statement=_NO_UNITS,
         exposure=_NO_UNITS,
         cash_ladder=_NO_UNITS,

@@ -10,9 +10,14 @@ from typing import Final
 from p2pledger.market.conditions.rulebook import name_of
 from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of, signed_by
 from p2pledger.market.reading.access import NoView, Reading, optional
+from p2pledger.market.reading.terms import terms_text
+from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.responses.keys import DraftLine, DraftList
 from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.text.display import escape_invisible
 
 __all__ = ["draft_tasks", "posted_draft", "posted_drafts"]
 
@@ -20,6 +25,8 @@ _PAGE_BYTES: Final = 262_144
 _LINE_BYTES: Final = 1_024
 """The estimated size in bytes of one draft in a response, without its operations."""
 _MOST_NAMED: Final = 3
+NOTICE_MS: Final = 3 * DAY_MS
+"""How long after its deadline a failed draft or approval request is listed. No operation dismisses the task."""
 
 
 def posted_draft(read: Reading, fields: Fields) -> DraftLine:
@@ -51,9 +58,40 @@ def draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for account in sorted(accounts):
         for identifier, row in drafts_of(read.books, account):
             if row.status is DraftStatus.OPEN and account in row.asked and account not in signed_by(read.books, row):
-                about = ", ".join(_about(row)[:_MOST_NAMED]) + (", ..." if len(row.codes) > _MOST_NAMED else "")
-                what = f"a draft of {read.called(row.by)} waits for your signature: {about}"
-                yield TaskLine("sign_draft", identifier, account, row.expires_ms, what)
+                yield TaskLine("sign_draft", identifier, account, row.expires_ms, _signing_text(read, row))
+
+
+def failed_draft_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the drafts that these accounts have posted or signed, and that expired or another party declined."""
+    now_ms = read.place.time_ms
+    drafts = {identifier: row for account in accounts for identifier, row in drafts_of(read.books, account)}
+    for identifier, row in drafts.items():
+        has_failed = row.status in (DraftStatus.DECLINED, DraftStatus.EXPIRED) and row.ended_by not in accounts
+        if not has_failed or now_ms > row.expires_ms + NOTICE_MS:
+            continue
+        signers = [account for account, version in zip(row.asked, row.versions, strict=True) if version]
+        if account := next((each for each in (row.by, *signers) if each in accounts), None):
+            ending = f"was declined by {read.called(row.ended_by)}" if row.ended_by else "has expired"
+            sentence = f"a draft of {read.called(row.by)} ({_operations_text(row)}) {ending}"
+            if row.reason:
+                sentence += f": {escape_invisible(row.reason)}"
+            deadline_ms = row.expires_ms if now_ms <= row.expires_ms else 0
+            yield TaskLine("review_draft", identifier, account, deadline_ms, sentence)
+
+
+def _signing_text(read: Reading, row: DraftRow) -> str:
+    text, signers = f"a draft of {read.called(row.by)}", signed_by(read.books, row)
+    if set(signers) - {row.by}:
+        text += f", signed by {' and '.join(map(read.called, signers))},"
+    text += f" waits for your signature: {_operations_text(row)}"
+    if Instruct.code in row.codes:  # The feature bookings describes trades.
+        return text
+    terms = (terms_text(read, decode_operation(each)) for each in row.operations[:_MOST_NAMED])
+    return f"{text} ({'; '.join(terms)})"
+
+
+def _operations_text(row: DraftRow) -> str:
+    return ", ".join(_about(row)[:_MOST_NAMED]) + (", ..." if len(row.codes) > _MOST_NAMED else "")
 
 
 def _about(row: DraftRow) -> tuple[str, ...]:

@@ -308,7 +308,7 @@ def _default_of(read: Reading, market: MarketRow, member: bytes) -> tuple[str, b
 
 
 def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield a task for each unfunded net debit, and for each cap that exceeds the value of its cover."""
+    """Yield a task for each unfunded net debit, each default, and each cap that exceeds the value of its cover."""
     for _, market in list(read.books.rows(MarketRow)):
         cycle = _forecast(read, market, accounts)
         reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.place.time_ms
@@ -321,6 +321,9 @@ def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         prices = Prices.at(read.books, read.place, market)
         for account in sorted(accounts):
             member = member_of(read.books, market, account)
+            if member is not None and member.is_in_default:
+                what = f"{read.called(account)} is declared in default at {market.name}"
+                yield TaskLine("restricted", market.cover_spot.reference, account, 0, what)
             if member is not None and (missing := member.cap - prices.cover_value(account)) > 0:
                 amount = f"{amount_text(missing, read.decimals(market.money))} {asset_text(market.money)}"
                 what = f"the cover at {market.name} is worth {amount} less than the cap"

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from p2pledger.market.feature import CashFlow, Receivable
 from p2pledger.market.features.offerings.campaigns import payout_of, require_campaign
+from p2pledger.market.features.offerings.invitations import invitation_tasks
 from p2pledger.market.features.offerings.repayment import due_back
 from p2pledger.market.features.offerings.rows import (
     CampaignRow,
@@ -37,6 +38,7 @@ def _amount(read: Reading, amount: int, asset: bytes) -> str:
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the decisions that issuers, witnesses and investors must make, and notices for those who have to wait."""
+    yield from invitation_tasks(read, accounts)
     for identifier, account in participations(read.books, accounts):
         row, campaign = require_offering(read.books, identifier), campaign_of(read.books, identifier)
         terms, deadline_ms = row.terms, row.due_ms

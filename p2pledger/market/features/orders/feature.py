@@ -75,6 +75,7 @@ def declare_orders(catalogue: Catalogue) -> Feature:
             View("orders", views.orders, (Reference("after", optional=True),), Tells.OWN),
             View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),
             View("party_orders", views.party_orders, (Account("party"), Reference("after", optional=True)), Tells.OWN),
+            View("frozen_units", views.frozen_units, (views.ACCOUNTS, AssetName("asset", optional=True)), Tells.OWN),
             View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
         ),
         indexes=(indexes.RELEASES, indexes.ORDERS_NAMING, indexes.APPEALED_ORDERS, indexes.ORDERS_BY_ASSET),

@@ -73,7 +73,7 @@ if not TYPE_CHECKING:
 _MOST_SPREAD: Final = 512
 """The maximum number of holdings in a freeze that does not catch later credits."""
 _ACCOUNTS_A_UNIT: Final = 16
-_MOST_APPEALS: Final = 64
+MAX_APPEALS: Final = 64
 """The maximum number of appeals against one order."""
 
 
@@ -441,7 +441,7 @@ class AppealRule:
             raise Refused(Reason.BAD_APPEAL, rule="the time for appeals has passed")
         if not _concerns(books, place, order, party):
             raise Refused(Reason.BAD_APPEAL, rule="the order does not concern the party")
-        if any(appeal.party == party for appeal in order.appeals) or len(order.appeals) >= _MOST_APPEALS:
+        if any(appeal.party == party for appeal in order.appeals) or len(order.appeals) >= MAX_APPEALS:
             raise Refused(Reason.BAD_APPEAL, rule="it was appealed against")
         appeal = AppealRow(party, operation.document, place.height, place.time_ms)
         books.put(OrderRow, identifier, replace(order, appeals=(*order.appeals, appeal)))

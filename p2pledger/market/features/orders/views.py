@@ -4,20 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import islice
+from typing import Final
 
+from p2pledger.engine.ledger import queries
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.orders import OrderRow, name_of
+from p2pledger.market.conditions.orders import OrderOver, OrderRow, name_of
 from p2pledger.market.conditions.parties import holder_of, party_of
 from p2pledger.market.features.orders.indexes import ORDERS_NAMING, RELEASES
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
+from p2pledger.market.reading.frozen import frozen_amount
 from p2pledger.market.reading.indexes import EVERYBODY
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.frozen import MAX_ACCOUNTS, FrozenLine, FrozenUnits
 from p2pledger.primitives.responses.views import Decision, OrderLine, OrderList, OrderRecord, OrderRecords, WeighedLine
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.schema.forms import ListOf, operation_name
 
 __all__ = ["explain", "order_records", "orders", "party_orders"]
+
+ACCOUNTS: Final = ListOf("accounts", Account("account"), 1, MAX_ACCOUNTS)
 
 
 def orders(read: Reading, fields: Fields) -> OrderList:
@@ -37,6 +44,25 @@ def party_orders(read: Reading, fields: Fields) -> OrderRecords:
     party = fields.binary("party", 32)
     subjects = {*read.accounts_for("the orders over", party), holder_of(read.known, party), EVERYBODY}
     return _records(read, read.indexed(ORDERS_NAMING, subjects, optional(fields, "after")))
+
+
+def frozen_units(read: Reading, fields: Fields) -> FrozenUnits:
+    """The free units that regulatory orders hold: of one asset in several accounts, or of all assets in one account."""
+    accounts, asset = ACCOUNTS.read(fields), optional(fields, "asset", 16)
+    if not asset and len(accounts) > 1:
+        raise NoView("bad_arguments", "give an asset, or only one account")
+    if read.books.is_empty(OrderOver.table):
+        return FrozenUnits(())
+    if asset:
+        holdings = [(each, asset) for each in accounts if read.books.holding(asset, each).free]
+    else:
+        holdings = [(line.account, line.asset) for line in queries.holdings_of(read.version, accounts[0])]
+    lines = (
+        FrozenLine(account, held, frozen_amount(read, held, account))
+        for account, held in holdings
+        if read.scope.may_read(account, held)
+    )
+    return FrozenUnits(tuple(line for line in lines if line.amount))
 
 
 def _records(read: Reading, candidates: Iterable[tuple[bytes, OrderRow]]) -> OrderRecords:

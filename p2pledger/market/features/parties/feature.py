@@ -23,7 +23,16 @@ from p2pledger.market.feature import (
     NotApplicable,
     View,
 )
-from p2pledger.market.features.parties import claims, indexes, omnibus, permissions, registration, sub_accounts, views
+from p2pledger.market.features.parties import (
+    claims,
+    indexes,
+    omnibus,
+    permissions,
+    registration,
+    reports,
+    sub_accounts,
+    views,
+)
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.causes import Explanation
 from p2pledger.market.reading.readers import Tells
@@ -55,7 +64,7 @@ PARTIES: Final = Feature(
     indexes=(indexes.SHARES,),
     invariants=(),
     encumbrancers=_NO_UNITS,
-    tasks=NotApplicable("its operations take effect at once"),
+    tasks=reports.tasks,
     statement=(MovementCauses(lambda *_: Explanation(BusinessCause.ALLOCATION)),),
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,

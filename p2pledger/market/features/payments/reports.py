@@ -7,7 +7,7 @@ from functools import cache
 from itertools import accumulate, islice
 
 from p2pledger.engine.ledger.rule import require_asset
-from p2pledger.market.conditions.money import Money
+from p2pledger.market.conditions.money import Attestation, Money
 from p2pledger.market.feature import (
     CashFlow,
     Receivable,
@@ -17,10 +17,34 @@ from p2pledger.market.features.payments.rules import MOST_AT_ONCE, Payment, queu
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield queued payments and due attestations."""
+    yield from _queue_tasks(read, accounts)
+    yield from _attestation_tasks(read, accounts)
+
+
+def _attestation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the attestor's task in the last quarter of an attestation's life, and the bank's notice after its end."""
+    for asset, money in read.books.rows(Money):
+        attested = read.books.row(Attestation, asset)
+        if attested is None or money.quarantined_ms:
+            continue
+        bank = require_asset(read.books, asset).issuer
+        stale_ms = min(attested.as_of_ms + money.greatest_age_ms, U64_MAX) if attested.is_attested else 0
+        if money.attestor in accounts and read.place.time_ms > stale_ms - money.greatest_age_ms // 4:
+            sentence = f"attest the deposits that back {asset_text(asset)}, or {read.called(bank)} cannot issue it"
+            yield TaskLine("attest", asset, money.attestor, stale_ms, sentence)
+        if bank in accounts and read.place.time_ms > stale_ms:
+            sentence = f"{asset_text(asset)} cannot be issued until {read.called(money.attestor)} attests its deposits"
+            yield TaskLine("restricted", asset, bank, 0, sentence)
+
+
+def _queue_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the payments that wait for reserves, for the payer and the payer's bank."""
 
     @cache

@@ -48,7 +48,9 @@ from p2pledger.market.features.settlement.side_views import rejection_tasks
 from p2pledger.market.features.settlement.views import concerns
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.frozen import frozen_amount
 from p2pledger.market.reading.shortfalls import lacks_text, short_line
+from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
@@ -87,6 +89,8 @@ def _instruction_tasks(
         return
     if row.by not in accounts:
         about += f" of {read.called(row.by)}"
+        sides = filter(None, (books.row(InstructionRow, each) for each in row.followers))
+        about += next((f" (your {x.own_reference})" for x in sides if x.by in accounts and x.own_reference), "")
     elif row.own_reference not in ("", row.name):
         about += f" (your {row.own_reference})"
     if row.moved and row.matched is Matched.MATCHED:
@@ -185,6 +189,9 @@ def _cover_tasks(
         free = left.setdefault((giver, asset), read.books.holding(asset, giver).free)
         if free >= needed:
             left[giver, asset] = free - needed
+            if needed and (frozen := frozen_amount(read, asset, giver)) > free - needed:
+                sentence = f"{about} is not covered while {units_text(read, frozen, asset)} are frozen"
+                yield TaskLine("restricted", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
             continue
         lacks = lacks_text(short_line(read, giver, asset, needed, free))
         last = f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"

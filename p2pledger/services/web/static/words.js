@@ -36,6 +36,14 @@ export function number(value) {
   return whole.replace(/\B(?=(\d{3})+$)/g, ",") + (fraction ? `.${fraction}` : "");
 }
 
+/** Subtracts amounts from a larger one, exactly. All are texts with the same decimals. */
+export function minus(whole, ...parts) {
+  const decimals = whole.split(".")[1]?.length ?? 0;
+  const units = (text) => BigInt(text.replace(".", ""));
+  const digits = String(parts.reduce((rest, each) => rest - units(each), units(whole))).padStart(decimals + 1, "0");
+  return decimals ? `${digits.slice(0, -decimals)}.${digits.slice(-decimals)}` : digits;
+}
+
 /** An amount with its unit beside it. */
 export function amount(value, asset = "") {
   return h("span", { class: "amount" }, number(value), asset && [" ", h("span", { class: "unit" }, asset)]);

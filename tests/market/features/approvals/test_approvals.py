@@ -192,3 +192,12 @@ def test_a_draft_of_rules_version_6_is_answered_after_the_upgrade():
     world.rules_version, step = 7, (ExecuteDraft(post.id, ALICE), *trade)
     approve(world, request := prepare(world, step))
     assert (execute(world, request, *step), world.free("bob", BOND)) == ("ok", 1_010)
+
+
+@pytest.mark.parametrize(("clerk", "expected"), [("ann", []), ("ben", ["review_request"])])
+def test_a_request_that_a_colleague_rejects_is_a_task(clerk, expected):
+    world = firm()
+    assert send(world, clerk, DecideApproval(prepare(world, [PAY]), ALICE, False)) == "ok"
+    assert (tasks(world, ALICE), tasks(world, BOB)) == (expected, [])
+    world.wait_until(world.now_ms + 6 * DAY_MS)
+    assert tasks(world, ALICE) == []

@@ -10,8 +10,10 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, ServiceBond, WithdrawAction
 from p2pledger.primitives.market.contracts import PublishValue
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.views import Actions
 from p2pledger.primitives.text.dates import DAY_MS, day_text
+from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.bonds import FLOATING, SEPTEMBER, bond, live, paid, tasks
 from tests.market.features.corporate_actions.servicing import ISSUER, announced, fund, gains, market, money_of, told
 from tests.market.market_world import BOND, CASH, account
@@ -54,10 +56,15 @@ def test_an_issuer_who_is_short_has_a_task_and_pays_when_money_comes() -> None:
     world = market()
     world.do([bond(), Transfer(ISSUER, account("dave"), CASH, 99_701)], "issuer", "csdc")
     live(world, SEPTEMBER + 1)
-    assert (paid(world), len(tasks(world, "issuer"))) == ([], 1)
+    overdue, following = tasks(world, "issuer")
+    assert (paid(world), "paid at once" in overdue, "the record date is 2027-03" in following) == ([], True, True)
     world.do(Issue(CASH, ISSUER, 1), "icbc")
     live(world, SEPTEMBER + 2)
-    assert (paid(world), tasks(world, "issuer")) == ([300], [])
+    assert (paid(world), tasks(world, "issuer")) == ([300], [following])
+    world.do(Issue(CASH, ISSUER, 300), "icbc")
+    assert tasks(world, "issuer") == []
+    world.do(by_authority(power=Power.FREEZE, account=ISSUER), "regulator", "court")
+    assert following in tasks(world, "issuer"), "frozen money pays no coupon"
 
 
 def test_thirds_of_a_cent_add_up() -> None:

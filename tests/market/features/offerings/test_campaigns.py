@@ -163,7 +163,8 @@ def test_a_repayment_waits_for_the_securities(world, obstacle):
     advance(world, made)
     world.pass_days(400)
     assert (line(world, made).status, cash(world, "bob", "issuer")) == ("returning", [47_000, 2_000])
-    assert (tasks(world, "bob"), tasks(world, "carol")) == ([("leave_campaign", 0)], [])
+    appeals = [("appeal_order", 0)] if obstacle == "freeze" else []
+    assert (sorted(tasks(world, "bob")), tasks(world, "carol")) == ([*appeals, ("leave_campaign", 0)], [])
     assert [str(each.secured) for each in exposures(Reading(world.version, world.place, b""))] == ["24.00"]
     world.refuse("insufficient_free", LeaveCampaign(BOB, made.id), "bob")
     world.refuse("not_subscribed", LeaveCampaign(CAROL, made.id), "carol", rule="no repayment is withheld")

@@ -9,7 +9,7 @@ import { address } from "../address.js";
 import { block, empty, failure, figures, heading, mark, pages, record, section, table } from "../parts.js";
 import { shares } from "../plots.js";
 import { orderState } from "../states.js";
-import { amount, number, said, t, time } from "../words.js";
+import { amount, minus, number, said, t, time } from "../words.js";
 import { reorganisationLink } from "./reorganisations.js";
 
 export default async function ({ page, id }) {
@@ -177,7 +177,8 @@ const register = ({ rows, more, answer }) =>
     more,
     columns: [
       { head: t("holder"), cell: (line) => account(line), by: (line) => line.account_name ?? line.account },
-      { head: t("bucket.free"), cell: (line) => amount(line.free), by: (line) => line.free, number: true },
+      { head: t("bucket.free"), cell: (line) => amount(minus(line.free, line.frozen)), by: (line) => minus(line.free, line.frozen), number: true },
+      { head: t("frozen"), cell: (line) => amount(line.frozen), by: (line) => line.frozen, number: true },
       { head: t("set_aside"), cell: (line) => amount(line.locked), by: (line) => line.locked, number: true },
       { head: t("share"), cell: (line) => percent(held(line) / (Number(answer.outstanding) || 1)), by: held, number: true },
     ],

@@ -6,7 +6,7 @@ import { h } from "../dom.js";
 import { deciding } from "../extensions.js";
 import { account, link, namedAsset, reference, referenced, sentence, text } from "../links.js";
 import { block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
-import { amount, duration, number, said, t, time } from "../words.js";
+import { amount, duration, minus, number, said, t, time } from "../words.js";
 import { negotiationTable } from "./board.js";
 import { tradingOrderTable } from "./books.js";
 import { contractTable } from "./contract.js";
@@ -114,7 +114,8 @@ const OBJECTS = {
   add_legs: "instruction", affirm: "instruction", buy_in: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction",
   publish_value: "contract", release_collateral: "contract", secure_contract: "contract", transfer: "contract",
   resume_book: "book", close_out_repos: "repo", cover_repo: "repo", move_repo_margin: "repo",
-  report_milestone: "offering", reveal_secret: "offering",
+  report_milestone: "offering", reveal_secret: "offering", subscribe: "offering",
+  appeal_order: "order", review_appeal: "order",
 };
 
 function taskLink(task, party) {
@@ -141,11 +142,13 @@ function positions(lines) {
   });
 }
 
-const free = (line) => line.buckets.find((each) => each.bucket === "free")?.amount ?? "0";
+const frozen = (line) => line.held.filter((each) => each.bucket === "free");
+const free = (line) => minus(line.buckets.find((each) => each.bucket === "free")?.amount ?? "0", ...frozen(line).map((each) => each.amount));
 
 const setAside = (line) => [
   line.buckets.filter((each) => each.bucket !== "free").map((each) =>
     h("div", {}, amount(each.amount), " ", said("bucket", each.bucket), each.reference && [" ", each.reference_name ? [said("for", each.what), " ", referenced(each.what, each)] : reference(each.what, each.reference, each.what === "escrow" ? null : said("for", each.what))])),
+  frozen(line).map((each) => h("div", {}, amount(each.amount), " ", t("frozen"))),
   line.orders.map((order) => h("div", {}, mark("warn", t("under_order")), " ", reference("order", order))),
 ];
 

@@ -1,0 +1,79 @@
+"""The tasks that tell investors and a security's holders of its open offerings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.conditions import claims, permissions
+from p2pledger.market.conditions.membership import require_unexpelled
+from p2pledger.market.conditions.parties import has_role
+from p2pledger.market.features.offerings.admission import require_outsider
+from p2pledger.market.features.offerings.rows import (
+    OfferingOf,
+    Status,
+    campaign_of,
+    is_lead,
+    require_offering,
+    subscription_of,
+)
+from p2pledger.market.features.parties.reports import HolderSearch
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.terms import units_text
+from p2pledger.primitives.market.offerings import OpenOffering, Subscribe
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.views import TaskLine
+from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.text.prices import price_text
+
+MAX_INVITATIONS: Final = 20
+"""Any issuer can open offerings, so they must not crowd out a party's other tasks."""
+_MAX_SCANNED: Final = 1_000
+
+
+def offering_text(read: Reading, terms: OpenOffering) -> str:
+    """Describe an offering's issuer, quantity and price."""
+    price = "by auction for" if terms.method.is_auction else f"at {price_text(terms.price)}"
+    units = units_text(read, terms.quantity, terms.security)
+    return f"{read.called(terms.by)} offers {units} {price} {asset_text(terms.money)}"
+
+
+def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the open offerings to which a party may subscribe and has not, those that close first."""
+    keys = [key for key, _ in islice(read.books.rows(OfferingOf), _MAX_SCANNED)]
+    party = next(filter(read.name, sorted(accounts)), None) if keys else None
+    if party is None:
+        return
+    is_investor, holders = has_role(read.books, party, Role.INVESTOR), HolderSearch(read, accounts)
+    lines = []
+    for identifier in dict.fromkeys(key[17:49] for key in keys):
+        row, campaign = require_offering(read.books, identifier), campaign_of(read.books, identifier)
+        if row.status is not Status.OPEN or row.due_ms <= read.place.time_ms:
+            continue
+        is_invited = (
+            is_investor or (campaign and is_lead(read.books, campaign, party)) or holders.find(row.terms.security)
+        )
+        if not is_invited or subscription_of(read.books, identifier, party):
+            continue
+        if _is_eligible(read, row.terms, party, is_campaign=campaign is not None):
+            sentence = f"{offering_text(read, row.terms)}: you may subscribe"
+            lines.append(TaskLine("subscribe", identifier, party, row.due_ms, sentence))
+    lines.sort(key=lambda line: line.deadline_ms)
+    is_cut = len(lines) > MAX_INVITATIONS or len(keys) == _MAX_SCANNED
+    yield from lines[:MAX_INVITATIONS]
+    if is_cut:
+        yield TaskLine("wait", b"", party, 0, "`p2pledger company offering list` lists further offerings")
+
+
+def _is_eligible(read: Reading, terms: OpenOffering, party: bytes, *, is_campaign: bool) -> bool:
+    books, place = read.books, read.place
+    try:
+        require_unexpelled(books, [party])
+        require_outsider(books, terms, party, is_campaign=is_campaign)
+        permissions.require(books, place, party, Subscribe.code, asset=terms.security)
+        claims.judge(books, place, terms.security, party)
+    except Refused:
+        return False
+    return all(claims.claim_of(books, place, party, topic) for topic in terms.required)

@@ -1,0 +1,20 @@
+"""The frozen part of a holding's free bucket, as a reader may know it."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.rule import require_account, require_asset
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.reading.access import Reading
+
+
+def frozen_amount(read: Reading, asset: bytes, account: bytes) -> int:
+    """Return the free units that regulatory orders keep in place; 0 if that could reveal a sub-account's customer."""
+    books = read.books
+    is_ordered = require_account(books, account).flags & AccountFlag.ORDERED.value
+    if not is_ordered and not require_asset(books, asset).flags & AssetFlag.ORDERED.value:
+        return 0
+    if read.scope.hides_customer(account, asset):
+        return 0
+    return sum(held.amount for held in holds_on(books, read.place, asset, account, FREE_SPOT) if held.stay)
