@@ -19,6 +19,7 @@ from p2pledger.market.conditions.calendars import (
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.features.calendars.rows import put_calendar
+from p2pledger.market.features.settlement.fails.outages import watch_changed_calendar
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CloseDay, ReopenDay, SetCalendar
 from p2pledger.primitives.names import AssetKind, asset_text
@@ -81,6 +82,8 @@ class SetCalendarRule:
             operation.cash_tolerances,
         )
         put_calendar(books, place, row)
+        if present is not None:
+            watch_changed_calendar(books, place, present, row)
 
 
 def require_sound(operation: SetCalendar) -> None:
@@ -160,6 +163,7 @@ def _own_calendar(books: Books, operation: CloseDay | ReopenDay, place: BlockCon
 
 
 def _put(books: Books, place: BlockContext, row: CalendarRow) -> None:
+    watch_changed_calendar(books, place, require_calendar(books, row.name), row)
     put_calendar(books, place, replace(row, version=row.version + 1))
 
 

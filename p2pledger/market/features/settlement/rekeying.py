@@ -22,6 +22,7 @@ from p2pledger.market.features.settlement.agreement import (
     stop_waiting,
 )
 from p2pledger.market.features.settlement.earlier_trades import list_existing_trade
+from p2pledger.market.features.settlement.fails.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
 from p2pledger.market.features.settlement.linking import sides_with
 from p2pledger.market.features.settlement.matching import Statement
@@ -48,11 +49,11 @@ _ALL: Final = bytes(32)
 
 
 def begin_matching_upgrade(books: Books, place: BlockContext) -> bool:
-    """Begin the pass if there may have been instructions under earlier rules. Return whether it did."""
-    has_no_past = books.is_empty(Table.INSTRUCTIONS) and books.is_empty(Table.RULES)
+    """Begin the pass if earlier rules may have left instructions or rules for fails. Return whether it did."""
+    has_no_past = books.is_empty(Table.INSTRUCTIONS) and books.is_empty(Table.RULES) and books.is_empty(Table.FAILS)
     if not place.has(Gate.FIRMS_MATCH) or has_no_past or books.row(MatchingUpgrade, MatchingUpgrade.key()) is not None:
         return False
-    if books.is_empty(Table.INSTRUCTIONS) and not horizon_day(books):
+    if books.is_empty(Table.INSTRUCTIONS) and not horizon_day(books) and not has_unwatched_rules(books):
         return False
     day = place.time_ms // DAY_MS + 2  # A market's date can be ahead of UTC.
     books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(day, place.height, place.time_ms))

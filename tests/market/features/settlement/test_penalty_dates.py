@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
 from p2pledger.primitives.market.contracts import CorrectValue
 from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction
 from p2pledger.primitives.market.orders import Power
@@ -12,7 +13,7 @@ from p2pledger.primitives.names import asset_text
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.actions import announced
 from tests.market.features.settlement.fails import ALICE, BOB, RULES, SSE, charges, mandate, market, price, run, sold
-from tests.market.market_world import BOND, CASH, SHARE, founded
+from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg
 
 LEGS = leg("alice", "bob", SHARE, 1_000), leg("bob", "alice", CASH, 5_000_000)
@@ -159,6 +160,68 @@ def test_an_outage_after_the_upgrade_excuses_a_late_match():
     world.do(side("alice"), "alice")
     run(world, at(TODAY + 2, 10))
     assert charges(world) == [(0, ALICE, 5_00, "owed")]
+
+
+def late_days(world, day):
+    """Match a trade of the first day on the morning of this one. Return the days that its seller pays for."""
+    run(world, at(TODAY + day, 9))
+    world.do([side("bob"), side("alice")], "alice", "bob")
+    run(world, at(TODAY + day, 10))
+    return [each[0] for each in charges(world)]
+
+
+@pytest.mark.parametrize(("upgrade_ms", "days"), [(at(TODAY, 9), [0, 1]), (at(TODAY, 15, 50), [1])])
+def test_the_upgrade_starts_the_watch_of_a_market_without_instructions(upgrade_ms, days):
+    world = founded(rules_version=7)
+    world.do([calendar(), RULES, price("50")], "operator", "sse")
+    world.rules_version = 8
+    world.wait_until(upgrade_ms)
+    assert late_days(world, 2) == days
+
+
+STORM = account("operator"), "TARGET", TODAY + 1
+CALENDAR_CHANGES = {
+    "reopened": (CloseDay(*STORM, "storm"), ReopenDay(*STORM)),
+    "no holiday": (replace(calendar(), holidays=(TODAY + 1,)), calendar()),
+    "earlier cut-off": (calendar(cut_off=20 * 60), calendar()),
+}
+
+
+@pytest.mark.parametrize("change", CALENDAR_CHANGES)
+@pytest.mark.parametrize(
+    ("changed_ms", "is_down", "days"),
+    [
+        pytest.param(at(TODAY + 1, 9), False, [0, 1, 2], id="running"),
+        pytest.param(at(TODAY + 1, 9), True, [0, 2], id="an outage follows"),
+        pytest.param(at(TODAY + 1, 15, 50), False, [0, 2], id="just before the cut-off"),
+        pytest.param(at(TODAY + 1, 17), False, [0, 2], id="after the cut-off"),
+    ],
+)
+def test_a_changed_day_costs_a_penalty_only_if_the_network_was_seen_to_run(change, changed_ms, is_down, days):
+    world, (before, after) = market(), CALENDAR_CHANGES[change]
+    world.do(before, "operator")
+    run(world, changed_ms)
+    world.do(after, "operator")
+    if is_down:
+        world.wait_until(at(TODAY + 1, 17))
+    assert late_days(world, 3) == days
+
+
+def test_a_past_holiday_that_leaves_the_calendar_costs_a_late_side_nothing():
+    world, (before, after) = market(), CALENDAR_CHANGES["no holiday"]
+    world.do(before, "operator")
+    run(world, at(TODAY + 2, 15, 50))
+    world.do(after, "operator")
+    assert late_days(world, 3) == [0, 2]
+
+
+def test_an_outage_that_is_no_longer_recorded_costs_a_late_side_nothing(monkeypatch):
+    monkeypatch.setattr("p2pledger.market.features.settlement.fails.outages._MAX_OUTAGES", 1)
+    world = market()
+    for day in (0, 2):
+        run(world, at(TODAY + day, 9))
+        world.wait_until(at(TODAY + day, 17))
+    assert late_days(world, 4) == [3]
 
 
 def test_days_before_a_markets_first_rules_cost_a_late_side_nothing():

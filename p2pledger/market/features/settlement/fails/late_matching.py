@@ -12,6 +12,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.features.settlement.fails.outages import first_watched_day
 from p2pledger.market.features.settlement.fails.penalties import add_late_penalty, penalties_for
 from p2pledger.market.features.settlement.fails.penalty_rows import PenaltyStatus
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of, fail_rules_row
@@ -51,7 +52,7 @@ def note_agreement(books: Books, place: BlockContext, identifier: bytes, row: In
     rules = fail_rules_row(books, row.calendar)
     if rules is None or not rules.watched_from_ms or not last:
         return
-    day = calendar.open_day_from(row.settle_day, rules.watched_from_ms)  # Days under earlier rules cost nothing.
+    day = first_watched_day(books, calendar, rules, row.settle_day)
     if calendar.cut_off_ms(day) < place.time_ms:
         for each in penalties_for(books, place, rules.terms, legs_of(books, identifier), [last], day):
             late = replace(each, status=PenaltyStatus.LATE, is_delivery=False, matched_ms=place.time_ms)

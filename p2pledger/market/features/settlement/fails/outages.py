@@ -8,7 +8,8 @@ While a penalty or an expiry depends on a day, a *watch* therefore runs every 15
 once more in the block after the cut-off. A lost day bears no penalty, and counts toward neither expiry nor buy-in.
 
 From rules version 8 on, a late match can cost a penalty for a day on which the ledger knew nothing of the trade. A
-market with rules for fails is therefore watched on every business day.
+market with rules for fails is therefore watched on every business day. A day that a calendar change makes too late to
+watch is lost.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ _MINUTE_MS: Final = 60_000
 MAX_DELAY_MS: Final = 15 * _MINUTE_MS
 """The longest pause between blocks, while a task is due, that does not count as an outage."""
 WATCHED_MS: Final = 60 * _MINUTE_MS
+_CURE_MS: Final = WATCHED_MS - MAX_DELAY_MS
+"""A day counts only if the network is known to have run for this long before its cut-off."""
 _MAX_OUTAGES: Final = 32
+_MAX_REOPENED_AGE_DAYS: Final = 366
 _MAX_CALENDARS: Final = 256
 
 
@@ -167,7 +171,7 @@ def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> boo
     for pause in pauses_since(books, place, due_ms, MIN_PAUSE_MS):
         if pause.end_ms - pause.start_ms > MAX_DELAY_MS or pause.start_ms + MIN_PAUSE_MS <= cut_off_ms < pause.end_ms:
             first, last = calendar.day_of(pause.start_ms), calendar.day_of(pause.end_ms)
-            if pause.end_ms <= calendar.cut_off_ms(last) - WATCHED_MS + MAX_DELAY_MS:
+            if pause.end_ms <= calendar.cut_off_ms(last) - _CURE_MS:
                 last -= 1
             if first <= last:
                 _add_outage(books, calendar, first, last)
@@ -219,6 +223,37 @@ def watch_earlier_markets(books: Books, place: BlockContext) -> None:
     for _, row in list(islice(books.rows(FailRulesRow), _MAX_CALENDARS)):
         if not row.watched_from_ms:
             watch_daily(books, place, row)
+
+
+def has_unwatched_rules(books: Books) -> bool:
+    """Return whether the rules for fails are from before version 8. The upgrade changes the first ones in any case."""
+    return any(not row.watched_from_ms for _, row in islice(books.rows(FailRulesRow), 1))
+
+
+def first_watched_day(books: Books, calendar: CalendarRow, rules: FailRulesRow, day: int) -> int:
+    """Return the first business day from ``day`` on for which the ledger would know of an outage."""
+    if len(outages := _outages_of(books, calendar)) == _MAX_OUTAGES:
+        day = max(day, outages[0].first_day)
+    return calendar.open_day_from(day, rules.watched_from_ms + _CURE_MS)
+
+
+def watch_changed_calendar(books: Books, place: BlockContext, before: CalendarRow, calendar: CalendarRow) -> None:
+    """Move a market's daily watch to its next cut-off, and record the days that it is too late to watch as lost."""
+    rules = fail_rules_row(books, calendar.name) if place.has(Gate.PENALTIES_BY_DATE) else None
+    if rules is None or not rules.watched_from_ms:
+        return
+    first_day = max(calendar.day_of(rules.watched_from_ms), calendar.day_of(place.time_ms) - _MAX_REOPENED_AGE_DAYS)
+    watchable_day = calendar.open_day_from(0, place.time_ms + _CURE_MS)
+    unwatched_day = before.open_day_from(0, place.time_ms + WATCHED_MS + 1)
+    days = filter(calendar.is_business_day, range(first_day, watchable_day))
+    missed = [day for day in days if day >= unwatched_day or not before.is_business_day(day)]
+    for day in missed[-_MAX_OUTAGES:]:
+        _add_outage(books, calendar, day, day)
+    day = calendar.open_day_from(0, place.time_ms)
+    if (due_ms := watch_due_ms(books, calendar, day)) is not None and due_ms > place.time_ms:  # No delay is forgotten.
+        unschedule(books, due_ms, DueKind.WATCH_CUT_OFF, _watch_id(calendar, day))
+        books.put(Watch, Watch.key(_watch_id(calendar, day)), None)
+    start_watch(books, place, calendar, day)
 
 
 def without_routine_watches(tasks: Sequence[DueItem]) -> list[DueItem]:
