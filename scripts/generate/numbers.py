@@ -52,7 +52,7 @@ from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
 from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
 from p2pledger.market.features.settlement.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
-from p2pledger.market.features.settlement.queue.floods import FLOOD_SPREAD_MS, FLOOD_STEP_MS, FLOOD_TASKS
+from p2pledger.market.features.settlement.queue.floods import FLOOD_SLOT_MS, FLOOD_SPREAD_MS, FLOOD_STEP_MS, FLOOD_TASKS
 from p2pledger.market.features.settlement.queue.rows import (
     DeferredAttempt,
     HoldingQueue,
@@ -61,6 +61,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     StoppedTotal,
     WaitByRank,
     WaitBySize,
+    WaitForRule,
 )
 from p2pledger.market.features.settlement.queue.stopped import RECHECK_MS
 from p2pledger.market.features.settlement.rows import (
@@ -154,6 +155,7 @@ def header() -> str:
         "FAILS_WAIT_BY_RANK": WaitByRank.kind,
         "SHARED_BACKLOG": Backlog.kind,
         "FAILS_WAIT_BY_SIZE": WaitBySize.kind,
+        "FAILS_WAIT_FOR_RULE": WaitForRule.kind,
         "FAILS_STOPPED_DELIVERY": StoppedDelivery.kind,
         "FAILS_STOPPED_TOTAL": StoppedTotal.kind,
         "FAILS_DEFERRED_ATTEMPT": DeferredAttempt.kind,
@@ -162,6 +164,7 @@ def header() -> str:
         "RECHECK_MS": RECHECK_MS,
         "FLOOD_TASKS": FLOOD_TASKS,
         "FLOOD_STEP_MS": FLOOD_STEP_MS,
+        "FLOOD_SLOT_MS": FLOOD_SLOT_MS,
         "FLOOD_SPREAD_MS": FLOOD_SPREAD_MS,
         "FAILS_PENALTY": Penalty.kind,
         "ACTIONS_MARKET_CLAIM": MarketClaim.kind,

@@ -551,13 +551,15 @@ int p2l_customer_is_permitted(struct p2l_conditions *conditions, uint64_t operat
     return check_permissions(conditions, operation, customer, asset, amount, is_money, 1, NULL) == P2L_REASON_OK;
 }
 
-int p2l_side_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
-                          uint64_t amount, int is_money)
+int p2l_side_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
+                   uint64_t amount, int is_money)
 {
     const uint8_t *customer;
+    int reason;
     if (conditions->permissions_read > 0 && !(conditions->operations & operation_bit(operation)))
-        return 1;
-    return check_permissions(conditions, operation, account, asset, amount, is_money, 0, NULL) == P2L_REASON_OK &&
-           ((customer = p2l_customer_of(conditions->state, account)) == NULL ||
-            p2l_customer_is_permitted(conditions, operation, customer, asset, amount, is_money));
+        return P2L_REASON_OK;
+    reason = check_permissions(conditions, operation, account, asset, amount, is_money, 0, NULL);
+    if (reason != P2L_REASON_OK || (customer = p2l_customer_of(conditions->state, account)) == NULL)
+        return reason;
+    return check_permissions(conditions, operation, customer, asset, amount, is_money, 1, NULL);
 }

@@ -54,8 +54,8 @@ int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, 
 /* As require_side, for an omnibus customer; and for an account together with its customer, if it has one. */
 int p2l_customer_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *customer,
                               const uint8_t *asset, uint64_t amount, int is_money);
-int p2l_side_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
-                          uint64_t amount, int is_money);
+int p2l_side_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
+                   uint64_t amount, int is_money);
 
 static inline int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,
                                    const uint8_t *asset, uint64_t amount)

@@ -62,27 +62,38 @@ static int is_standing_freeze(const struct p2l_dealings *dealings, const uint8_t
            p2l_read_uint(&reader, &status) && status == ORDER_STANDING;
 }
 
-int p2l_freeze_refusal(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t free_units,
-                       uint64_t amount)
+const uint8_t *p2l_freeze_find(const struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account,
+                               uint64_t free_units, uint64_t amount)
 {
+    static const uint8_t EVERYBODY[32] = {0};
     const struct p2l_state *state = dealings->journal.state;
     struct over over = {0};
     const uint8_t *party;
     uint64_t held;
     if (p2l_state_width(state, ORDERS_OVER) != OVER_KEY || p2l_state_width(state, ORDERS) != 32 ||
-        p2l_customer_of(state, account) != NULL /* its refusals name no order */ || !p2l_holder_of(state, account, &party))
-        return P2L_UNDECIDED;
-    count_rows(state, account, asset, &over); /* An order over everybody flags its asset. */
+        !p2l_beneficial_owner_of(state, account, &party))
+        return NULL;
+    count_rows(state, EVERYBODY, asset, &over);
+    count_rows(state, account, asset, &over);
     if (memcmp(party, account, 32) != 0)
         count_rows(state, party, asset, &over);
     if (over.count != 1)
-        return P2L_UNDECIDED;
+        return NULL;
     held = held_by(&over, account);
     if ((held <= free_units && amount <= free_units - held) || !is_standing_freeze(dealings, over.key.data + AT_ORDER))
+        return NULL;
+    return over.key.data + AT_ORDER;
+}
+
+int p2l_freeze_refusal(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t free_units,
+                       uint64_t amount)
+{
+    const uint8_t *order = p2l_freeze_find(dealings, asset, account, free_units, amount);
+    if (order == NULL || p2l_customer_of(dealings->journal.state, account) != NULL /* its refusals name no order */)
         return P2L_UNDECIDED;
     p2l_rule_begin(&dealings->rule, P2L_REASON_ORDER_STOPS, "order ");
     for (int i = 0; i < 8; i++) {
-        const uint8_t byte = over.key.data[AT_ORDER + i / 2];
+        const uint8_t byte = order[i / 2];
         const char digit[2] = {"0123456789abcdef"[i % 2 == 0 ? byte >> 4 : byte & 15], 0};
         p2l_rule_add(&dealings->rule, digit);
     }

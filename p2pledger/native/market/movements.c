@@ -36,6 +36,17 @@ static int tell(struct p2l_dealings *dealings, const uint8_t *asset, const uint8
     return 1;
 }
 
+int p2l_free_units_read(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t *units)
+{
+    const struct p2l_books_row *holding;
+    if (!p2l_books_reserve(dealings->books, 1))
+        return 0;
+    holding = p2l_books_read(dealings->books, p2l_books_find(dealings->books, dealings->journal.state, HOLDINGS, asset, account));
+    if (holding != NULL)
+        *units = holding->amounts[0];
+    return holding != NULL;
+}
+
 /* A holding that changes: noted, with its amounts (free, locked). Other rows may move. NULL if it is not for this path. */
 static struct p2l_books_row *open_holding(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account)
 {

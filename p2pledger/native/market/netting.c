@@ -255,7 +255,7 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
     int count = plain_legs(cycle, row->id, legs);
     size_t size = 3;
 
-    if (count <= 0 || !p2l_may_settle(cycle->dealings, cycle->calendar, row, legs, count) ||
+    if (count <= 0 || p2l_settlement_check(cycle->dealings, cycle->calendar, row, legs, count) != P2L_REASON_OK ||
         p2l_uses_commitments(journal->state, row, count) || !promise(cycle, legs, count, 1))
         return 0;
     entry[2] = (uint8_t)(0x90 | count);

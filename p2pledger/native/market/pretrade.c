@@ -149,7 +149,7 @@ static uint64_t find_permitted(const struct p2l_state *state, struct p2l_conditi
     /* A permission that refuses an amount refuses all greater ones, so bisection finds the bound. */
     for (uint64_t amount = most; least < most; amount = least == 0 ? 1 : most - (most - least) / 2) {
         if (p2l_is_permitted(conditions, INSTRUCT, venue, asset, amount) && p2l_is_permitted(conditions, AFFIRM, account, asset, amount) &&
-            p2l_side_is_permitted(conditions, AFFIRM, account, asset, amount, flags_and_kind[1] != KIND_SECURITY))
+            p2l_side_check(conditions, AFFIRM, account, asset, amount, flags_and_kind[1] != KIND_SECURITY) == P2L_REASON_OK)
             least = amount;
         else
             most = amount - 1;

@@ -1,8 +1,11 @@
 /* The trades that the core leaves to the settlement queue: queue.h. */
 
 #include "market/credit.h"
+#include "market/obstacles.h"
 #include "market/omnibus.h"
 #include "market/queue.h"
+
+#include <stdlib.h>
 
 enum { KEY = 81, HOLDING_PREFIX = 1 + 16 + 32 };
 
@@ -29,17 +32,6 @@ static void holding_key(uint8_t kind, const uint8_t *asset, const uint8_t *accou
     memcpy(key + 17, account, 32);
 }
 
-static int read_free_units(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t *units)
-{
-    const struct p2l_books_row *holding;
-    if (!p2l_books_reserve(dealings->books, 1))
-        return 0;
-    holding = p2l_books_read(dealings->books, p2l_books_find(dealings->books, dealings->journal.state, HOLDINGS, asset, account));
-    if (holding != NULL)
-        *units = holding->amounts[0];
-    return holding != NULL;
-}
-
 /* is_contended in queue/turns.py. A row that cannot be read counts as contended. */
 static int is_holding_contended(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account)
 {
@@ -54,7 +46,7 @@ static int is_holding_contended(struct p2l_dealings *dealings, const uint8_t *as
     reader = p2l_reader_over(row);
     return !p2l_read_versioned(&reader, 1 + HOLDING_QUEUE_FIELDS) || !p2l_read_uint(&reader, &threshold) ||
            !p2l_read_uint(&reader, &ready_ms) || ready_ms <= dealings->time_ms ||
-           !read_free_units(dealings, asset, account, &free_units) || free_units > threshold;
+           !p2l_free_units_read(dealings, asset, account, &free_units) || free_units > threshold;
 }
 
 int p2l_is_contended(struct p2l_dealings *dealings, const struct p2l_leg *legs, int count, int of_receivers)
@@ -76,29 +68,37 @@ static uint64_t recheck_before_ms(const struct p2l_dealings *dealings)
                                                                     : dealings->time_ms / RECHECK_MS * RECHECK_MS;
 }
 
+/* stopped_units; 0 if the row cannot be read, or the sum exceeds 64 bits. */
+static int read_stopped_units(const struct p2l_state *state, const uint8_t key[KEY], uint64_t *stopped)
+{
+    static const uint8_t ZERO[8] = {0};
+    const uint8_t *units;
+    struct p2l_reader reader;
+    struct p2l_span row;
+    *stopped = 0;
+    if (!p2l_state_get(state, FAILS, key, &row))
+        return 1;
+    reader = p2l_reader_over(row);
+    if (!p2l_read_versioned(&reader, 2) || !p2l_read_bytes(&reader, 16, &units))
+        return 0;
+    for (int i = 8; i < 16; i++)
+        *stopped = *stopped << 8 | units[i];
+    return memcmp(units, ZERO, 8) == 0;
+}
+
 /* Orders and debts need no check: the core does not move the units of a holding that they concern. */
 static int is_short_for_stopped(struct p2l_dealings *dealings, const struct p2l_leg *leg)
 {
-    static const uint8_t ZERO[8] = {0};
     const struct p2l_state *state = dealings->journal.state;
     uint8_t key[KEY], before[8];
-    const uint8_t *units;
-    uint64_t free_units, stopped = 0;
+    uint64_t free_units, stopped;
     struct p2l_cursor cursor;
-    struct p2l_reader reader;
     struct p2l_span found, row;
 
     holding_key(FAILS_STOPPED_TOTAL, leg->asset, leg->giver, key);
-    if (!p2l_state_get(state, FAILS, key, &row))
-        return 0;
-    reader = p2l_reader_over(row);
-    if (!p2l_read_versioned(&reader, 2) || !p2l_read_bytes(&reader, 16, &units) ||
-        !read_free_units(dealings, leg->asset, leg->giver, &free_units))
-        return 1;
-    for (int i = 8; i < 16; i++)
-        stopped = stopped << 8 | units[i];
-    if (memcmp(units, ZERO, 8) == 0 && stopped <= free_units &&
-        p2l_shares_check(state, leg->asset, leg->giver, free_units - stopped, NULL) == P2L_REASON_OK)
+    if (read_stopped_units(state, key, &stopped) &&
+        (stopped == 0 || (p2l_free_units_read(dealings, leg->asset, leg->giver, &free_units) && stopped <= free_units &&
+                          p2l_shares_check(state, leg->asset, leg->giver, free_units - stopped, NULL) == P2L_REASON_OK)))
         return 0;
     key[0] = FAILS_STOPPED_DELIVERY;
     p2l_store64(before, recheck_before_ms(dealings));
@@ -116,7 +116,13 @@ int p2l_may_overtake_stopped(struct p2l_dealings *dealings, const struct p2l_leg
 
 /* Floods: queue/floods.py --------------------------------------------------------------------------------------- */
 
-enum { RANK = 1 + 4 + 8 + 32, CALENDAR_NAME_MAX = 16, ENTRIES_MAX = 3, ROW_MAX = 32 + ENTRIES_MAX * (2 + KEY) };
+enum { RANK = 1 + 4 + 8 + 32, CALENDAR_NAME_MAX = 16, ENTRIES_MAX = 15, ROW_MAX = 32 + ENTRIES_MAX * (2 + KEY) };
+
+/* The keys of a trade's rows in the lists. Their number fits the head of a short array. */
+struct entries {
+    uint8_t keys[ENTRIES_MAX][KEY];
+    size_t count;
+};
 
 struct row_bytes {
     uint8_t data[ROW_MAX];
@@ -214,93 +220,185 @@ static int note_wait(struct p2l_dealings *dealings, const struct p2l_leg *leg, u
     return put_row(dealings, key, &out);
 }
 
-/* _list_under_holding. `keys` receives those of the entries by rank and by size. */
-static int list_under_holding(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *leg,
-                              uint8_t keys[2][KEY])
+static int add_entry(struct p2l_dealings *dealings, struct entries *entries, const uint8_t key[KEY], const struct row_bytes *row)
 {
-    uint8_t consent[33] = {FAILS_PARTIAL_CONSENT}, rank[RANK] = {1};
-    struct row_bytes by_rank, by_size;
-    uint64_t needed;
-
-    memcpy(consent + 1, leg->giver, 32);
-    needed = p2l_has_prefix(dealings->journal.state, FAILS, consent, sizeof consent) ? 1 : leg->amount;
-    p2l_store32(rank + 1, (uint32_t)row->settle_day);
-    p2l_store64(rank + 5, row->entry.time_ms);
-    memcpy(rank + 13, row->id, 32);
-
-    holding_key(FAILS_WAIT_BY_RANK, leg->asset, leg->giver, keys[0]);
-    memcpy(keys[0] + HOLDING_PREFIX, rank, KEY - HOLDING_PREFIX);
-    begin_row(&by_rank, 4);
-    add_binary(&by_rank, rank, RANK);
-    add_uint(&by_rank, needed);
-    add_text(&by_rank, row->calendar);
-    add_uint(&by_rank, dealings->time_ms);
-
-    holding_key(FAILS_WAIT_BY_SIZE, leg->asset, leg->giver, keys[1]);
-    p2l_store64(keys[1] + HOLDING_PREFIX, needed);
-    memcpy(keys[1] + HOLDING_PREFIX + 8, row->id, KEY - HOLDING_PREFIX - 8);
-    begin_row(&by_size, 1);
-    add_binary(&by_size, rank, RANK);
-
-    return put_row(dealings, keys[0], &by_rank) && put_row(dealings, keys[1], &by_size) &&
-           note_wait(dealings, leg, needed, row->calendar);
+    if (entries->count == ENTRIES_MAX)
+        return 0;
+    memcpy(entries->keys[entries->count++], key, KEY);
+    return put_row(dealings, key, row);
 }
 
-/* _count_for_firm, and for a trade that has a `short_leg` also _list_under_holding. */
-static int list_deferred(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *short_leg,
-                         uint64_t *spread_ms)
+static void write_seniority(const struct p2l_instruction *row, uint8_t seniority[RANK - 1])
 {
-    const size_t count = short_leg != NULL ? ENTRIES_MAX : 1;
-    uint8_t keys[ENTRIES_MAX][KEY] = {{0}}, key[KEY] = {FAILS_QUEUED_TRADE}, *deferred = keys[count - 1];
+    p2l_store32(seniority, (uint32_t)row->settle_day);
+    p2l_store64(seniority + 4, row->entry.time_ms);
+    memcpy(seniority + 12, row->id, 32);
+}
+
+/* _list_under_holding. */
+static int list_under_holding(struct p2l_dealings *dealings, const struct p2l_instruction *row, struct p2l_obstacle obstacle,
+                              struct entries *entries)
+{
+    const struct p2l_leg *leg = obstacle.unfunded;
+    uint8_t consent[33] = {FAILS_PARTIAL_CONSENT}, rank[RANK] = {1}, key[KEY];
+    struct row_bytes out;
+    uint64_t free_units, needed = 1;
+
+    if (!p2l_free_units_read(dealings, leg->asset, leg->giver, &free_units) || free_units == UINT64_MAX)
+        return 0;
+    memcpy(consent + 1, leg->giver, 32);
+    if (obstacle.is_frozen || !p2l_has_prefix(dealings->journal.state, FAILS, consent, sizeof consent))
+        needed = leg->amount > free_units ? leg->amount : free_units + 1;
+    write_seniority(row, rank + 1);
+
+    holding_key(FAILS_WAIT_BY_RANK, leg->asset, leg->giver, key);
+    memcpy(key + HOLDING_PREFIX, rank, KEY - HOLDING_PREFIX);
+    begin_row(&out, 4);
+    add_binary(&out, rank, RANK);
+    add_uint(&out, needed);
+    add_text(&out, row->calendar);
+    add_uint(&out, dealings->time_ms);
+    if (!add_entry(dealings, entries, key, &out))
+        return 0;
+
+    key[0] = FAILS_WAIT_BY_SIZE;
+    p2l_store64(key + HOLDING_PREFIX, needed);
+    memcpy(key + HOLDING_PREFIX + 8, row->id, KEY - HOLDING_PREFIX - 8);
+    begin_row(&out, 1);
+    add_binary(&out, rank, RANK);
+    return add_entry(dealings, entries, key, &out) && note_wait(dealings, leg, needed, row->calendar);
+}
+
+static int add_stopped_delivery(struct p2l_dealings *dealings, const uint8_t id[32], const struct p2l_leg *leg, uint64_t units,
+                                struct entries *entries)
+{
+    uint8_t key[KEY], total[16] = {0};
+    struct row_bytes out;
+    uint64_t stopped;
+
+    holding_key(FAILS_STOPPED_TOTAL, leg->asset, leg->giver, key);
+    if (!read_stopped_units(dealings->journal.state, key, &stopped) || stopped > UINT64_MAX - units)
+        return 0;
+    p2l_store64(total + 8, stopped + units);
+    begin_row(&out, 1);
+    add_binary(&out, total, sizeof total);
+    if (!put_row(dealings, key, &out))
+        return 0;
+
+    key[0] = FAILS_STOPPED_DELIVERY;
+    p2l_store64(key + HOLDING_PREFIX, dealings->time_ms);
+    memcpy(key + HOLDING_PREFIX + 8, id, KEY - HOLDING_PREFIX - 8);
+    begin_row(&out, 2);
+    add_binary(&out, id, 32);
+    add_uint(&out, units);
+    return add_entry(dealings, entries, key, &out);
+}
+
+/* wait_for_rule in listing.py. */
+static int wait_for_rule(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs, int count,
+                         struct entries *entries)
+{
+    uint8_t key[KEY] = {FAILS_WAIT_FOR_RULE};
+    struct row_bytes out;
+    for (int i = 0; i < count; i++) {
+        const uint64_t units = p2l_delivery_total(legs, count, &legs[i]);
+        if (units != 0 && !add_stopped_delivery(dealings, row->id, &legs[i], units, entries))
+            return 0;
+    }
+    write_seniority(row, key + 1);
+    begin_row(&out, 1);
+    add_binary(&out, row->id, 32);
+    return add_entry(dealings, entries, key, &out);
+}
+
+/* _count_for_firm. */
+static int count_for_firm(struct p2l_dealings *dealings, const uint8_t id[32], const uint8_t *account, struct entries *entries,
+                          uint64_t *spread_ms)
+{
+    uint8_t key[KEY] = {FAILS_DEFERRED_ATTEMPT};
     const uint8_t *firm;
     struct row_bytes out;
     struct p2l_cursor cursor;
     struct p2l_span found, value;
 
-    if (!p2l_holder_of(dealings->journal.state, short_leg != NULL ? short_leg->giver : row->by, &firm))
+    if (!p2l_holder_of(dealings->journal.state, account, &firm))
         return 0;
-    deferred[0] = FAILS_DEFERRED_ATTEMPT;
-    memcpy(deferred + 1, firm, 32);
-    memcpy(deferred + 33, row->id, 32);
-    p2l_cursor_open(&cursor, dealings->journal.state, FAILS, deferred, 33, NULL);
+    memcpy(key + 1, firm, 32);
+    memcpy(key + 33, id, 32);
+    p2l_cursor_open(&cursor, dealings->journal.state, FAILS, key, 33, NULL);
     for (*spread_ms = 0; *spread_ms < FLOOD_SPREAD_MS && p2l_cursor_next(&cursor, &found, &value);)
         *spread_ms += FLOOD_STEP_MS;
     begin_row(&out, 0);
-    if (!put_row(dealings, deferred, &out) || (short_leg != NULL && !list_under_holding(dealings, row, short_leg, keys)))
-        return 0;
+    return add_entry(dealings, entries, key, &out);
+}
 
+static int compare_keys(const void *one, const void *other)
+{
+    return memcmp(one, other, KEY);
+}
+
+static int put_queued_trade(struct p2l_dealings *dealings, const uint8_t id[32], struct entries *entries)
+{
+    uint8_t key[KEY] = {FAILS_QUEUED_TRADE};
+    struct row_bytes out;
+    qsort(entries->keys, entries->count, KEY, compare_keys);
     begin_row(&out, 6);
     add_uint(&out, dealings->time_ms);
-    add_array_head(&out, count);
-    for (size_t i = 0; i < count; i++)
-        add_binary(&out, keys[i], KEY);
+    add_array_head(&out, entries->count);
+    for (size_t i = 0; i < entries->count; i++)
+        add_binary(&out, entries->keys[i], KEY);
     add_array_head(&out, 0); /* urgent_for */
     add_uint(&out, 0);       /* retry_ms */
     add_uint(&out, 0);       /* assessed_from_ms */
     add_uint(&out, 0);       /* recheck_ms */
-    memcpy(key + 1, row->id, 32);
+    memcpy(key + 1, id, 32);
     return put_row(dealings, key, &out);
 }
 
-/* The first leg that exceeds its deliverer's free units; NULL if there is none, or a row cannot be read. */
-static const struct p2l_leg *find_short_leg(struct p2l_dealings *dealings, const struct p2l_instruction *row, struct p2l_leg *legs)
+/* _short_leg; 0 if a row cannot be read, or committed units may cover the leg. */
+static int find_short_leg(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs, int count,
+                          const struct p2l_leg **short_leg)
 {
-    const int count = p2l_legs_of(dealings->journal.state, row->id, legs, P2L_LEGS_MAX);
     uint64_t free_units;
-    for (int i = 0; i < count && read_free_units(dealings, legs[i].asset, legs[i].giver, &free_units); i++)
-        if (free_units < legs[i].amount)
-            return p2l_uses_commitments(dealings->journal.state, row, count) ? NULL : &legs[i];
-    return NULL;
+    for (int i = 0; i < count; i++) {
+        if (!p2l_free_units_read(dealings, legs[i].asset, legs[i].giver, &free_units))
+            return 0;
+        if (free_units < legs[i].amount) {
+            *short_leg = &legs[i];
+            return !p2l_uses_commitments(dealings->journal.state, row, count);
+        }
+    }
+    return count > 0;
+}
+
+/* Lists an agreed trade under its obstacle; 0 if none is certain. A funded trade joins a contended queue instead. */
+static int list_deferred(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, const struct p2l_instruction *row,
+                         uint64_t *spread_ms)
+{
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    struct p2l_obstacle obstacle = {0};
+    struct entries entries = {0};
+
+    if (row->holds == 0) {
+        const int count = p2l_legs_of(dealings->journal.state, row->id, legs, P2L_LEGS_MAX);
+        if (!find_short_leg(dealings, row, legs, count, &obstacle.unfunded))
+            return 0;
+        if (obstacle.unfunded == NULL &&
+            (p2l_is_contended(dealings, legs, count, 0) || !p2l_obstacle_find(dealings, calendar, row, legs, count, &obstacle) ||
+             !wait_for_rule(dealings, row, legs, count, &entries)))
+            return 0;
+    }
+    return (obstacle.unfunded == NULL || list_under_holding(dealings, row, obstacle, &entries)) &&
+           count_for_firm(dealings, row->id, obstacle.unfunded != NULL ? obstacle.unfunded->giver : row->by, &entries, spread_ms) &&
+           put_queued_trade(dealings, row->id, &entries);
 }
 
 int p2l_spread_flood(struct p2l_dealings *dealings, const uint8_t id[32], uint64_t *cost)
 {
     const struct p2l_state *state = dealings->journal.state;
     const struct p2l_calendar *calendar;
-    const struct p2l_leg *short_leg = NULL;
-    struct p2l_leg legs[P2L_LEGS_MAX];
     struct p2l_instruction row;
-    uint64_t spread_ms = FLOOD_SPREAD_MS, due_ms = dealings->time_ms + 1;
+    uint64_t spread_ms = FLOOD_SPREAD_MS, delay_ms;
 
     if (dealings->rules_version < GATE_SETTLEMENT_QUEUE || p2l_state_width(state, FAILS) != KEY || p2l_is_queued(dealings, id) ||
         !is_busy(dealings) || !p2l_instruction_read(state, id, &row) || row.due_kind != DUE_SETTLE ||
@@ -311,14 +409,14 @@ int p2l_spread_flood(struct p2l_dealings *dealings, const uint8_t id[32], uint64
         (int64_t)dealings->time_ms + 2 * FLOOD_SPREAD_MS >
             p2l_calendar_cut_off_ms(calendar, p2l_calendar_day_of(calendar, row.due_ms)))
         return 0;
-    if (row.affirmed == row.participants &&
-        ((row.holds == 0 && (short_leg = find_short_leg(dealings, &row, legs)) == NULL) ||
-         !list_deferred(dealings, &row, short_leg, &spread_ms)))
+    if (row.affirmed == row.participants && !list_deferred(dealings, calendar, &row, &spread_ms))
         return 0;
-    if (spread_ms != 0)
-        due_ms += (uint64_t)(id[0] << 8 | id[1]) % spread_ms;
+    delay_ms = spread_ms != 0 ? (uint64_t)(id[0] << 8 | id[1]) % spread_ms : 0;
+    if (spread_ms < FLOOD_SPREAD_MS)
+        delay_ms -= delay_ms % FLOOD_SLOT_MS;
     *cost = 1;
-    return p2l_instruction_due(&dealings->journal, &row, DUE_RECYCLE, due_ms) && p2l_instruction_write(&dealings->journal, &row);
+    return p2l_instruction_due(&dealings->journal, &row, DUE_RECYCLE, dealings->time_ms + 1 + delay_ms) &&
+           p2l_instruction_write(&dealings->journal, &row);
 }
 
 /* Late matches: fails/late_matching.py -------------------------------------------------------------------------- */

@@ -61,26 +61,25 @@ static int add_up(const struct p2l_leg *legs, int leg_count, struct gift *gifts)
 }
 
 /* Whether makers may instruct all that moves of an asset, and who else gives may affirm his part. */
-static int is_permitted(const struct p2l_dealings *dealings, const uint8_t *const makers[2], const struct gift *gifts,
+static int check_makers(const struct p2l_dealings *dealings, const uint8_t *const makers[2], const struct gift *gifts,
                         int count)
 {
-    for (int i = 0; i < count; i++) {
+    int reason = P2L_REASON_OK;
+    for (int i = 0; i < count && reason == P2L_REASON_OK; i++) {
         uint64_t total = 0;
         for (int k = 0; k < count; k++) {
             if (memcmp(gifts[k].asset, gifts[i].asset, 16) != 0)
                 continue;
             if (total > UINT64_MAX - gifts[k].amount)
-                return 0;
+                return P2L_UNDECIDED;
             total += gifts[k].amount;
         }
-        for (int k = 0; k < 2; k++)
-            if (!p2l_is_permitted(dealings->conditions, INSTRUCT, makers[k], gifts[i].asset, total))
-                return 0;
-        if (memcmp(gifts[i].giver, makers[0], 32) != 0 && memcmp(gifts[i].giver, makers[1], 32) != 0 &&
-            !p2l_is_permitted(dealings->conditions, AFFIRM, gifts[i].giver, gifts[i].asset, gifts[i].amount))
-            return 0;
+        for (int k = 0; k < 2 && reason == P2L_REASON_OK; k++)
+            reason = p2l_permission_check(dealings->conditions, INSTRUCT, makers[k], gifts[i].asset, total, NULL);
+        if (reason == P2L_REASON_OK && memcmp(gifts[i].giver, makers[0], 32) != 0 && memcmp(gifts[i].giver, makers[1], 32) != 0)
+            reason = p2l_permission_check(dealings->conditions, AFFIRM, gifts[i].giver, gifts[i].asset, gifts[i].amount, NULL);
     }
-    return 1;
+    return reason;
 }
 
 /* The operation by which an account has agreed, or else its party, as in describe_instruction; 0 if it has not. */
@@ -96,27 +95,45 @@ static uint64_t consent_of(const struct p2l_state *state, const struct p2l_instr
     return 0;
 }
 
-static int may_trade(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+static int is_security(const struct p2l_dealings *dealings, const uint8_t *asset)
 {
-    for (int i = 0; i < 2 * count && p2l_has_bars(dealings); i++) {
+    return p2l_asset_find(dealings->assets, dealings->journal.state, asset)->kind == KIND_SECURITY;
+}
+
+static int check_sides(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+{
+    int reason = P2L_REASON_OK;
+    for (int i = 0; i < 2 * count && reason == P2L_REASON_OK && p2l_has_bars(dealings); i++) {
         const struct p2l_leg *leg = &legs[i / 2];
         const uint8_t *account = i % 2 == 0 ? leg->giver : leg->taker;
         const uint64_t consent = consent_of(dealings->journal.state, row, legs, count, account);
-        if (consent != 0 && !p2l_may_trade(dealings, consent, account, leg->asset, leg->amount))
-            return 0;
+        if (consent != 0)
+            reason = p2l_side_check(dealings->conditions, consent, account, leg->asset, leg->amount, !is_security(dealings, leg->asset));
     }
-    return 1;
+    return reason;
 }
 
 /* Whether a venue that made the instruction is still on for all securities that it moves. */
-static int venue_is_on(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct gift *gifts,
+static int check_venue(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct gift *gifts,
                        int count)
 {
-    for (int i = 0; i < count && row->origin == ORIGIN_VENUE; i++)
-        if (p2l_asset_find(dealings->assets, dealings->journal.state, gifts[i].asset)->kind == KIND_SECURITY &&
-            p2l_venue_is_on(dealings->conditions, row->by, gifts[i].asset) != 1)
-            return 0;
-    return 1;
+    for (int i = 0; i < count && row->origin == ORIGIN_VENUE; i++) {
+        const int is_on = is_security(dealings, gifts[i].asset) ? p2l_venue_is_on(dealings->conditions, row->by, gifts[i].asset) : 1;
+        if (is_on != 1)
+            return is_on == 0 ? P2L_REASON_VENUE_OFF : P2L_UNDECIDED;
+    }
+    return P2L_REASON_OK;
+}
+
+/* _judged in settling.py. Of several refusals it may return another. */
+static int check_permitted(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const uint8_t *const makers[2],
+                           const struct p2l_leg *legs, int leg_count, const struct gift *gifts, int gift_count)
+{
+    int reason;
+    if ((reason = check_makers(dealings, makers, gifts, gift_count)) != P2L_REASON_OK ||
+        (reason = check_sides(dealings, row, legs, leg_count)) != P2L_REASON_OK)
+        return reason;
+    return check_venue(dealings, row, gifts, gift_count);
 }
 
 /* Whether the income of what is given may belong to the other side than to the one that has it: by the days of the trade. */
@@ -161,8 +178,8 @@ static int move_all(struct p2l_dealings *dealings, const uint8_t *id, const stru
 
 /* One instruction ----------------------------------------------------------------------------------------------- */
 
-int p2l_may_settle(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
-                   const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+int p2l_settlement_check(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                         const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
 {
     struct p2l_instruction follower;
     struct gift gifts[P2L_LEGS_MAX];
@@ -171,11 +188,10 @@ int p2l_may_settle(const struct p2l_dealings *dealings, const struct p2l_calenda
     int64_t day;
     if (gift_count < 0 || !is_ready(dealings, row) || !find_day(dealings, calendar, row, &day) ||
         (row->has_pair && !p2l_instruction_read(dealings->journal.state, row->pair, &follower)))
-        return 0;
+        return P2L_UNDECIDED;
     makers[0] = row->by;
     makers[1] = row->has_pair ? follower.by : row->by;
-    return is_permitted(dealings, makers, gifts, gift_count) && may_trade(dealings, row, legs, count) &&
-           venue_is_on(dealings, row, gifts, gift_count);
+    return check_permitted(dealings, row, makers, legs, count, gifts, gift_count);
 }
 
 void p2l_set_settled(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
@@ -215,8 +231,8 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
     gift_count = leg_count > 0 ? add_up(legs, leg_count, gifts) : -1;
     makers[0] = row.by;
     makers[1] = row.has_pair ? follower.by : row.by;
-    if (gift_count < 0 || !is_permitted(dealings, makers, gifts, gift_count) || !may_trade(dealings, &row, legs, leg_count) ||
-        !venue_is_on(dealings, &row, gifts, gift_count) || p2l_may_bring_claim(dealings, &row, legs, leg_count) ||
+    if (gift_count < 0 || check_permitted(dealings, &row, makers, legs, leg_count, gifts, gift_count) != P2L_REASON_OK ||
+        p2l_may_bring_claim(dealings, &row, legs, leg_count) ||
         (operation == 0 && p2l_is_contended(dealings, legs, leg_count, 0)) ||
         !p2l_free_credit(dealings, &row, legs, leg_count, operation) ||
         !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation) ||

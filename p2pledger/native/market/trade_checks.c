@@ -15,8 +15,8 @@ int p2l_may_trade(const struct p2l_dealings *dealings, uint64_t operation, const
                   uint64_t amount)
 {
     return !p2l_has_bars(dealings) ||
-           p2l_side_is_permitted(dealings->conditions, operation, account, asset, amount,
-                                 p2l_asset_find(dealings->assets, dealings->journal.state, asset)->kind != KIND_SECURITY);
+           p2l_side_check(dealings->conditions, operation, account, asset, amount,
+                          p2l_asset_find(dealings->assets, dealings->journal.state, asset)->kind != KIND_SECURITY) == P2L_REASON_OK;
 }
 
 static int skip(struct p2l_reader *reader, uint64_t count)

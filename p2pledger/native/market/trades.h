@@ -75,9 +75,13 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
 /* A participant settles an instruction. */
 int p2l_settle(struct p2l_dealings *dealings, const struct p2l_settle *operation);
 
-/* The steps of a settlement that a netting cycle shares. The first: nothing but missing units could stop it now. */
-int p2l_may_settle(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
-                   const struct p2l_instruction *row, const struct p2l_leg *legs, int count);
+/* A holding's free units, with the changes in the books; 0 if its row cannot be read. */
+int p2l_free_units_read(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t *units);
+
+/* The steps of a settlement that a netting cycle shares. The first checks all but the units and their guards. It returns
+ * P2L_REASON_OK, the refusal of a permission or a venue, or P2L_UNDECIDED. */
+int p2l_settlement_check(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
+                         const struct p2l_instruction *row, const struct p2l_leg *legs, int count);
 int p2l_may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
                         const struct p2l_leg *legs, int count);
 /* The row is locked and final as of now, on this day. It is not written. */

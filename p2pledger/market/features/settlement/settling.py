@@ -72,6 +72,7 @@ from p2pledger.market.features.settlement.fails.settings import open_day
 from p2pledger.market.features.settlement.fails.waiting import list_for_retry
 from p2pledger.market.features.settlement.former_legs import agreed_legs, outturn_assets
 from p2pledger.market.features.settlement.market_claims import note_claims
+from p2pledger.market.features.settlement.queue.floods import defer_refused
 from p2pledger.market.features.settlement.queue.listing import enqueue_fail, leave_queue
 from p2pledger.market.features.settlement.real_time import has_settled_early
 from p2pledger.market.features.settlement.rows import (
@@ -454,9 +455,11 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     if is_postponed(books, place, reference, row):
         return 1
-    row = moved_on(books, with_redemptions(books, place, reference, row))
+    stored, row = row, moved_on(books, with_redemptions(books, place, reference, row))
     refusal = _attempt(books, place, reference, row)
     if refusal is not None:  # Only then, because the core settles without noting delays.
+        if row is stored and defer_refused(books, place, reference, row, refusal.reason, _unfunded_leg_of(refusal)):
+            return 1
         note_delay(books, place, row.calendar, row.due_ms)
         place = place if row.is_locked else as_of_cut_off(books, place, row.calendar, row.due_ms)
         later = extended(books, row)

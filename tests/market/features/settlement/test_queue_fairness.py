@@ -138,6 +138,15 @@ def test_another_firms_single_fail_does_not_wait_for_a_flood():
     assert state(world, single).settlement is Settlement.FAILING
 
 
+def test_only_the_start_of_a_flood_shares_blocks():
+    world = opened()
+    trades = sorted(many(world, 120))
+    world.wait_until(world.now_ms + 1)
+    offsets_ms = [(state(world, each).due_ms - world.now_ms) % 250 for each in trades]
+    assert set(offsets_ms[:60]) == {1}
+    assert len(set(offsets_ms[60:88])) > 14
+
+
 @pytest.mark.parametrize("allows_parts", [False, True])
 def test_a_trade_that_gave_way_keeps_its_rank(allows_parts):
     world = opened(due_per_block=32)

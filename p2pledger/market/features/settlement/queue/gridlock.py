@@ -23,6 +23,7 @@ from p2pledger.market.features.settlement.fails.parts import has_parts_left
 from p2pledger.market.features.settlement.former_legs import outturn_assets
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, wait_for_rule, wait_on
 from p2pledger.market.features.settlement.queue.rows import (
+    DeferredAttempt,
     ExpectedReceipt,
     QueuedTrade,
     WaitByRank,
@@ -50,6 +51,8 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
     lacking = [key[1:49] for key in queued.entries if key[0] == WaitByRank.kind]
     if not any(any(books.rows(ExpectedReceipt, ExpectedReceipt.prefix(each))) for each in lacking):
         return 0
+    if any(key[0] == DeferredAttempt.kind for key in queued.entries):
+        return 0  # It has given way in a flood.
     if not has_parts_left(books, identifier):
         return 0  # Further wake-ups would settle further parts.
     row = require_instruction(books, identifier)
