@@ -81,6 +81,11 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes", 32, 32),
             ("policy",),
         )),
+        (8, 1, (
+            ("bytes", 32, 32),
+            ("policy",),
+            ("list", 0, 16, False, ("record", ("bytes", 32, 32), ("text", 1, 64))),
+        )),
     ),
     9: (  # pay
         (1, 0, (

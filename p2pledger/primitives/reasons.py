@@ -173,6 +173,7 @@ class Reason(IntEnum):
     )
     BAD_RECOVERY = 236, "The recovery policy is not valid, or does not allow this."
     NO_RECOVERY = 237, "The account has no pending recovery with this number."
+    BAD_KEY_NAME = 238, "The name of a key is not valid."
     BAD_PROPOSAL = 240, "The proposal, one of its changes, or the vote's ranking is not valid."
     LOCKS_OUT = 241, "The change could halt the chain, lock everybody out, or leave the network without a regulator."
     UNKNOWN_PROPOSAL = 242, "This network has no such proposal."

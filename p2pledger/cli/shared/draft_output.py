@@ -43,6 +43,7 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str]
     if as_json:
         operations = operations_plain(body.operations, draft.names)
         told = {"id": draft.id.hex(), "network": body.network_id.hex(), "valid_until": body.valid_until}
+        told["signed_keys"] = sorted(key.hex() for key in draft.signatures)
         if agreed:
             told["agrees_to"] = {key: operations_plain(each, draft.names) or None for key, each in agreed.items()}
         emit("p2pledger.draft/1", {**told, "operations": operations, "missing": list(draft.missing)})

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["account_named_by", "keys_named", "known_names", "members_of"]
 
@@ -50,18 +51,41 @@ def account_named_by(names: Names, who: str) -> bytes:
     return account
 
 
-def with_card_keys(policy: str) -> str:
-    """Replace each path of a card in a written policy by the card's member key."""
+def read_policy_cards(policy: str) -> tuple[str, dict[bytes, str]]:
+    """Replace each path of a card in a written policy by its member key. Also return the cards' names, by key."""
     from p2pledger.client.access.cards import parse_cards, read_toml
     from p2pledger.primitives.errors import InvalidInput
+
+    names: dict[bytes, str] = {}
 
     def member_key(path: re.Match[str]) -> str:
         cards = parse_cards(read_toml(Path(path[0]), "card"), path[0])
         if len(cards) != 1 or not cards[0].member_key:
             raise InvalidInput("a card in a policy must have exactly one member key", where=path[0], code="bad_field")
+        names[bytes.fromhex(cards[0].member_key)] = cards[0].name
         return cards[0].member_key
 
-    return re.sub(r"[^\s,]+\.toml(?![^\s,:])", member_key, policy)
+    return re.sub(r"[^\s,]+\.toml(?![^\s,:])", member_key, policy), names
+
+
+async def with_key_names(client: Client, operation: Operation, names: Mapping[bytes, str]) -> Operation:
+    """Add the names from cards to a change of policy that gives none, if the rules in force store them."""
+    from dataclasses import replace
+
+    from p2pledger.cluster.rules import read_standing
+    from p2pledger.primitives.chain.key_names import KeyName, find_name_fault
+    from p2pledger.primitives.chain.transactions import SetPolicy
+
+    if not isinstance(operation, SetPolicy) or operation.key_names:
+        return operation
+    named = replace(operation, key_names=tuple(KeyName(*each) for each in names.items()))
+    if named.min_rules_version() > (await read_standing(client)).in_force:
+        return operation
+    if fault := find_name_fault(named.key_names):
+        say(f"the cards' names are not used, because {fault}; give --key-names")
+        return operation
+    say(f"this publishes names in the ledger's blocks, for ever: {', '.join(names.values())}")
+    return named
 
 
 def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:

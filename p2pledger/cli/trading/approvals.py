@@ -21,6 +21,7 @@ from p2pledger.client.api.references import resolve_identifier
 if TYPE_CHECKING:
     from p2pledger.client.api.approvals import ApprovalQueue, ApprovalRequest
     from p2pledger.client.api.client import Client
+    from p2pledger.primitives.responses.approvals import ApprovalLine
     from p2pledger.primitives.schema.forms import Operation
 
 app = typer.Typer(help="Approve or reject what a colleague has prepared.", no_args_is_help=True)
@@ -43,8 +44,13 @@ def list_requests(
     Example: p2pledger account approval list broker-1
     """
     from p2pledger.client.api.approvals import OPEN_STATUSES
+    from p2pledger.client.api.signer_context import fetch_key_names
 
-    found = _run(common, lambda queue: queue.for_party(account_named_by(queue.names, who))).lines
+    async def run(queue: ApprovalQueue) -> tuple[Sequence[ApprovalLine], dict[bytes, dict[bytes, str]]]:
+        found = (await queue.for_party(account_named_by(queue.names, who))).lines
+        return found, {by: await fetch_key_names(queue.client, by) for by in {each.by for each in found}}
+
+    found, names = _run(common, run)
     lines = sorted((each for each in found if ended or each.status in OPEN_STATUSES), key=lambda each: each.expires_ms)
     if common.as_json:
         emit("p2pledger.approvals/1", {"requests": list(map(plain_of, lines))})
@@ -55,7 +61,7 @@ def list_requests(
         ("status", lambda line: line.status),
         ("note", lambda line: line.note),
         ("pending", lambda line: f"{line.pending_count:,} of {line.step_count:,}"),
-        ("signed by", lambda line: ", ".join(key.hex()[:8] for key in line.signed)),
+        ("signed by", lambda line: ", ".join(names[line.by].get(key, key.hex()[:8]) for key in line.signed)),
         ("deadline", lambda line: time_text(line.expires_ms)),
     )
     say(f"{counted(len(lines), 'request')}; read one with: p2pledger account approval show ID")

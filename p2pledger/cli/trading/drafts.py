@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -168,6 +169,7 @@ def _known(file: Path, directory: Path, node: str, *, allows_equal: bool = True)
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.program_files import names_with_descriptions
+    from p2pledger.client.api.signer_context import fetch_key_names
     from p2pledger.primitives.errors import P2PLedgerError
 
     draft = Draft.load(file, _names_of_members(directory))
@@ -175,6 +177,8 @@ def _known(file: Path, directory: Path, node: str, *, allows_equal: bool = True)
     async def ask(remote: RemoteNetwork) -> tuple[Names, int]:
         async with remote.connect(node=node) as client:
             names = await names_with_descriptions(client, await known_names(client, remote), draft.shown_operations)
+            shared = [account for account, policy in draft.asked.items() if len(policy.keys) > 1]
+            names = replace(names, key_names={each: await fetch_key_names(client, each) for each in shared})
             await check_file(client, draft, allows_equal=allows_equal)
             return names, await client.final_height()
 

@@ -25,7 +25,7 @@ from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
-from p2pledger.cli.shared.names import account_named_by, known_names, with_card_keys
+from p2pledger.cli.shared.names import account_named_by, known_names, read_policy_cards, with_key_names
 from p2pledger.cli.shared.risks import confirm, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
 from p2pledger.client.api.amendments import AMENDING_OPERATIONS, note_on_omitted_terms, with_current_terms
@@ -144,14 +144,15 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     def run(sign: list[str] | None = None, *, sending: Sending, **given: Any) -> None:
         fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
         fields |= {key: merge_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
+        card_names = None
         if "policy" in fields:
-            fields["policy"] = with_card_keys(fields["policy"])
+            fields["policy"], card_names = read_policy_cards(fields["policy"])
         if "text" in fields and operation == _APPEND:
             if "data" in fields:
                 raise InvalidInput("--text and --data exclude each other", hint="Leave one out", code="usage")
             fields["data"] = os.fsencode(fields.pop("text")).hex()
         try:
-            send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units)
+            send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units, card_names=card_names)
         except InvalidInput as error:
             if operation == _APPEND and error.what.endswith("not valid for field data") and given[_FIELD + "data"]:
                 error.hint = "--data takes hexadecimal digits. Give text with --text"
@@ -258,6 +259,7 @@ def send_operation(
     whole_units: bool = False,
     once: str = "",
     for_approval: bool = False,
+    card_names: Mapping[bytes, str] | None = None,
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft."""
     import time
@@ -296,6 +298,8 @@ def send_operation(
         units, salt = replace(names, whole_units=whole_units), os.urandom(16)
         operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
         operation = await SideDefaults().apply(client, operation, texts)
+        if card_names:
+            operation = await with_key_names(client, operation, card_names)
         await warn_of_rivals(client, [operation], warn)
         return await with_current_terms(client, operation, given), names
 

@@ -28,6 +28,7 @@ from p2pledger.client.api.party_cache import run_with_display
 from p2pledger.client.api.posted import PostedDrafts, deadline_ms
 from p2pledger.client.api.program_files import names_with_descriptions
 from p2pledger.client.api.references import resolve_identifier
+from p2pledger.client.api.signer_context import fetch_key_names
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
@@ -71,7 +72,7 @@ class ApprovalRequest:
     """An approval request, as it was when it was read. It has ``steps`` while it is waiting or approved.
 
     ``descriptions`` has each step in words. ``counts`` and ``totals`` cover the pending steps. After ``approve``,
-    ``refusals`` has the outcomes of the steps that the ledger refused, by number.
+    ``refusals`` has the outcomes of the steps that the ledger refused, by number. ``key_names`` names the signers.
     """
 
     line: ApprovalLine
@@ -81,6 +82,7 @@ class ApprovalRequest:
     counts: Mapping[str, int]
     totals: tuple[ApprovalTotal, ...]
     refusals: Mapping[int, Outcome] = field(default_factory=dict)
+    key_names: Mapping[bytes, str] = field(default_factory=dict)
 
     @property
     def id(self) -> bytes:
@@ -101,10 +103,16 @@ class ApprovalRequest:
         rows.append(("steps", f"{line.step_count:,}: {line.pending_count:,} pending, {line.executed_count:,} executed"))
         rows.append(("operations", ", ".join(f"{count:,} {name}" for name, count in self.counts.items())))
         rows += [("total", total_text(each)) for each in self.totals]
-        rows += [("prepared by", line.prepared_by.hex()), *(("signed by", key.hex()) for key in line.signed)]
+        rows += [
+            ("prepared by", self._signer(line.prepared_by)),
+            *(("signed by", self._signer(key)) for key in line.signed),
+        ]
         rows.append(("weight", f"{line.weight} of {line.threshold} needed" if line.status == "waiting" else ""))
-        rows += [("rejected by", line.rejected_by.hex()), ("reason", escape_invisible(line.reason))]
+        rows += [("rejected by", self._signer(line.rejected_by)), ("reason", escape_invisible(line.reason))]
         return format_columns([row for row in rows if row[1]])
+
+    def _signer(self, key: bytes) -> str:
+        return f"{self.key_names[key]} ({key.hex()})" if key in self.key_names else key.hex()
 
     def __str__(self) -> str:
         return self.text()
@@ -144,7 +152,9 @@ class ApprovalQueue:
             names = await names_with_descriptions(self.client, self.names, describer.pending_operations())
             account = escape_invisible(names.name_of(line.by) or line.by.hex())
             words = describer.texts(names), describer.counts(), describer.totals(names)
-            return ApprovalRequest(line, account, found.lines, *words)
+            return ApprovalRequest(
+                line, account, found.lines, *words, key_names=await fetch_key_names(self.client, line.by)
+            )
 
         return await self._read(partial(run_with_display, self.client, self.names, describe))
 

@@ -34,6 +34,7 @@ from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import Names, format_operation_fields, format_value
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.schema.fields import Reference
 from p2pledger.primitives.schema.forms import Amount, operation_name
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import escape_invisible, html_table
@@ -172,8 +173,17 @@ class Draft:
             else:
                 rows.append(("agrees to", f"draft {identifier.hex()}, until {time_text(post.expires_ms)}"))
                 rows += [(f"   {what}", said) for what, said in operation_rows(operations, self.names)]
-        signed = [self._account_name(account) for account, policy in self.asked.items() if self._satisfies(policy)]
+        signed = [text for account in self.asked if (text := self._signers_text(account))]
         return [*rows, ("signed by", ", ".join(signed) or "nobody"), ("missing", ", ".join(self.missing) or "nobody")]
+
+    def _signers_text(self, account: bytes) -> str:
+        """Describe an account's signatures, with its signers if it has several keys; empty if it has none."""
+        policy, names = self.asked[account], self.names.key_names.get(account, {})
+        signed = {key: weight for key, weight in policy.keys if key in self._signatures}
+        if not signed or len(policy.keys) == 1:
+            return self._account_name(account) if signed else ""
+        signers = " and ".join(names.get(key, f"key {key.hex()[:8]}") for key in signed)
+        return f"{self._account_name(account)} ({signers}: {sum(signed.values())} of {policy.threshold} needed)"
 
     def _account_name(self, account: bytes) -> str:
         return escape_invisible(self.names.name_of(account) or account.hex())
@@ -274,8 +284,11 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
 
 
 def _display_fields(operation: Operation, names: Names) -> dict[str, Any]:
-    """Return the fields of an operation, with the name and the units of its order book if that is known."""
+    """Return the fields of an operation, with the known terms of the records and the order book that it names."""
     plain = format_operation_fields(operation, names)
+    for item in operation.form:
+        if isinstance(item, Reference) and (summary := names.records.get(getattr(operation, item.name))):
+            plain[item.name] = f"{summary} ({plain[item.name]})"
     if book := names.order_books.get(getattr(operation, "book", b"")):
         plain["book"] = f"{book.name}: {asset_text(book.security)} for {asset_text(book.money)}"
         if isinstance(operation, EnterTradingOrder):

@@ -15,6 +15,7 @@ from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.prefixes import ambiguous_prefix_error, is_full_id
 from p2pledger.client.api.queries import Queries, Viewed
 from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, open_history
+from p2pledger.client.api.signer_context import fetch_summaries
 from p2pledger.client.programs.compiler import known_templates
 from p2pledger.client.programs.interface import AbiEntry, Interface
 from p2pledger.client.programs.values import AbiCoder, call_text
@@ -186,7 +187,7 @@ async def read_getters(client: Queries, opened: OpenedProgram, caller: bytes = b
 
 
 async def names_with_descriptions(client: Queries, names: Names, operations: Sequence[Operation]) -> Names:
-    """Return ``names`` extended with descriptions of the order books, calls and templates in these operations."""
+    """Return ``names`` extended with descriptions of the records, books, calls and templates in these operations."""
     names, calls = await names_with_books(client, names, operations), dict(names.program_calls)
     warnings = dict(names.program_warnings)
     for one in operations:
@@ -203,4 +204,5 @@ async def names_with_descriptions(client: Queries, names: Names, operations: Seq
                     coder.interface.constructor, one.bytecode[len(known.bytecode) :]
                 ):
                     calls[one.id, one.bytecode] = f"template {call_text(known.name, arguments)}"
-    return replace(names, program_calls=calls, program_warnings=warnings)
+    records = {**names.records, **await fetch_summaries(client, operations)}
+    return replace(names, program_calls=calls, program_warnings=warnings, records=records)

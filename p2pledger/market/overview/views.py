@@ -25,6 +25,7 @@ from p2pledger.market.overview import (
     open_trades,
     settled,
     shortages,
+    summaries,
     tasks,
 )
 from p2pledger.market.reading import budget
@@ -84,6 +85,7 @@ _ALL: Final = (
     View("shortages", shortages.shortages, (_OPERATIONS,), Tells.OWN),
     View("settled", settled.settled, (Number("height"), Number("skip")), Tells.OWN),
     View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Tells.OWN),
+    View("record_summaries", summaries.record_summaries, (summaries.RECORDS,), Tells.OWN),
     View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Tells.OWN),
     View("present_terms", amendments.present_terms, (Blob("amendment", 1, MAX_OPERATION_BYTES),), Tells.OWN),
     *(each for feature in FEATURES for each in feature.views),

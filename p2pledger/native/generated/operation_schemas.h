@@ -83,7 +83,15 @@ static const struct field FIELDS_8_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_POLICY, 0, 0, 0},
 };
-static const struct schema SCHEMAS_8[] = {{FIELDS_8_0, 1, 2, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_8_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_POLICY, 0, 0, 0},
+    {FIELD_LIST, 3, 0, 16},
+        {FIELD_RECORD, 0, 0, 2},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_TEXT, 0, 1, 64},
+};
+static const struct schema SCHEMAS_8[] = {{FIELDS_8_0, 1, 2, 0}, {FIELDS_8_1, 8, 3, 1}, {NULL, 0, 0, 0}};
 
 /* pay */
 static const struct field FIELDS_9_0[] = {

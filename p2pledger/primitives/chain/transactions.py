@@ -16,6 +16,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.idempotency import Once
+from p2pledger.primitives.chain.key_names import KeyName
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.codec import Fields, Value, decode, encode
@@ -24,7 +25,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import SEATS_TAG, TRANSACTION_SIGN_TAG, TRANSACTION_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, stake_id
-from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.policies import MAX_POLICY_KEYS, Policy
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, Approval, AssetName, PublicKey, Reference, Salt
 from p2pledger.primitives.schema.forms import (
@@ -231,6 +232,8 @@ class SetPolicy(Operation):
     """The account whose policy is replaced."""
     policy: Policy
     """The new keys and threshold. Its version is the current one plus 1, which commands and calls fill in."""
+    key_names: Annotated[tuple[KeyName, ...], within(0, MAX_POLICY_KEYS), since(8)] = ()
+    """Names for keys of the new policy, which stay in the blocks for ever. Its other keys keep their names."""
 
 
 @dataclass(frozen=True, slots=True)

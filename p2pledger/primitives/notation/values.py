@@ -158,6 +158,10 @@ class Names:
     """
     program_warnings: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
     """The warning to show to a program's callers, for each program that has been looked up."""
+    records: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
+    """The summaries of the records that have been looked up, by identifier (``api/signer_context.py``)."""
+    key_names: Mapping[bytes, Mapping[bytes, str]] = dataclasses.field(default_factory=dict, kw_only=True)
+    """The names that accounts have given to their keys, by account and key, as far as they have been looked up."""
 
     def name_of(self, account: bytes) -> str | None:
         """Return the name of a party or of a node's account, as ``find_account`` reads it back."""

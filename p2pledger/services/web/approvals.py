@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from heapq import merge
 from itertools import groupby
 from typing import Annotated, Any, Final
 
 from p2pledger.client.api.approval_text import ApprovalTotal, StepDescriber, operations_of
 from p2pledger.client.api.approvals import OPEN_STATUSES
+from p2pledger.client.api.signer_context import referenced_records
 from p2pledger.market.features.approvals.rules import ApprovalRow
 from p2pledger.market.features.approvals.views import request_line, requests_of
 from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of
@@ -69,7 +71,7 @@ def approval(look: ReadContext, approval: Reference) -> ApprovalDetail:
         page = look.view("approval", approval, page.next)
         steps += page.lines
     words = _describer(look, steps)
-    return ApprovalDetail(page.request, steps, words.texts(look.names), words.counts(), words.totals(look.names))
+    return ApprovalDetail(page.request, steps, _texts(look, words), words.counts(), words.totals(look.names))
 
 
 def posted_drafts(look: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> DescribedDrafts:
@@ -80,7 +82,7 @@ def posted_drafts(look: ReadContext, who: _Who = b"", after: _After = b"", limit
     found = merge(*((draft for draft, row in rows if row.status is DraftStatus.OPEN) for rows in sources))
     lines, cursor = page_of((look.view("posted_draft", x) for x, _ in groupby(found)), lambda x: x.id, after, limit)
     steps = tuple([ApprovalStepLine(number, "pending", "", line.operations) for number, line in enumerate(lines)])
-    return DescribedDrafts(tuple(map(DescribedDraft, lines, _describer(look, steps).texts(look.names))), cursor)
+    return DescribedDrafts(tuple(map(DescribedDraft, lines, _texts(look, _describer(look, steps)))), cursor)
 
 
 def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDescriber:
@@ -92,6 +94,12 @@ def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDe
         with suppress(InvalidInput):
             describer.instructions[each] = look.view("instruction_terms", each)
     return describer
+
+
+def _texts(look: ReadContext, describer: StepDescriber) -> tuple[str, ...]:
+    batches = referenced_records(describer.pending_operations())
+    records = {line.id: line.summary for each in batches for line in look.view("record_summaries", each).lines}
+    return describer.texts(replace(look.names, records=records))
 
 
 def _accounts(look: ReadContext, who: bytes) -> list[bytes] | None:

@@ -50,6 +50,7 @@ class SignerLine:
     account: bytes
     has_signed: bool
     keys: tuple[bytes, ...]
+    signed_keys: tuple[bytes, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +78,12 @@ def _answer(waiting: Waiting) -> DraftAnswer:
     found = waiting.draft
     body, there = found.transaction, found.signatures
     signers = [
-        SignerLine(account, policy.satisfied_by(there), tuple([key for key, _ in policy.keys if key not in there]))
+        SignerLine(
+            account,
+            policy.satisfied_by(there),
+            tuple([key for key, _ in policy.keys if key not in there]),
+            tuple([key for key, _ in policy.keys if key in there]),
+        )
         for account, policy in found.asked.items()
     ]
     shown = (*body.operations, *(one for *_, operations in posted_drafts_signed_by(found) for one in operations))

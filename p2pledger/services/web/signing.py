@@ -12,9 +12,11 @@ from p2pledger.engine.ledger.tables import Party
 from p2pledger.primitives.chain.transactions import all_operations
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.responses.matching import InstructionTerms
+from p2pledger.primitives.responses.signing import KeyNameLine, RecordSummary
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 from p2pledger.primitives.schema.forms import Choice, Field, ListOf, Record, Row, operation_name, within
 from p2pledger.services.web.read_context import MAX_OWNERS, ReadContext, TooLong
@@ -29,12 +31,14 @@ class AccountPolicy:
 
     account: bytes
     policy: Policy | None
+    key_names: tuple[KeyNameLine, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class AssetDecimals:
     asset: bytes
     decimals: int
+    is_money: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +49,7 @@ class LookupAnswer:
     assets: tuple[AssetDecimals, ...]
     instructions: tuple[InstructionTerms, ...]
     drafts: tuple[DraftLine, ...]
+    records: tuple[RecordSummary, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +66,7 @@ def lookup(
     assets: Annotated[tuple[AssetName, ...], within(0, 50)] = (),
     instructions: _References = (),
     drafts: _References = (),
+    records: _References = (),
 ) -> LookupAnswer:
     """The names, policies, decimals and terms of the records that operations refer to; up to 50 of each kind."""
     books = look.read.books
@@ -74,10 +80,24 @@ def lookup(
 
     rows = {each: books.account(each) if look.scope.may_read(each) else None for each in accounts}
     return LookupAnswer(
-        tuple([AccountPolicy(each, row.policy if row else None) for each, row in rows.items()]),
-        tuple([AssetDecimals(each, asset.decimals) for each in assets if (asset := books.asset(each))]),
+        tuple(
+            [
+                AccountPolicy(each, row.policy, look.view("key_names", each).lines)
+                if row
+                else AccountPolicy(each, None)
+                for each, row in rows.items()
+            ]
+        ),
+        tuple(
+            [
+                AssetDecimals(each, asset.decimals, asset.kind is AssetKind.MONEY)
+                for each in assets
+                if (asset := books.asset(each))
+            ]
+        ),
         visible("instruction_terms", instructions),
         visible("posted_draft", drafts),
+        look.view("record_summaries", records).lines if records else (),
     )
 
 

@@ -185,7 +185,7 @@ def market():
         **offerings,
         **company,
         **programs,
-        "face_values()": {"asset": b""}, "only": "", "instructions": (bytes(32),),
+        "face_values()": {"asset": b""}, "only": "", "records": (vote.id,), "instructions": (bytes(32),),
         "notes()": {"asset": CASH}, "note": bytes(32), "approval": request[0].id,
         "book": terms.id, "symbol": "", "levels": 1, "accounts": (ALICE,), "order": bytes(32),
         **dict.fromkeys(("contract", "repo", "draft", "escrow"), bytes(32)),

@@ -242,6 +242,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "open_trades": (ALICE, "", b"", 100),
         "rivals": ((trade.id,),),
         "frozen_units": ((ALICE,), b""),
+        "key_names": (ALICE,),
+        "record_summaries": ((repo.id, loan.id),),
         "own_references": ((trade.id,),),
         "trade_breaks": (ALICE, b""),
         "limits": (ALICE, b""),

@@ -51,14 +51,14 @@ SINGLE = {
     "at most 64 channels": "channels",
     "one pool or note": "note pool",
     "one period, and entries from a number on (rscoin/test_rules.py)": "rscoin rscoin_entries rscoin_monies",
-    "one answer about one account": "rscoin_redemption",
+    "one answer about one account": "key_names rscoin_redemption",
     "one grant, certificate or sale, or the terms of one share": "grant_vesting share_certificate sale restrictions",
     "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
     "the network's or a market's settings": "capacity cash_tolerances default_calendar fail_rules money_supply "
     "netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers nearest_party sub_accounts",
     "the operations in the question": "booking_warnings explain present_terms shortages signers",
-    "the accounts or instructions in the question": "frozen_units own_references rivals venue_standing",
+    "the accounts or records in the question": "frozen_units own_references record_summaries rivals venue_standing",
 }
 """The views that need no cursor, by their subject."""
 

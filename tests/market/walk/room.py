@@ -43,6 +43,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, Matched, P
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.key_names import KeyName
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.codec import U64_MAX
@@ -544,7 +545,10 @@ class Room:
         who = account(self.pick(("broker", "dealer", "dave")))
         row = self.books.account(who)
         version = (1 if row is None else row.policy.version) + self.pick((1, 1, 1, 0, 2))
-        return tx.SetPolicy(who, Policy.of(key(self.signs[who]).public_key, version=version))
+        signer = key(self.signs[who]).public_key
+        names = ((), (KeyName(signer, f"clerk {version}"),), (KeyName(signer, "\u202e"),))
+        named = names[self.world.height % 3] if self.world.place.rules_version >= 8 else ()
+        return tx.SetPolicy(who, Policy.of(signer, version=version), named)
 
     def pay(self) -> Operation:
         one, other = self.two(PEOPLE)

@@ -1953,6 +1953,7 @@ class Operations(Generic[_T]):
         self, /, *,
         account: str | bytes,
         policy: str,
+        key_names: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Replaces an account's signing policy with its next version. Signed by ``account`` under the current

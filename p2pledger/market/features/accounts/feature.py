@@ -10,13 +10,17 @@ from p2pledger.market.feature import (
     Feature,
     Identified,
     NotApplicable,
+    View,
 )
 from p2pledger.market.features.accounts.causes import CAUSES
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.features.accounts.key_names import KeyNamesRow, key_names
 from p2pledger.market.features.accounts.rules import RULES
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.schema import fields
 
 _IMMEDIATE: Final = NotApplicable("its operations take effect at once, and leave nothing owed")
 
@@ -27,10 +31,10 @@ def _may_read_account(read: Reading, account: bytes, row: Account) -> object:
 
 ACCOUNTS: Final = Feature(
     name="accounts",
-    rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow),
+    rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow, KeyNamesRow),
     rules=RULES,
     scheduled_tasks={},
-    views=(),
+    views=(View("key_names", key_names, (fields.Account("account"),), Tells.OWN),),
     indexes=(),
     invariants=(check_conservation,),
     encumbrancers=(Encumbrancer("controller", Bucket.LOCKED, Table.ACCOUNTS),),

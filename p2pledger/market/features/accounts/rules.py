@@ -24,6 +24,7 @@ from p2pledger.market.conditions import money, permissions
 from p2pledger.market.conditions.instruments import inherit_units
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.programs import require_no_program
+from p2pledger.market.features.accounts.key_names import update_key_names
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, require_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -204,9 +205,9 @@ class SetPolicyRule:
 
     who may     the account's signers
     signed by   account
-    needs       a policy of the next version
-    changes     the account's policy, from the next transaction on
-    refuses     bad_policy_version
+    needs       a policy of the next version; distinct, visible names, only for its keys
+    changes     the account's policy, from the next transaction on; the names of its keys
+    refuses     bad_policy_version, bad_key_name
     """
 
     def must_sign(self, books: Books, operation: tx.SetPolicy) -> Iterator[bytes]:
@@ -216,6 +217,7 @@ class SetPolicyRule:
         row = require_account(books, operation.account)
         if operation.policy.version != row.policy.version + 1:
             raise Refused(Reason.BAD_POLICY_VERSION)
+        update_key_names(books, operation.account, operation.policy, operation.key_names)
         books.put_account(operation.account, replace(row, policy=operation.policy))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from p2pledger.engine.ledger.rule import require_account
+from p2pledger.market.features.accounts.key_names import key_names_of
 from p2pledger.market.features.approvals.rules import AccountApproval, ApprovalRow, ApprovalStep
 from p2pledger.market.features.drafts.views import NOTICE_MS
 from p2pledger.market.reading.access import NoView, Reading
@@ -71,7 +72,8 @@ def _failure_text(read: Reading, line: ApprovalLine) -> str:
 
 
 def _keys_text(read: Reading, line: ApprovalLine, keys: Iterable[bytes]) -> str:
-    return " and ".join(key.hex()[:8] for key in keys)
+    names = key_names_of(read.books, line.by)
+    return " and ".join(names.get(key, key.hex()[:8]) for key in keys)
 
 
 def requests_of(read: Reading, accounts: Iterable[bytes], after: bytes = b"") -> Iterator[ApprovalLine]:

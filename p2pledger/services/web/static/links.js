@@ -20,6 +20,12 @@ export const sentence = (written) =>
 /** An identifier by its first digits; pointed at, it is told whole. */
 export const short = (hex) => h("code", { title: hex }, hex.slice(0, 12));
 
+/** A key by the name that its account has given it. `names` are that account's `key_names`. */
+export function keyHolder(key, names = []) {
+  const named = names.find((each) => each.key === key);
+  return named ? h("bdi", { title: key }, named.name) : short(key);
+}
+
 /** A party or an account, from the fields of a response: `account(line, "giver")`. A party's other accounts show their owner. */
 export function account(record, field = "account") {
   const [id, name, owner] = [record[field], record[`${field}_name`], record[`${field}_owner`]];

@@ -19,7 +19,7 @@ from tests.cli.conftest import p2pledger as p2pledger
 from tests.market.small_market import key
 from tests.services.web.browser.conftest import Page
 from tests.services.web.conftest import bearer, key_file, keypair, served
-from tests.services.web.market import BOND, CASH, MARKUP
+from tests.services.web.market import BOND, CASH, MARKUP, MEMBERS
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -84,7 +84,10 @@ def office(driver, tmp_path):
     def open_office(cluster, steps):
         ledger, first_tab = cluster.ledger(), driver.current_window_handle
         assert all(each.check() for each in ledger.each_of(steps))
-        done = ledger.do("set_policy", account=US, policy=f"2 of {', '.join(map(bytes.hex, KEYS.values()))}").check()
+        names = [{"key": each.hex(), "name": name.title()} for name, each in KEYS.items()]
+        done = ledger.do(
+            "set_policy", account=US, key_names=names, policy=f"2 of {', '.join(map(bytes.hex, KEYS.values()))}"
+        ).check()
         with served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web:
             web.reach(done.height)
             for name in KEYS:
@@ -104,7 +107,7 @@ def office(driver, tmp_path):
 
 @pytest.fixture
 def closed(p2pledger):
-    with sync.Cluster(1, seed=7, processes=False, index=True) as running:
+    with sync.Cluster(1, seed=7, processes=False, index=True, members=MEMBERS) as running:
         assert p2pledger("network", "readers", "close", "-d", running.directory).code == 0
         yield running
 
@@ -168,7 +171,7 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
         assert "Approve" not in ann.text(".toolbar")
         assert len(ledger.trade_breaks(THEM)) == 2
 
-        assert f"1 of 2 signed Prepared by {KEYS['ann'].hex()[:12]}" in ben.queue("approvals", 4)
+        assert "1 of 2 signed Prepared by Ann" in ben.queue("approvals", 4)
         ben.picture("desk-approvals")
         assert "No lender found" in ben.review("approve")
         assert ben.sign().count("Executed: 1") == 4
@@ -272,3 +275,47 @@ def test_clerks_act_for_a_customer_and_see_the_ledgers_terms(closed, office):
         desk.ben.review("approve")
         assert desk.ben.sign() == "Executed: 1"
         desk.ben.queue("held", 1)
+
+
+def test_an_import_is_a_table_of_trades_and_other_steps_show_their_terms(closed, office):
+    ledger, steps = (
+        closed.ledger(US),
+        [side(US, "A-1", 50, "4925"), side(US, MARKUP, 3, "100"), side(US, "A-3", 1, "9")],
+    )
+    steps[2][1]["legs"].append(f"{US},broker-3,{CASH},777")
+    steps[2][1]["leg_count"] = 3
+    terms = {"assets": BOND, "record_day": steps[0][1]["settle_day"], "closes_ms": "20d"}
+    vote = closed.ledger().do("call_vote", by="CCDC", question="Extend the maturity?", **terms).check().made
+    ballot = {"by": US, "vote": vote, "asset": BOND, "choices": "for", "holder": US}
+    policy = {"account": US, "policy": f"1 of {KEYS['ann'].hex()}", "key_names": f"{KEYS['ann'].hex()},Ann Lee"}
+    closed.ledger().do("issue", asset=BOND, target="CCDC", amount=100).check()
+    offered = {"security": BOND, "quantity": 100, "price": "99.5", "money": CASH, "closes_ms": "3d"}
+    offering = closed.ledger().do("open_offering", by="CCDC", registration="R-1", **offered).check().made
+    subscription = "subscribe", {"investor": US, "offering": offering, "quantity": 30}
+    request = ledger.request_approval([*steps, ("cast_ballot", ballot), ("set_policy", policy), subscription])
+    with office(closed, [side(US, "A-9", 8, "790")]) as desk:
+        ann, token = desk.ann, bearer(desk.web, key("ann"), "ann")
+        name = desk.web.get(f"lookup?assets={BOND}", **token)["assets"][0]["asset_name"]
+        assert "Extend the maturity?" in desk.web.get(f"approvals/{request.id.hex()}", **token)["descriptions"][3]
+        assert f"{name} Deliver 8 {BOND} Receive 790.00 {CASH} 98.75" in ann.queue("open", 1)
+        ann.queue("approvals", 1)
+        shown = ann.review("approve")
+        ann.picture("desk-import")
+        assert all(
+            each in shown for each in ("Extend the maturity?", "Ann Lee", f"30 {BOND} {name} · costs up to 2,985.00")
+        )
+        first, second, third = (ann.text(f".trades tbody tr:nth-child({n})") for n in (1, 2, 3))
+        assert first.startswith(f"1 A-1 {US} {THEM} {name} {BOND} 50 98.50 4,925.00 {CASH}")
+        assert all(each in second for each in (MARKUP, "≈33.333333"))
+        assert f"{US} → broker-3 777.00" in third
+
+
+def test_the_desk_of_a_frozen_firm_shows_the_order_and_the_available_units(closed, office):
+    terms = {"party": US, "asset": BOND, "quantity": 400, "appeal_until_ms": "2d", "document": "5a" * 32}
+    freeze = "order", {"authority": "CSRC", "approver": "CBIRC", "power": "partial_freeze", **terms}
+    with office(closed, [freeze, side(US, "A-9", 8, "790")]) as desk:
+        desk.ben.go(f"?member={US}")
+        desk.ben.sees("you may appeal")
+        desk.ben.picture("desk-frozen")
+        assert "1,000,000 999,600 400 Frozen" in desk.ben.text()
+        assert f"A-9 {US} {THEM}" in desk.ben.text()

@@ -4,8 +4,9 @@ import { address, go, reload } from "../address.js";
 import { get, getBytes, part, send, token } from "../api.js";
 import { h } from "../dom.js";
 import { canSign, signatureFor, signer } from "../keys.js";
-import { account, link, short, text } from "../links.js";
+import { account, keyHolder, link, short, text } from "../links.js";
 import { acting, block, empty, heading, keyChooser, mark, pages, record, save, section, table } from "../parts.js";
+import { lookUp } from "../signing/description.js";
 import { number, said, t } from "../words.js";
 import { operationBlocks } from "./transaction.js";
 
@@ -68,18 +69,28 @@ async function all() {
   };
 }
 
+/** Returns operations whose references to records begin with the records' terms. */
+async function withSummaries(operations) {
+  const records = await lookUp("records", operations.flatMap(({ fields }) => Object.values(fields)).filter((value) => typeof value === "string" && /^[0-9a-f]{64}$/.test(value)));
+  const explained = ([name, value]) => [name, records.has(value) ? `${records.get(value).summary} (${value})` : value];
+  return operations.map((each) => ({ ...each, fields: Object.fromEntries(Object.entries(each.fields).map(explained)) }));
+}
+
 async function one(id) {
   const draft = await get(`drafts/${part(id)}`, { at: "" });
   const result = h("div", {});
+  const [operations, accounts] = await Promise.all([withSummaries(draft.operations), lookUp("accounts", draft.signers.map((each) => each.account))]);
+  const clerks = (line) => line.keys.length + line.signed_keys.length > 1 &&
+    line.signed_keys.map((key) => h("span", { class: "why" }, t("request.signed_by"), " ", keyHolder(key, accounts.get(line.account)?.key_names)));
   const download = acting(result, async () => save(await getBytes(`drafts/${draft.id}/file`), `${draft.id.slice(0, 16)}.draft`));
   return {
     title: `${t("draft")} ${draft.id.slice(0, 12)}`,
     body: [
       heading(t("draft"), short(draft.id), state(draft)),
       h("div", { class: "sections" },
-        operationBlocks(draft.operations),
+        operationBlocks(operations),
         block(t("draft.signatures"), [
-          record(draft.signers.map((each) => [account(each), each.has_signed ? mark("good", t("draft.signed")) : mark("wait", t("not_yet"))])),
+          record(draft.signers.map((each) => [account(each), [each.has_signed ? mark("good", t("draft.signed")) : mark("wait", t("not_yet")), clerks(each)]])),
           actions(draft),
         ]),
         block(t("draft.terms"), record([

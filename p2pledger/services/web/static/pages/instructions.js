@@ -4,8 +4,16 @@ import { h } from "../dom.js";
 import { account, instruction, text } from "../links.js";
 import { retiredNote } from "../retired.js";
 import { empty, heading, mark, pages, section, sortedBy, table } from "../parts.js";
+import { lookUp } from "../signing/description.js";
 import { instructionState } from "../states.js";
 import { language, said, t, time } from "../words.js";
+
+/** Names a party's own instructions by its own references, on this page and the following ones. */
+export async function withOwnReferences({ rows, more, ...page }, party) {
+  const terms = await lookUp("instructions", rows.filter(({ line }) => party.accounts.includes(line.by) || line.by_owner === party.name).map(({ line }) => line.id));
+  const named = rows.map((row) => ({ ...row, line: { ...row.line, reference: terms.get(row.line.id)?.own_reference || row.line.reference } }));
+  return { ...page, rows: named, more: more && (async () => withOwnReferences(await more(), party)) };
+}
 
 /** Shows a page of instructions, here and on the desk of a party; `none` stands where there are none. */
 export const instructionTable = (caption, none) => ({ rows, more }) =>

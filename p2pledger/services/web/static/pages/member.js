@@ -11,7 +11,7 @@ import { negotiationTable } from "./board.js";
 import { tradingOrderTable } from "./books.js";
 import { contractTable } from "./contract.js";
 import { draftTable, waitingDrafts } from "./drafts.js";
-import { instructionTable } from "./instructions.js";
+import { instructionTable, withOwnReferences } from "./instructions.js";
 import { ladders } from "./ladder.js";
 import { obligationTable } from "./obligations.js";
 import { penaltyTable } from "./penalties.js";
@@ -44,8 +44,10 @@ async function all() {
 
 async function desk(who, signal) {
   const path = `parties/${part(who)}`;
-  const load = () => Promise.all([get(`${path}/positions`), get(`${path}/tasks`), pages("exceptions", { party: who }), pages("due", { party: who }), waitingDrafts(who)]);
-  const [party, today, markets] = await Promise.all([get(path), load(), get("markets")]);
+  const party = await get(path);
+  const trades = async (list) => withOwnReferences(await pages(list, { party: who }), party);
+  const load = () => Promise.all([get(`${path}/positions`), get(`${path}/tasks`), trades("exceptions"), trades("due"), waitingDrafts(who)]);
+  const [today, markets, status] = await Promise.all([load(), get("markets"), get("status", { at: "" })]);
   const defaults = markets.lines.filter((line) => line.defaults.some((each) => party.accounts.includes(each)));
   const ahead = await Promise.all([
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
@@ -63,7 +65,7 @@ async function desk(who, signal) {
     body: [
       heading([t("desk"), party.roles.length > 0 && ` · ${party.roles.map((role) => said("role", role)).join(", ")}`], text(name),
         defaults.map((line) => link(address("clearing", line.market), mark("bad", t("desk.default", { market: line.market })))),
-        h("div", { class: "choices" }, link(address("work", who), t("menu.work")), link(address("decisions", who), t("decision.all")), link(address("statement", who), t("statement")), link(address("proofs", "", { account: who }), t("proof.get")))),
+        h("div", { class: "choices" }, link(address("work", who), t("menu.work")), link(address("decisions", who), t("decision.all")), link(address("statement", who), t("statement")), !status.is_guest && link(address("proofs", "", { account: who }), t("proof.get")))),
       following(signal, load, day, today),
       h("div", { class: "sections" }, ahead),
     ],

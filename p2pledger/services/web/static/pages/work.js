@@ -7,10 +7,11 @@ import { canSign, signer } from "../keys.js";
 import { account, accounts, instruction, link, short, text } from "../links.js";
 import { keepFresh } from "../live.js";
 import { acting, allPages, block, empty, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
-import { Description } from "../signing/description.js";
+import { Description, lookUp } from "../signing/description.js";
 import { encodeOperation, legsDigest, termsOf } from "../signing/operations.js";
 import { askForBookings, editTerms, nameOf, review, signatures } from "../signing/review.js";
 import { readRequest } from "../signing/sender.js";
+import { priceOf, securityName, splitLegs } from "../signing/trades.js";
 import { instructionState } from "../states.js";
 import { amount, number, said, t, time } from "../words.js";
 import { reason } from "./instructions.js";
@@ -60,22 +61,25 @@ async function readTrades(party, queue) {
   const read = (only) => allPages("views/open_trades", { party, only, limit: 250 }, MAX_TRADES);
   const all = await read("");
   const found = all.more && queue !== "open" ? await read(queue) : all;
+  const assets = await lookUp("assets", found.rows.flatMap(({ terms }) => terms.legs.map((leg) => leg.asset)));
   const rows = found.rows.map((trade) => {
     const { line, terms, theirs } = trade;
     const needsBooking = terms.own_reference && actorsOf(trade, "affirm_own").length > 0;
     const actions = trade.actions.filter(({ action }) => !(needsBooking && ["affirm", "affirm_separate"].includes(action)));
     const accepting = theirs && theirs.legs.length === theirs.leg_count ? actorsOf(trade, "correct") : [];
-    const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, ...terms.legs.flatMap((leg) => [leg.asset, leg.giver_name ?? leg.giver_owner, leg.taker_name ?? leg.taker_owner])];
+    const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, ...terms.legs.flatMap((leg) => [leg.asset, leg.asset_name, leg.giver_name ?? leg.giver_owner, leg.taker_name ?? leg.taker_owner])];
     return { ...trade, id: line.id, words: words.join(" "), actions: [...actions, ...accepting.map((each) => ({ ...each, action: "accept" }))] };
   });
-  return { rows: sortedBy(rows, (row) => `${row.line.settle_day} ${nameOf(row.terms)}`), hasAllQueues: !all.more, isCut: Boolean(found.more) };
+  return { rows: sortedBy(rows, (row) => `${row.line.settle_day} ${nameOf(row.terms)}`), assets, hasAllQueues: !all.more, isCut: Boolean(found.more) };
 }
 
 /** Reads the open requests. `known` are earlier rows, which are kept unless they have changed. */
 async function readRequests(who, known) {
   const { rows } = await allPages("approvals", { who });
+  const firms = await lookUp("accounts", rows.map((line) => line.by));
   return Promise.all(sortedBy(rows, (line) => line.expires_at).map(async (line) => {
-    const version = JSON.stringify(line);
+    const keyNames = firms.get(line.by).key_names;
+    const version = JSON.stringify([line, keyNames]);
     const same = known.find((each) => each.version === version);
     if (same) return same;
     let request = { ...line, steps: [] };
@@ -84,26 +88,27 @@ async function readRequests(who, known) {
       .catch((error) => mark("bad", said("problem", error.code ?? "unverified")));
     const mayApprove = request.steps.length > 0 && (request.status === "approved" || !request.signed.includes(signer()?.key));
     const actions = [...(mayApprove ? ["approve"] : []), "reject"].map((action) => ({ action, account: request.by }));
-    return { ...request, version: Array.isArray(totals) && version, totals, actions, words: `${line.id} ${line.note}` };
+    return { ...request, keyNames, version: Array.isArray(totals) && version, totals, actions, words: `${line.id} ${line.note}` };
   }));
 }
 
 const requestColumns = () => [
-  { head: t("request"), cell: (row) => [short(row.id), h("div", {}, text(visible(row.note)))] },
+  { head: t("request"), cell: (row) => [h("div", {}, text(visible(row.note))), h("span", { class: "why" }, short(row.id))] },
   { head: t("request.totals"), cell: (row) => row.totals },
   { head: t("draft.signatures"), cell: signatures },
   { head: t("until"), cell: (row) => time(row.expires_at, { seconds: false }) },
 ];
 
-function tradeColumns(queue, party) {
+function tradeColumns(queue, party, assets) {
   const isOwn = (row, id) => party.accounts.includes(id) || row.actions.some((each) => each.account === id);
   const legLine = (row, leg) => h("div", { class: "leg" },
     h("small", {}, isOwn(row, leg.giver) ? t("work.deliver") : isOwn(row, leg.taker) ? t("work.receive") : [account(leg, "giver"), " → ", account(leg, "taker")]), " ", amount(leg.amount, leg.asset));
   const values = (side) => ({ head: t(`work.${side}`), number: true, cell: (row) => row.differences.map((each) => h("div", { class: side }, text(visible(each[side])))) });
   return [
-    { head: t("reference"), cell: (row) => [instruction(row.id, nameOf(row.terms)), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held")))] },
+    { head: t("reference"), cell: (row) => [instruction(row.id, nameOf(row.terms)), row.queues.includes("affirm") && !isOwn(row, row.line.by) && h("span", { class: "why" }, t("work.their_reference")), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held")))] },
     { head: t("counterparty"), cell: (row) => [account(row.line, isOwn(row, row.line.by) ? "counterparty" : "by"), row.theirs && h("span", { class: "why" }, text(nameOf(row.theirs)))] },
-    { head: t("field.legs"), cell: (row) => [row.terms.legs.slice(0, 4).map((leg) => legLine(row, leg)), row.terms.legs.length > 4 && "…"] },
+    { head: t("field.legs"), cell: (row) => [row.terms.legs.slice(0, 4).map((leg) => h("div", {}, securityName(leg.asset, assets))), row.terms.legs.slice(0, 4).map((leg) => legLine(row, leg)), row.terms.legs.length > 4 && "…"] },
+    { head: t("trade.price"), number: true, cell: (row) => priceOf(splitLegs(termsOf(row.terms).legs, assets) ?? {}, assets) },
     { head: t("settle_day"), cell: (row) => text(row.line.settle_day) },
     ...(queue === "breaks"
       ? [{ head: t("work.differs"), cell: (row) => (row.theirs ? row.differences.map((each) => h("div", {}, said("differs", each.field))) : text(row.why)) }, values("ours"), values("theirs")]
@@ -183,7 +188,7 @@ export default async function ({ id, parameters, signal }) {
       drawControls();
     };
     const tick = { head: "", cell: (row) => h("input", { type: "checkbox", value: row.id, "aria-label": row.terms ? nameOf(row.terms) : row.words, checked: selected.has(row.id), onchange: toggle }) };
-    const columns = [...(mayAct ? [tick] : []), ...(queue === "approvals" ? requestColumns() : tradeColumns(queue, party))];
+    const columns = [...(mayAct ? [tick] : []), ...(queue === "approvals" ? requestColumns() : tradeColumns(queue, party, trades.assets))];
     show(list,
       trades.isCut && queue !== "approvals" && h("p", { class: "notice" }, t("work.cut")),
       matching().length ? table({ caption: said("queue", queue), columns, ...inPages(matching(), minRows) }) : empty(t("work.none")));

@@ -8,14 +8,15 @@ import { visible } from "../pages/transaction.js";
 import { mark } from "../parts.js";
 import { bytesOf, hexOf } from "../proof/bytes.js";
 import { amount, number, said, t, time } from "../words.js";
-import { DAY_MS, contentId, decimalOf, decodeOperation, legsDigest, schemaWithCode, taggedHash, termsOf } from "./operations.js";
+import { DAY_MS, contentId, decimalOf, decodeOperation, legsDigest, schemaWithCode, taggedHash, termsOf, unitsOf } from "./operations.js";
+import { priceOf, securityName, splitLegs } from "./trades.js";
 
 const LOOKED_UP_AT_ONCE = 50;
 /** These can activate rules that halt the ledger, which only the command line checks. */
 const GOVERNANCE = ["propose", "cast_vote", "activate_rules"];
 const WITH_LEGS = ["instruct", "add_legs", "correct_instruction"];
 
-/** Returns a map of the accounts, assets, instructions or drafts that the node knows. */
+/** Returns a map of the accounts, assets, instructions, drafts or other records that the node knows. */
 export async function lookUp(kind, identifiers) {
   const [wanted, found] = [[...new Set(identifiers)].filter(Boolean), new Map()];
   while (wanted.length) {
@@ -68,9 +69,16 @@ export class Description {
       if (each.name === "affirm" && (!each.terms || legsDigest(each.terms) !== legs)) Object.assign(each, { terms: null, problem: "unverified" });
       if (GOVERNANCE.includes(each.name)) each.problem = "governance";
     }
+    for (const [offering, bids] of Map.groupBy(all().filter((each) => ["subscribe", "bid_rate"].includes(each.name)), (each) => each.fields.offering)) {
+      const found = await get("views/offering", { offering }).catch(() => null); // The quantity is then shown in smallest units.
+      for (const each of bids) each.offering = found;
+    }
+    const offered = all().map((each) => each.offering?.security);
     const named = (kind, ofLeg) => all().flatMap((each) => [...valuesOfKind(kind, each.schema, each.fields), ...(each.terms?.legs ?? []).flatMap(ofLeg)]);
-    const [accounts, assets] = await Promise.all([lookUp("accounts", named("Account", (leg) => [leg.giver, leg.taker])), lookUp("assets", named("AssetName", (leg) => leg.asset))]);
-    return Object.assign(new Description(), { decoded, accounts, assets });
+    const [accounts, assets] = await Promise.all([lookUp("accounts", named("Account", (leg) => [leg.giver, leg.taker])), lookUp("assets", [...named("AssetName", (leg) => leg.asset), ...offered])]);
+    const unexplained = all().filter((each) => !each.terms && !each.fields.draft);
+    const records = await lookUp("records", unexplained.flatMap((each) => valuesOfKind("Reference", each.schema, each.fields)));
+    return Object.assign(new Description(), { decoded, accounts, assets, records });
   }
 
   hasProblem(step) {
@@ -91,22 +99,67 @@ export class Description {
       const { name, schema, fields, terms, problem } = operation;
       const omitted = { transfer: ["source", "target", "asset", "amount"], post_draft: ["operations"], set_hold: ["on"], affirm: ["legs", "separate"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
       const isCorrection = name === "correct_instruction";
+      const price = priceOf(splitLegs(legsOf(operation), this.assets) ?? {}, this.assets);
       const dates = terms && !isCorrection ? [{ name: "trade_day", kind: "Day" }, { name: "settle_day", kind: "Day" }, { name: "calendar" }] : [];
       return h("div", { class: "totals" },
         h("div", {}, h("strong", {}, title(operation)), " ", text(referenceOf(operation))),
         h("div", {},
           problem && mark("bad", said("problem", problem)),
           this.#legs(legsOf(operation), isCorrection && terms?.legs),
-          h("span", { class: "why" }, this.#record(dates, terms), this.#record(schema.fields, fields, ["salt", ...omitted], isCorrection && terms))));
+          operation.offering && this.#subscription(operation),
+          price && h("div", {}, t("trade.price"), " ", price),
+          h("span", { class: "why" }, this.#record(dates, terms), this.#record(schema.fields, fields, ["salt", ...omitted, ...(operation.offering ? ["quantity", !fields.price && "price"] : [])], isCorrection && terms))));
     });
+  }
+
+  /** Returns the new trade that a step enters, directly or by a draft; null if the step does anything else too. */
+  tradeOf(step) {
+    const operations = this.decoded.get(step);
+    const fields = operations.find((each) => each.name === "instruct")?.fields;
+    const belongs = (each) => each.fields === fields || ["post_draft", "sign_draft"].includes(each.name) || (each.name === "affirm" && each.terms === fields);
+    const isPlain = fields && operations.every((each) => belongs(each) && !each.problem && !each.fields.separate) && BigInt(fields.legs.length) === fields.leg_count;
+    const legs = isPlain && splitLegs(fields.legs, this.assets);
+    return legs ? { ...fields, ...legs, isDraft: operations.some((each) => each.name === "post_draft") } : null;
+  }
+
+  /** Returns the columns of a table of steps that each have a `tradeOf`. */
+  tradeColumns(steps) {
+    const otherTerms = (trade) => [
+      trade.isDraft && h("span", { class: "term" }, t("draft")),
+      trade.own_reference && trade.reference && h("span", { class: "term" }, t("review.reference"), ": ", text(visible(trade.reference))),
+      trade.tolerance > 0n && h("span", { class: "term" }, said("field", "tolerance"), ": ", this.#amount(trade.tolerance, trade.payment?.asset)),
+      trade.others.length > 0 && this.#legs(trade.others),
+    ].filter(Boolean);
+    const column = (head, cell, isNumber = false) => ({ head, number: isNumber, cell: (step) => cell(this.tradeOf(step)) });
+    return [
+      column(t("reference"), (trade) => text(visible(trade.own_reference || trade.reference))),
+      column(t("trade.seller"), ({ delivery }) => this.#account(delivery.giver)),
+      column(t("trade.buyer"), ({ delivery }) => this.#account(delivery.taker)),
+      column(t("trade.security"), ({ delivery }) => [securityName(delivery.asset, this.assets), " ", h("small", {}, delivery.asset)]),
+      column(t("trade.quantity"), ({ delivery }) => amount(decimalOf(delivery.amount, this.assets.get(delivery.asset).decimals)), true),
+      column(t("trade.price"), (trade) => priceOf(trade, this.assets), true),
+      column(t("amount"), ({ payment, others }) => (payment ? this.#amount(payment.amount, payment.asset) : !others.length && t("trade.free")), true),
+      column(t("trade_day"), (trade) => text(dayText(trade.trade_day))),
+      column(t("settle_day"), (trade) => text(dayText(trade.settle_day))),
+      ...(steps.some((step) => otherTerms(this.tradeOf(step)).length) ? [column(t("trade.other_terms"), otherTerms)] : []),
+    ];
   }
 
   #legs(legs, formerLegs) {
     return h("div", { class: "movements" }, legs.map((leg) => {
       const former = (formerLegs || []).filter((each) => ["giver", "taker", "asset"].every((name) => each[name] === leg[name]));
       return h("div", {}, this.#account(leg.giver), " → ", this.#account(leg.taker), " ",
-        former.length === 1 && former[0].amount !== leg.amount && [h("del", {}, this.#amount(former[0].amount, leg.asset)), " "], this.#amount(leg.amount, leg.asset));
+        former.length === 1 && former[0].amount !== leg.amount && [h("del", {}, this.#amount(former[0].amount, leg.asset)), " "], this.#amount(leg.amount, leg.asset), " ", securityName(leg.asset, this.assets));
     }));
+  }
+
+  /** Shows a subscription's quantity, and its highest cost unless a rate decides that. */
+  #subscription({ fields, offering }) {
+    const isAuction = offering.method.endsWith("auction");
+    const price = fields.price || unitsOf((isAuction ? offering.max_price : offering.price) || "0", 8);
+    const cost = decimalOf(fields.quantity * price, 8 + this.assets.get(offering.security).decimals).replace(/(\.\d\d\d*?)0+$/, "$1");
+    return h("div", { class: "movements" }, this.#amount(fields.quantity, offering.security), " ", securityName(offering.security, this.assets),
+      price > 0n && [" · ", t("trade.cost"), " ", amount(cost, offering.money)]);
   }
 
   #account(id) {
@@ -130,6 +183,8 @@ export class Description {
   }
 
   #value(field, value, asset) {
+    if (field.item && !value.length) return "–";
+    if (field.item && !field.item.fields) return value.map((each, at) => [at > 0 && "; ", this.#value(field.item, each, asset)]);
     if (field.item) return value.map((each) => h("div", {}, this.#value(field.item, each)));
     if (field.fields) return this.#record(field.fields, value);
     if (field.zero && !value) return field.zero;
@@ -146,7 +201,7 @@ export class Description {
       case "Weekday": return new Date(Number(value + 4n) * DAY_MS).toUTCString().slice(0, 3);
       case "Choice": return field.members[value];
       case "OperationCode": return schemaWithCode(value)?.name ?? String(value);
-      case "Reference": return short(value);
+      case "Reference": return [this.records.has(value) && [h("strong", {}, text(visible(this.records.get(value).summary))), " "], short(value)];
       case "SigningPolicy": return text(`${value[0]} of ${value[1].map(([key, weight]) => `${hexOf(key)}:${weight}`).join(", ")}`);
       default: return text(visible(value));
     }

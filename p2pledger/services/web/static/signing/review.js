@@ -3,7 +3,7 @@
 import { Problem, get } from "../api.js";
 import { h, show } from "../dom.js";
 import { signer } from "../keys.js";
-import { account, short, text } from "../links.js";
+import { account, keyHolder, short, text } from "../links.js";
 import { visible } from "../pages/transaction.js";
 import { acting, failure, inPages, mark, table } from "../parts.js";
 import { ascii } from "../proof/bytes.js";
@@ -16,7 +16,7 @@ export const nameOf = (terms) => visible(terms.own_reference || terms.reference 
 
 export const signatures = (request) => [
   mark(request.status === "waiting" ? "wait" : "warn", t(`request.${request.status}`, request)),
-  request.signed.map((key) => h("span", { class: "why" }, key === request.prepared_by ? t("request.prepared_by") : t("request.signed_by"), " ", short(key), key === signer()?.key && ` (${t("request.you")})`)),
+  request.signed.map((key) => h("span", { class: "why" }, key === request.prepared_by ? t("request.prepared_by") : t("request.signed_by"), " ", keyHolder(key, request.keyNames), key === signer()?.key && ` (${t("request.you")})`)),
 ];
 
 /** Opens a modal dialog. `closed` resolves when it is closed. */
@@ -64,7 +64,7 @@ export async function askForBookings(trades) {
   const input = (given, name, label) => h("label", {}, label, h("input", { name, autocomplete: "off", required: name === "own_reference", oninput: ({ target }) => { given[name] = target.value.trim(); } }));
   const form = h("form", {}, bookings.map(({ terms, given, refusal }) => [
     h("h3", {}, text(nameOf(terms))),
-    h("p", {}, terms.legs.slice(0, 4).map((leg) => [amount(leg.amount, leg.asset), " "])),
+    h("p", {}, terms.legs.slice(0, 4).map((leg) => [amount(leg.amount, leg.asset), " ", leg.asset_name && h("small", {}, text(visible(leg.asset_name))), " "])),
     h("div", { class: "filter" }, input(given, "own_reference", t("review.own_reference")), input(given, "account", t("review.own_account")), input(given, "common_reference", t("review.reference"))),
     refusal,
   ]));
@@ -117,6 +117,15 @@ export async function review(action, groups) {
     { head: "#", cell: (step) => number(step.number) }, { head: t("review.steps"), cell: (step) => words.step(step) }, ...(last ? [last] : []),
   ] });
   const choice = { head: t("act.reject"), cell: (step) => h("input", { type: "checkbox", "aria-label": `${t("act.reject")} ${step.number}`, checked: !kept.has(step), onchange: () => kept.delete(step) || kept.add(step) }) };
+  function stepTables(group) {
+    const trades = new Set(group.id ? group.steps.filter((step) => words.tradeOf(step)) : []);
+    const others = group.steps.filter((step) => !trades.has(step)).toSorted((one, other) => flawed.has(other) - flawed.has(one));
+    const columns = [{ head: "#", cell: (step) => number(step.number) }, ...words.tradeColumns([...trades]), ...(isRejection ? [choice] : [])];
+    return [others.length > 0 && stepTable(others, isRejection && choice), trades.size > 0 && [
+      h("div", { class: "trades" }, table({ caption: t("review.trades"), columns, ...inPages([...trades]) })),
+      h("details", {}, h("summary", {}, t("review.all_fields")), stepTable([...trades])),
+    ]];
+  }
   const untick = () => {
     steps.forEach((step) => kept.add(step));
     body.querySelectorAll("input").forEach((box) => { box.checked = false; });
@@ -125,7 +134,7 @@ export async function review(action, groups) {
     h("h3", {}, account(accounts.get(group.by)), group.id && [" · ", short(group.id), " ", text(visible(group.note))]),
     group.id && h("div", { class: "buttons" }, signatures(group)),
     group.steps.length > 1 && h("div", { class: "summary" }, words.totals(group.steps)),
-    stepTable(group.steps.toSorted((one, other) => flawed.has(other) - flawed.has(one)), isRejection && choice),
+    stepTables(group),
   ]));
 
   function report(group, result) {
