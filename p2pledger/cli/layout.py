@@ -519,6 +519,7 @@ AFTER_REFUSAL: Final = {
     "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",
     "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
     "not_permitted": "'p2pledger party permissions explain' shows every rule that was evaluated",
+    "not_accredited": "The depository runs 'p2pledger party accredit', 'asset describe' and 'asset set-status'",
     "stake_needed": (
         "First add a stake a tenth as large as this one on a running node ('p2pledger network stake add'), and wait"
     ),

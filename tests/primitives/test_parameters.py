@@ -10,7 +10,7 @@ from p2pledger.primitives.errors import BadConfiguration
 
 def test_the_defaults_agree() -> None:
     Parameters().check()
-    assert len(Parameters(retention_days=2).values()) == len(Parameters().values()) + 2 == len(fields(Parameters)) - 4
+    assert len(Parameters(retention_days=2).values()) == len(Parameters().values()) + 2 == len(fields(Parameters)) - 5
     assert Parameters(accredited_issuers=1).values() == (*Parameters().values(), 0, 0, 0, 1)
     assert Parameters(voted_powers=1).values() == (*Parameters().values(), 0, 0, 1)
     assert Parameters(*Parameters().values()) == Parameters()

@@ -27,6 +27,7 @@ def doctor(
     """Check whether this machine is fit to run nodes. Exit code 1 if something would fail.
 
     For a cluster, an institution or a manifest it also warns of each region whose loss would stop the network.
+    For an institution it says who may read, who may issue and whether investors connect.
     For a network on an older rules version it lists the missing corrections, and says how to upgrade.
     It warns when memory or disk would run out within 30 days, and when finished records never leave the state.
     It warns of a failed snapshot, a stopped export that holds back pruning, and an institution's stopped node.
@@ -39,6 +40,7 @@ def doctor(
 
     from p2pledger.engine.directory.config import GENESIS_FILE
     from p2pledger.engine.rpc.staleness import allow_stale
+    from p2pledger.oversight.verification.access_checks import access_checks
     from p2pledger.oversight.verification.headroom import headroom_checks
     from p2pledger.oversight.verification.machine import check_machine
     from p2pledger.oversight.verification.node_checks import node_checks
@@ -52,6 +54,7 @@ def doctor(
     checks += headroom_checks(directory) + node_checks(directory)
     with allow_stale():  # The state of a node without a quorum is still newer than the genesis.
         checks += filter(None, (rules_check(directory), retention_check(directory), region_check(directory, network)))
+        checks += access_checks(directory)
     if as_json:
         emit("p2pledger.doctor/1", {"ok": all(check["ok"] for check in checks), "checks": checks})
     else:

@@ -14,6 +14,7 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 
 if TYPE_CHECKING:
+    from p2pledger.client.access.access_settings import AccessSetting
     from p2pledger.client.access.founding import FoundingFile
 
 __all__ = ["app", "write_new"]
@@ -38,12 +39,22 @@ def draft(
     engine: Annotated[str, typer.Option("--engine", help="The consensus engine; by default the profile's.")] = "",
     as_json: JsonOption = False,
     accept_risk: AcceptRiskOption = False,
+    access: Annotated[
+        str,
+        typer.Option(
+            "--access",
+            metavar="open|restricted",
+            help="Choose restricted for real use: each party reads only its own business, only accredited issuers "
+            "issue securities, and investors connect.",
+        ),
+    ] = "open",
 ) -> None:
     """Write a founding file from the founders' cards. It can be edited until the first founder signs it.
 
     \b
-    Example: p2pledger network genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
+    Example: p2pledger network genesis draft founding.toml cards/*.toml --name bonds --access restricted
     """
+    from p2pledger.client.access.access_settings import access_parameters
     from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_toml
     from p2pledger.client.access.development import resolve_profile_and_engine
     from p2pledger.client.access.founding import FoundingFile
@@ -52,7 +63,7 @@ def draft(
     safer = {"voted_powers": 1} | (
         {"coin_age_cap": 30} if resolve_profile_and_engine(profile, engine)[1] == "pos" else {}
     )
-    parameters = {**safer, **read_overrides(settings)}
+    parameters = {**safer, **access_parameters(access, profile), **read_overrides(settings)}
     members: list[InstitutionCard] = []
     for path in cards:
         members += parse_cards(values := read_toml(path, "card"), str(path))
@@ -61,8 +72,10 @@ def draft(
     head = {"name": name, "time_ms": time.time_ns() // 1_000_000, "profile": profile, "engine": engine}
     founding = FoundingFile.make(head, parameters, members)
     confirm(_risks(founding), is_accepted=accept_risk)
-    write_new(file, founding.text.encode())
+    write_new(file, founding.annotated_text.encode())
     _show(founding, file, as_json)
+    if access == "open" and founding.profile != "public" and any(one.remedy for one in _access(founding)):
+        say("recommended: for real use, draft it with --access restricted (see 'p2pledger docs running-a-network')")
     if not founding.parameters.retention_days:
         say(
             "recommended: set retention_days, or every finished record stays in memory (see 'p2pledger docs retention')"
@@ -149,6 +162,12 @@ def _risks(founding: FoundingFile) -> list[str]:
     return founding.risk_warnings(time.time_ns() // 1_000_000)
 
 
+def _access(founding: FoundingFile) -> list[AccessSetting]:
+    from p2pledger.client.access.access_settings import describe_access
+
+    return describe_access(founding.profile, founding.parameters, is_closed=bool(founding.parameters.starts_closed))
+
+
 def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
     from dataclasses import asdict
 
@@ -162,9 +181,14 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
         warn(sentence)
     if not founding.parameters.voted_powers and any("operator" in card.roles for card in founding.members):
         say("warning: without voted_powers an operator can appoint regulators alone (see 'p2pledger docs governance')")
+    settings = _access(founding)
+    for setting in settings:
+        if setting.is_exposed:
+            warn(setting.effect)
     if as_json:
         about = {"file": str(file), "genesis_hash": genesis.hash.hex(), "quorum": quorum, "total_weight": weight}
-        emit("p2pledger.genesis/1", {**about, **asdict(founding)})
+        access = {setting.subject: setting.effect for setting in settings}
+        emit("p2pledger.genesis/1", {**about, **asdict(founding), "access": access})
         return
     print(
         listing(
@@ -182,5 +206,7 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
     print(f"quorum      {quorum} of {weight}, among {counted(len(genesis.validators), 'validator')}")
     if genesis.engine in ("pow", "pos"):
         print(f"finality    {counted(genesis.parameters.finality_depth, 'block')} deep, even without a quorum")
+    for setting in settings:
+        print(f"{setting.subject:<12}{setting.effect}")
     print(f"parameters  {', '.join(changed) or 'the defaults'}")
     print(f"genesis     {genesis.hash.hex()}")

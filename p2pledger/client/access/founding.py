@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.access.access_settings import ACCESS_PARAMETERS
 from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_small_file, read_toml, toml_lines
 from p2pledger.client.access.development import STAKED_ENGINES, resolve_profile_and_engine
 from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals
@@ -160,9 +161,18 @@ class FoundingFile:
     @cached_property
     def text(self) -> str:
         """The canonical text. Changing any byte of its format invalidates existing signatures."""
+        return self._format(toml_lines(self.parameters.values_by_name()))
+
+    @property
+    def annotated_text(self) -> str:
+        """The text that founders review. It states and explains the access settings, even those that are 0."""
+        others = self.parameters.values_by_name()
+        access = [f"# {text}\n{name} = {others.pop(name, 0)}\n" for name, text in ACCESS_PARAMETERS.items()]
+        return self._format("".join(access) + "\n" + toml_lines(others))
+
+    def _format(self, parameters: str) -> str:
         head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _TOP_LEVEL_FIELDS}})
-        parameters = "[parameters]\n" + toml_lines(self.parameters.values_by_name())
-        return "\n".join([head, parameters, *(card.toml() for card in self.members)])
+        return "\n".join([head, "[parameters]\n" + parameters, *(card.toml() for card in self.members)])
 
     @cached_property
     def genesis(self) -> Genesis:

@@ -26,7 +26,16 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.responses.governance import RuleLine
 
 _NOT_COPIED: Final = frozenset(
-    {"least_fee", "block_reward", "halving_blocks", "voted_powers", "accredited_issuers", "replay_window"}
+    {
+        "least_fee",
+        "block_reward",
+        "halving_blocks",
+        "voted_powers",
+        "accredited_issuers",
+        "starts_closed",
+        "party_access",
+        "replay_window",
+    }
 )
 """The parameters that are not copied.
 

@@ -155,12 +155,16 @@ class Genesis:
             ("voted_powers", Gate.VOTED_POWERS),
             ("accredited_issuers", Gate.ACCREDITED_ISSUERS),
             ("idempotency_days", Gate.KEYS_EXPIRE),
+            ("starts_closed", Gate.CLOSED_GENESIS),
             ("party_access", Gate.PARTY_ACCESS),
         ):
             if getattr(self.parameters, name) and not gate.applies(self.rules):
                 raise BadConfiguration(f"{name} needs rules version {gate.since}, not {self.rules}")
         if self.parameters.party_access and self.profile == "public":
             raise BadConfiguration("party_access means nothing on a public network", why="it admits every key")
+        if self.parameters.starts_closed and not self.registers:
+            why, hint = "the register keepers decide who may read", "A founder gets one with 'node init --register'"
+            raise BadConfiguration("a network that starts closed needs a register", why=why, hint=hint)
         _ = self.validator_set
         most = _MAX_NAME_BYTES if Gate.LONG_GENESIS_NAMES.applies(self.rules) else _MAX_LEGACY_NAME_BYTES
         texts = [(member.name, most) for member in self.members]

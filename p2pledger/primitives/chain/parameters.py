@@ -40,6 +40,7 @@ OPTIONAL_GROUPS: Final = (
     ("voted_powers",),
     ("accredited_issuers",),
     ("idempotency_days",),
+    ("starts_closed",),
     ("party_access",),
 )
 """The groups of parameters at the end of the list. An encoded genesis omits trailing groups that are all zero, so that
@@ -92,6 +93,7 @@ _BOUNDS: Final = (
     ("voted_powers", 1, "1 is on, and 0 is off"),
     ("accredited_issuers", 1, "1 is on, and 0 is off"),
     ("idempotency_days", MAX_IDEMPOTENCY_DAYS, "every key of the period stays in the state"),
+    ("starts_closed", 1, "1 is on, and 0 is off"),
     ("party_access", 1, "1 is on, and 0 is off"),
 )
 """The upper bounds of parameters, as (name, maximum, explanation)."""
@@ -178,6 +180,8 @@ class Parameters:
     """1 = a security can be issued only after it has reference data, which requires an accredited issuer."""
     idempotency_days: Annotated[int, since(8)] = 0
     """Calendar days for which an idempotency key refuses repeats; 0 = 5. A vote can only raise it."""
+    starts_closed: Annotated[int, since(8)] = 0
+    """1 = the network is closed from its genesis on, as if every register keeper had voted for that."""
     party_access: Annotated[int, since(8)] = 0
     """1 = registered parties that are not members may connect as clients, and read only their own business."""
 

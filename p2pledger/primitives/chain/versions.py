@@ -179,6 +179,7 @@ class Gate(Enum):
     PENALTIES_BY_DATE = 8, "Late matching bears penalties, and a corrected price restates those that are unpaid."
     NEW_VALIDATORS_FINALISE = 8, "New validators finalise a block even on an idle network, so that it can be pinned."
     DEALS_BOOKED_ONCE = 8, "The draft of a trade, repo or contract that the other firm has booked is refused."
+    CLOSED_GENESIS = 8, "A genesis can set `starts_closed`, which closes the network before its first block."
     PARTY_ACCESS = 8, "A genesis or a vote can set `party_access`, under which registered parties connect."
     LATE_SIDES = 8, "An unmatched instruction can still match after a reorganisation, or after the duplicate window."
     REPO_CHANGES_SHARE_VALUATION = 8, "Changes under a large master agreement are valued together, minutes later."

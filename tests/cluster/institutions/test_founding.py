@@ -64,7 +64,8 @@ def test_founders_who_disagree_are_named_with_what_they_changed(drafted: Market)
     )
     assert drafted.tried("Alpha", "genesis", "sign", other, "--json").values["code"] == "card_differs"
     # Its signatures do not count for the text of the others.
-    signatures[1].write_text(json.dumps(json.loads(signatures[1].read_text()) | {"founding": text}))
+    canonical = FoundingFile.load(drafted.founding).text
+    signatures[1].write_text(json.dumps(json.loads(signatures[1].read_text()) | {"founding": canonical}))
     told = refusal("genesis", "assemble", drafted.founding, *signatures, "--out", drafted.network)
     assert told["what"] == 'the signature of Bank "B" is not valid'
 

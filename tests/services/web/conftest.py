@@ -122,12 +122,12 @@ def served(node: Path, *, port: int = 0, reach: Reach | None = None) -> Iterator
 
 
 @contextmanager
-def served_apart(directory: Path) -> Iterator[Web]:
+def served_apart(directory: Path, *options: str) -> Iterator[Web]:
     """The same by ``p2pledger node web``. A process that copies a node's files loses its own SQLite locks on them."""
-    command = [sys.executable, "-m", "p2pledger", "web", "--port", "0", "--directory", str(directory)]
+    command = [sys.executable, "-m", "p2pledger", "web", "--port", "0", "--directory", str(directory), *options]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         try:
-            yield Web(process.stderr.readline().split()[2].rstrip("/."), process.pid)
+            yield Web(process.stderr.readline().split()[2].rstrip("/.,"), process.pid)
         finally:
             process.send_signal(signal.SIGINT)
             assert "Traceback" not in process.communicate()[1]
