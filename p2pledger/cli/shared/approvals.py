@@ -10,6 +10,7 @@ import typer
 
 from p2pledger.cli.output import emit, say
 from p2pledger.cli.shared.names import known_names
+from p2pledger.cli.shared.risks import warn
 from p2pledger.cli.shared.views import plain_of
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ def request_approval(
     import time
 
     async def prepare(queue: ApprovalQueue) -> ApprovalRequest:
+        queue.warn = warn
         return await queue.prepare(await build(queue.client), time.time_ns() // 1_000_000 + remote.ahead_ms(), **terms)
 
     print_request(with_queue(remote, node, timeout_s, prepare), as_json)

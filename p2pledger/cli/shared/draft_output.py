@@ -37,6 +37,7 @@ async def write_draft(
 def tell_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str] = ()) -> None:
     """Print a draft's contents and the next step, if possible for one of the ``local`` members."""
     from p2pledger.client.api.drafts import posted_drafts_signed_by
+    from p2pledger.client.api.order_disclosure import restrictive_orders
 
     body = draft.transaction
     agreed = {identifier.hex(): operations for identifier, _, operations in posted_drafts_signed_by(draft)}
@@ -54,7 +55,9 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str]
     signer = min(draft.missing, key=lambda name: name not in local, default="")
     left = f"sign {path} {signer}" if draft.missing else f"send {path}"
     say(f"next: p2pledger draft {left}")
-    if len(draft.missing) > 1 and not draft.signatures:
+    if len(draft.missing) > 1 and restrictive_orders(body.operations):
+        say("  then give the file to the other signers: the order's target may be able to read a posted draft")
+    elif len(draft.missing) > 1 and not draft.signatures:
         say(f"  or: p2pledger draft post {path} --by {signer}")
 
 

@@ -56,23 +56,30 @@ def post(
 ) -> None:
     """Post a draft on the ledger for others to sign. If it needs your signature and others', this also signs it.
 
+    Before it posts a regulatory order, it says who can read it. If the target can, a network that was founded closed
+    needs --accept-risk.
+
     \b
     Example: p2pledger draft post trade.draft --by broker-1 --deadline 8h
     """
     import time
+    from contextlib import nullcontext
 
     from p2pledger.client.access.directory import ClusterState
+    from p2pledger.client.api import upgrade_risks
     from p2pledger.client.api.approvals import idempotency_key, unsigned_operations
     from p2pledger.client.api.drafts import Draft
 
     draft, cluster = Draft.load(file), ClusterState.load(sending.directory)
+    risk_scope = upgrade_risks.accept_risk() if accept_risk else nullcontext()
 
     async def step(drafts: PostedDrafts) -> Sequence[Operation]:
         return unsigned_operations(draft, drafts.client)
 
     if for_approval:
         terms = {"deadline": deadline, "once": idempotency_key([draft]), "draft_ids": [draft.id], "separate": separate}
-        _request(step, by, sending, sending.timeout, has_other_signers=bool(key or unsigned), **terms)
+        with risk_scope:
+            _request(step, by, sending, sending.timeout, has_other_signers=bool(key or unsigned), **terms)
         return
 
     async def run(drafts: PostedDrafts) -> PostedDraft:
@@ -81,7 +88,8 @@ def post(
             draft, account_named_by(drafts.names, by), deadline, now_ms, sign=not unsigned, separate=separate
         )
 
-    _tell(_session(run, sending.directory, sending.node, by, key, sending.timeout, accept_risk), sending.as_json)
+    with risk_scope:
+        _tell(_session(run, sending.directory, sending.node, by, key, sending.timeout, accept_risk), sending.as_json)
 
 
 @list_command
@@ -269,7 +277,7 @@ def _session(
     async def run() -> _T:
         async with remote.connect("" if key else remote.member_if_local(who), node) as client:
             drafts = PostedDrafts(client, keypairs, await known_names(client, remote), timeout_s)
-            drafts.confirm = confirm_risks
+            drafts.confirm, drafts.warn = confirm_risks, warn
             return await work(drafts)
 
     return trio.run(run)

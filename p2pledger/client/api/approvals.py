@@ -6,6 +6,7 @@ pending. So a node can neither change nor hide a step that a clerk approves.
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import field
@@ -22,6 +23,7 @@ from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.drafts import Draft, format_columns
 from p2pledger.client.api.idempotency import request_digest
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, no_signers_error
+from p2pledger.client.api.order_disclosure import confirm_disclosure
 from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.party_cache import run_with_display
@@ -124,6 +126,7 @@ class ApprovalQueue:
     def __init__(self, client: Client, keypairs: Iterable[Keypair], names: Names, timeout_s: float = 60.0) -> None:
         self.client, self.names, self._timeout_s = client, names, timeout_s
         self._keypairs = {each.public_key: each for each in keypairs}
+        self.warn: Callable[[str], None] = logging.getLogger("p2pledger").warning
         self.confirm: Callable[[Client, Sequence[Operation]], Awaitable[None]] = confirm_upgrades
 
     async def for_party(self, party: bytes) -> ApprovalList:
@@ -214,6 +217,9 @@ class ApprovalQueue:
         first = await self._find_first(by, salt) if once else b""
         for operations in () if first or separate else transactions:
             await self._read(partial(require_no_unattributed, self.client, operations, by))
+        for operations in () if first else transactions:
+            if not isinstance(operations[0], DRAFT_OPERATIONS):  # Those answer a draft that is already posted.
+                await self._read(partial(confirm_disclosure, self.client, operations, self.warn))
         unique = {draft[:16] for draft in draft_ids}
         return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique))
 

@@ -19,6 +19,7 @@ from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.drafts import Draft, format_columns, operation_rows
 from p2pledger.client.api.expiry import duration_ms
 from p2pledger.client.api.ledger_base import LedgerBase
+from p2pledger.client.api.order_disclosure import confirm_disclosure
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.party_cache import DisplayNames, run_with_display
 from p2pledger.client.api.program_files import names_with_descriptions
@@ -113,6 +114,7 @@ class PostedDrafts:
     def __init__(self, client: Client, keypairs: Iterable[Keypair], names: Names, timeout_s: float = 60.0) -> None:
         self.client, self.names = client, names
         self._keypairs, self._timeout_s = tuple(keypairs), timeout_s
+        self.warn: Callable[[str], None] = logging.getLogger("p2pledger").warning
         self.confirm: Callable[[Client, Sequence[Operation]], Awaitable[None]] = confirm_upgrades
         """The check that runs before operations are sent, and raises to stop them.
 
@@ -175,6 +177,7 @@ class PostedDrafts:
             await self._read_with_retry(partial(require_no_unattributed, self.client, body.operations, by))
         post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)
         asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
+        await self._read_with_retry(partial(confirm_disclosure, self.client, body.operations, self.warn))
         signs = sign and by in asked and len(asked) > 1
         (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
         return await self.get(post.id, has_sent=True)
@@ -300,6 +303,9 @@ class PostedDraftCalls(LedgerBase):
         A trade, repo or contract whose terms the other firm has booked is refused with ``already_booked``. ``separate``
         declares a further one, and needs rules version 8. A repo or contract that equals an open one from a file
         raises InvalidInput with the same code, here and in ``sign_posted``.
+
+        A regulatory order logs who can read it. If its target can, a network that was founded closed raises
+        InvalidInput ``risk_not_accepted``.
         """
         drafts, account = await self._drafts_and_account(by, timeout_s)
         return await drafts.post(draft, account, deadline, self._now_ms, sign=sign, separate=separate)

@@ -40,12 +40,19 @@ def accept_risk() -> Iterator[None]:
 
     Elsewhere such a call raises InvalidInput ``risk_not_accepted``, since the ledger would halt. The block covers the
     task or thread that enters it and the tasks started in it, with all three clients.
+
+    It also lets a regulator post an order that its target could read.
     """
     token = _is_risk_accepted.set(True)
     try:
         yield
     finally:
         _is_risk_accepted.reset(token)
+
+
+def is_risk_accepted() -> bool:
+    """Return whether the caller is within ``accept_risk``."""
+    return _is_risk_accepted.get()
 
 
 async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> None:

@@ -2,6 +2,8 @@
 
 The ledger determines the signers, whatever an uploaded file claims. Only a signer may add or decline a draft. Readers
 of a signer's account see it. This process never receives a secret key.
+
+Even an open network lists the draft of a regulatory order only to those who could read it in a closed one.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from typing import Annotated, Any, Final
 from p2pledger.client.api.booking_warnings import encode_deals, require_new_in_file
 from p2pledger.client.api.drafts import Draft, posted_drafts_signed_by, require_posted_contents
 from p2pledger.client.api.ledger import no_signers_error
+from p2pledger.client.api.order_disclosure import restrictive_orders
 from p2pledger.client.api.references import INSTRUCTION_KIND
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.primitives.codec import encode
@@ -41,6 +44,10 @@ _MOST_OPERATIONS: Final = 256
 _FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures", "once")
 """The terms that only a draft file can set, not a JSON body."""
 _TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
+_ORDER_WARNING: Final = (
+    "this node's operator, regulators and auditors can read this order before it takes effect; in an open network, so "
+    "can anybody who is given the draft's identifier"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +63,7 @@ class SignerLine:
 @dataclass(frozen=True, slots=True)
 class DraftAnswer:
     """A transaction that awaits signatures. Keys sign ``message`` (Ed25519). ``valid_until`` is a height, and
-    ``max_fee`` is in native money."""
+    ``max_fee`` is in native money. ``warnings`` says who else can read a regulatory order."""
 
     id: bytes
     proposer: bytes
@@ -67,6 +74,7 @@ class DraftAnswer:
     signers: tuple[SignerLine, ...]
     is_complete: bool
     message: bytes
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,11 +96,16 @@ def _answer(waiting: Waiting) -> DraftAnswer:
     ]
     shown = (*body.operations, *(one for *_, operations in posted_drafts_signed_by(found) for one in operations))
     terms = body.valid_until, body.fee_payer, str(body.max_fee), operation_lines(shown, found.names)
-    return DraftAnswer(found.id, waiting.proposer, *terms, tuple(signers), not found.missing, body.message)
+    warnings = (_ORDER_WARNING,) if restrictive_orders(shown) else ()
+    return DraftAnswer(found.id, waiting.proposer, *terms, tuple(signers), not found.missing, body.message, warnings)
 
 
 def _visible(errand: Errand, look: ReadContext, identifier: bytes = b"") -> list[Waiting]:
     return [one for one in errand.tray.waiting(look, identifier) if look.scope.may_read_any(one.draft.asked)]
+
+
+def _is_listed(look: ReadContext, found: Draft) -> bool:
+    return not restrictive_orders(found.transaction.operations) or any(map(look.scope.looks_through, found.asked))
 
 
 def _one(errand: Errand, look: ReadContext, identifier: bytes) -> Waiting:
@@ -112,7 +125,7 @@ async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Dra
     """The drafts at this node. With ``who``, those that await the signature of that party or account."""
 
     def listed(look: ReadContext) -> Drafts:
-        lines = [_answer(one) for one in _visible(errand, look)]
+        lines = [_answer(one) for one in _visible(errand, look) if _is_listed(look, one.draft)]
         if who:
             own = look.read.accounts(who)
             lines = [line for line in lines if any(one.account in own and not one.has_signed for one in line.signers)]

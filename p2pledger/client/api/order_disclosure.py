@@ -1,0 +1,96 @@
+"""Checks whether the target of a regulatory order could read it while it waits for signatures on the ledger.
+
+A posted draft or an approval request is part of a block, so no view can hide it from a party that may read blocks. A
+target that reads it can move its units first. A draft file reaches the ledger only with its last signature.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.names import fetch_node_names
+from p2pledger.client.api.upgrade_risks import is_risk_accepted
+from p2pledger.primitives.codec import Fields, decode
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.display import escape_invisible
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.schema.forms import Operation
+
+_ORDERS: Final = frozenset({"Order", "StopMarket", "OrderRecovery", "FreezeNotes", "SeizeNote"})
+"""They are listed by name, to avoid importing their modules."""
+_OWNERS_TABLE: Final = 17
+_MAX_SHOWN_NODES: Final = 10
+
+
+def restrictive_orders(operations: Iterable[Operation]) -> list[Operation]:
+    """Return the regulatory orders that a target could evade, which are all but releases."""
+    return [each for each in operations if type(each).__name__ in _ORDERS and not getattr(each, "lifts", b"")]
+
+
+async def confirm_disclosure(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> None:
+    """Warn who can read the regulatory orders among these operations, before they are posted.
+
+    If that may include a target, a network that was founded closed raises InvalidInput ``risk_not_accepted``, except
+    within ``accept_risk``. Other networks only warn, because released programs post orders there.
+    """
+    if not (orders := restrictive_orders(operations)):
+        return
+    nodes = sorted(set((await fetch_node_names(client)).values()))
+    try:
+        reason = await _find_disclosure(client, orders, operations, nodes)
+    except RequestFailed as error:
+        if error.code not in ("not_entitled", "unknown_account"):
+            raise
+        reason = "this key cannot look up the target"
+    if not reason:
+        more = f" and {len(nodes) - _MAX_SHOWN_NODES} more" if nodes[_MAX_SHOWN_NODES:] else ""
+        named = escape_invisible(", ".join(nodes[:_MAX_SHOWN_NODES])) + more
+        warn(f"regulators, auditors and the operators of nodes ({named}) can read a posted order")
+        return
+    risk = f"the target can read a posted order before it takes effect: {escape_invisible(reason)}"
+    if client.genesis.parameters.starts_closed and not is_risk_accepted():
+        hint = (
+            "Nothing was posted. Collect the signatures in a draft file, and send it with 'p2pledger draft send'. "
+            "To post it anyway, use 'draft post --accept-risk' or p2pledger.accept_risk()"
+        )
+        raise InvalidInput(risk, hint=hint, code="risk_not_accepted")
+    warn(f"{risk}. A draft file stays private until it is sent")
+
+
+async def _find_disclosure(
+    client: Client, orders: Sequence[Operation], operations: Sequence[Operation], nodes: Sequence[str]
+) -> str:
+    """Return why a target could read the posted operations; empty if none could."""
+    from p2pledger.primitives.market.drafts import encode_operations
+
+    if client.genesis.profile == "public":
+        return "this network is public"
+    if not (await client.readers()).statement.is_closed:
+        return "in this open network every member reads everything"
+    accounts = (await client.signers(encode_operations(operations))).statement.accounts
+    signers = {await _fetch_owner(client, account) for account in accounts}
+    for order in orders:
+        if not (named := getattr(order, "party", b"") or getattr(order, "account", b"")):
+            return "it names no party, so it may affect one that runs a node"
+        target = await _fetch_owner(client, named)
+        party = await client.party(target)
+        if not party.name:
+            return "the account has no registered owner, so it may belong to one that runs a node"
+        if party.name in nodes:
+            return f"{party.name} runs or ran a node, which receives every block"
+        if not {"regulator", "auditor"}.isdisjoint(party.roles):
+            return f"{party.name} is a regulator or an auditor, and reads everything"
+        if target in signers:
+            return f"{party.name} must sign another operation of the draft"
+    return ""
+
+
+async def _fetch_owner(client: Client, account: bytes) -> bytes:
+    """Return an account's party, or the account itself if it has none."""
+    if (row := (await client.row(_OWNERS_TABLE, account)).value) is None:
+        return account
+    values = decode(row, limit_bytes=len(row), what="owner")
+    return Fields(values, what="owner", count=6, version=1).binary("owner", 32)

@@ -1,0 +1,133 @@
+"""The draft of a regulatory order stays hidden from its target, or the regulator is told before it is posted."""
+
+import json
+
+import pytest
+
+from p2pledger import InvalidInput, accept_risk, sync
+from p2pledger.client.access.keyfiles import KeyFile
+from tests.cluster.institutions.market import CASH, KEEPER, Market, issue_cash, market_in, pay
+from tests.services.web.conftest import bearer, served
+
+REGULATORS = ("--authority", "FSA", "--approver", "Court")
+FREEZE = ("account", "orders", "issue", *REGULATORS, "--power", "freeze")
+
+
+def found(market: Market, *options: str) -> Market:
+    market.init("A", *KEEPER, "--index")
+    roles = {"FSA": "regulator", "Court": "regulator", "Birch": "broker", "Audit": "auditor"}
+    for name, role in roles.items():
+        market.at(name, "node", "init", name, "--kind", "client", "--role", role)
+    market.found(["A", *roles], *options)
+    market.start("A")
+    market.healthy("A")
+    issue_cash(market)
+    pay(market, "A", "A", "Birch", 10)
+    return market
+
+
+@pytest.fixture(scope="module")
+def closed(tmp_path_factory):
+    with market_in(tmp_path_factory.mktemp("closed")) as market:
+        yield found(market, "--access", "restricted")
+
+
+def token(market: Market, web, name: str) -> dict[str, str]:
+    return bearer(web, KeyFile.load(market.home / name / f"keys/{name}.json").keypair, name)
+
+
+def posted(market: Market) -> list:
+    requests = market.at("FSA", "account", "approval", "list", "FSA")["requests"]
+    return market.at("FSA", "draft", "list", "FSA")["drafts"] + requests
+
+
+def test_a_client_cannot_read_the_posted_order_against_it(closed: Market, tmp_path) -> None:
+    closed.at("FSA", *FREEZE, "--party", "Birch", "--draft", file := tmp_path / "freeze.draft")
+    done = closed.tried("FSA", "draft", "post", file, "--by", "FSA", "--json")
+    assert (done.code, "operators of nodes (A) can read" in done.talk) == (0, True), done.talk
+    identifier = done.values["id"]
+    for words in (("show", identifier), ("show", identifier[:8]), ("list", "FSA"), ("list", "Court")):
+        assert closed.tried("Court", "draft", *words).code == 0
+        assert closed.tried("Birch", "draft", *words).code != 0
+    assert closed.at("Birch", "draft", "list", "Birch")["drafts"] == []
+    tasks = closed.at("Birch", "party", "tasks", "Birch")
+    assert tasks["lines"] == []
+
+    def blocks(reader):
+        heights = (tasks["height"] - 1, tasks["height"])
+        return "".join(closed.tried(reader, "block", "show", height, "--json").data for height in heights)
+
+    assert ("draft" in blocks("Court"), "draft" in blocks("Birch")) == (True, False)
+    with served(closed.folder("A")) as web:
+        web.reach(tasks["height"])
+        paths = [f"blocks/{tasks['height'] - back}/transactions" for back in (0, 1)] + ["orders", "parties/Court/tasks"]
+        for name in ("Birch", "FSA"):
+            paths += [f"posted-drafts?who={name}", f"parties/{name}/tasks", f"parties/{name}/events"]
+        for reader, may_read in (("Court", True), ("Birch", False)):
+            answers = [web.ask(f"/api/v1/{path}", **token(closed, web, reader)) for path in paths]
+            assert not may_read or [response.status for response, _ in answers] == [200] * len(paths)
+            text = b"".join(body for _, body in answers).decode()
+            assert (identifier in text, "post_draft" in text) == (may_read, may_read)
+    closed.at("Court", "draft", "sign", identifier, "Court")
+    assert "order_stops" in closed.tried("Birch", "tx", "transfer", "Birch", "A", CASH, 1).data
+
+
+@pytest.mark.parametrize(
+    ("order", "reason"),
+    [
+        ((*FREEZE, "--party", "A"), "A runs or ran a node"),
+        ((*FREEZE, "--account", "Audit"), "Audit is a regulator or an auditor"),
+        ((*FREEZE, "--asset", CASH), "names no party"),
+        (("account", "orders", "stop-market", *REGULATORS, "--expires-ms", "1h"), "names no party"),
+    ],
+)
+def test_an_order_that_its_target_can_read_needs_confirmation(closed: Market, tmp_path, order, reason) -> None:
+    before = posted(closed)
+    closed.at("FSA", *order, "--draft", file := tmp_path / "order.draft")
+    post = ("draft", "post", file, "--by", "FSA")
+    for words in (post, (*post, "--for-approval"), (*order, "--for-approval")):
+        done = closed.tried("FSA", *words)
+        assert (done.code, reason in done.talk) == (2, True), done.talk
+    assert posted(closed) == before
+    for words in (post, (*post, "--for-approval")):
+        done = closed.tried("FSA", *words, "--accept-risk")
+        assert (done.code, reason in done.talk) == (0, True), done.talk
+    assert len(posted(closed)) == len(before) + 2
+
+
+def test_the_library_refuses_a_draft_that_the_target_must_sign(closed: Market, caplog) -> None:
+    freeze = "order", {"authority": "FSA", "approver": "Court", "power": "freeze", "party": "Birch"}
+    fine = "transfer", {"source": "Birch", "target": "FSA", "asset": CASH, "amount": 1}
+    with sync.connect(closed.home / "FSA") as ledger:
+        draft = ledger.draft_of([freeze, fine])
+        with pytest.raises(InvalidInput, match="Birch must sign"):
+            ledger.post(draft, by="FSA")
+        with accept_risk():
+            identifier = ledger.post(draft, by="FSA").id
+        ledger.decline(identifier, by="FSA")
+    assert "the target can read" in caplog.text
+
+
+@pytest.mark.slow
+def test_an_open_network_warns_of_posting_and_a_file_stays_private(market: Market, tmp_path) -> None:
+    found(market)
+    with served(market.folder("A")) as web:
+        web.reach(1)
+        fields = {"authority": "FSA", "approver": "Court", "power": "freeze", "party": "Birch"}
+        body = json.dumps({"operations": [{"operation": "order", "fields": fields}]}).encode()
+        [warning] = web.post("drafts", body, **token(market, web, "FSA"))["warnings"]
+        assert "this node's operator" in warning
+        readers = (token(market, web, "Court"), token(market, web, "Birch"), {})
+        assert [len(web.get("drafts", **each)["lines"]) for each in readers] == [1, 0, 0]
+
+    drafted = market.tried("FSA", *FREEZE, "--party", "Birch", "--draft", file := tmp_path / "freeze.draft")
+    assert ("give the file" in drafted.talk, "draft post" in drafted.talk) == (True, False)
+    market.at("FSA", "draft", "sign", file, "FSA")
+    market.at("Court", "draft", "sign", file, "Court")
+    assert posted(market) == []
+    market.at("Court", "draft", "send", file)
+    assert "order_stops" in market.tried("Birch", "tx", "transfer", "Birch", "A", CASH, 1).data
+
+    market.at("FSA", *FREEZE, "--party", "Birch", "--draft", file := tmp_path / "again.draft")
+    done = market.tried("FSA", "draft", "post", file, "--by", "FSA")
+    assert (done.code, "warning: the target can read" in done.talk, "open network" in done.talk) == (0, True, True)
