@@ -547,7 +547,7 @@ class Room:
         version = (1 if row is None else row.policy.version) + self.pick((1, 1, 1, 0, 2))
         signer = key(self.signs[who]).public_key
         names = ((), (KeyName(signer, f"clerk {version}"),), (KeyName(signer, "\u202e"),))
-        named = names[self.world.height % 3] if self.world.place.rules_version >= 8 else ()
+        named = names[self.stage.height % 3] if self.stage.rules_version >= 8 else ()
         return tx.SetPolicy(who, Policy.of(signer, version=version), named)
 
     def pay(self) -> Operation:
