@@ -70,11 +70,11 @@ class Network:
         self.do("cast_vote", by=NODE, proposal=made, ranking=[1])
         self.do("transfer", source="broker-8", target=NODE, asset=CASH, amount=1)  # The next block enacts it.
 
-    def open_offering_and_vote(self):
+    def open_offering_and_vote(self, **election):
         now_ms = self.admin.clock_ms()
         terms = {"by": "CCDC", "closes_ms": now_ms + 9 * 86_400_000}
         today = time.strftime("%F", time.gmtime(now_ms / 1_000 + 8 * 3_600))
-        vote = self.do("call_vote", **terms, question="Merge?", assets=[SHARE], record_day=today).made
+        vote = self.do("call_vote", **terms, question="Merge?", assets=[SHARE], record_day=today, **election).made
         self.cluster.fast_forward("2d")
         self.do("issue", asset=SHARE, target="CCDC", amount=500)
         terms |= {"withdraw_until_ms": now_ms + 7 * 86_400_000, "security": SHARE, "money": CASH, "quantity": 500}

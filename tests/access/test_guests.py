@@ -21,8 +21,8 @@ from p2pledger.engine.network.transport.guests import MAX_SESSIONS_PER_GUEST
 from p2pledger.market.reading.guests import GUEST_QUERIES, GUEST_TABLES
 from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.changes import SetParameter
-from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.market.changes import ExpelMember, SetParameter
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.responses.history import Position
 from tests.access.investors import CASH, NODE, OTHER, SHARE, investor_network
 from tests.cli.conftest import p2pledger as p2pledger
@@ -204,6 +204,25 @@ def test_she_reads_on_while_frozen_and_after_rotating_her_key(network):
     network.do("order", authority="CSRC", approver="court", power="freeze", party="Eve")
     assert SHARE in network.run("holdings", "Eve", "-d", eve.directory).data
     assert network.web.get("parties/Eve/positions", 401, **old)["code"] == "no_member"
+
+
+@pytest.mark.slow
+def test_she_reads_her_account_at_an_expelled_broker(network):
+    def register(owner, custodian, tier, **more):
+        made = network.do("open", opener=NODE, policy="1 of broker-7").made
+        draft = network.admin.draft(
+            "register_account", account=made, owner=owner, custodian=custodian, tier=tier, kind="own", **more
+        )
+        other = una.key if owner == "Una" else keypair(network.cluster, NODE)
+        network.admin.submit(draft.sign(keypair(network.cluster, "broker-7")).sign(other)).check()
+        return made
+
+    una = network.register("Una")
+    kept = register("Una", "broker-7", "investor", upper=register("broker-7", NODE, "broker"))
+    network.do("issue", asset=SHARE, target=kept, amount=5)
+    network.enact(ExpelMember(genesis_account_id("broker-7")))
+    assert SHARE in network.run("holdings", kept, "-d", una.directory).data
+    assert SHARE in [x["asset"] for x in network.web.get("parties/Una/positions", **network.token(una))["lines"]]
 
 
 @pytest.mark.slow

@@ -91,7 +91,7 @@ class Interfaces:
 
     async def past_state(self, holder, saw):
         async with self.client(holder, IndexClient, self.index_port) as index:
-            await self.each_round(saw, partial(index.query, "at", 1, "holdings", (holder.account,)))
+            await self.each_round(saw, partial(index.query, "at", self.past_height, "holdings", (holder.account,)))
 
     async def index_stream(self, holder, saw):
         async with self.client(holder, IndexClient, self.index_port) as index:
@@ -226,6 +226,7 @@ async def test_withdrawn_access_ends_on_every_interface(is_closed, rules, tmp_pa
         await await_index(height)
         at, listener = Interfaces(cluster, site), socket.create_server(("127.0.0.1", 0))
         at.index_port, at.web_port = await admin.client.index_port(), listener.getsockname()[1]
+        at.past_height = height
         at.keeper_address = (await all_pools(admin.client))[1][asset_id(BOND)].address
         at.until_ms, folder = int(time.time() + 3_600) * 1_000, cluster.directory / "nodes" / NODE
         nursery.start_soon(serving.serve, folder, listener, str, trio.sleep_forever, Reach(members_only=True))

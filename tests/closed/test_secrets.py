@@ -19,6 +19,7 @@ import pytest
 from p2pledger.engine.directory.config import load_config
 from p2pledger.market.index.past import Past
 from p2pledger.market.overview.identifiers import KINDS
+from p2pledger.market.reading.member_keys import MemberKeys
 from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES
 from p2pledger.oversight.reports.trades import trades
@@ -37,7 +38,7 @@ from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import Resource
 from tests.closed.secret_company import COMMON, LABELS, PREFERRED
 from tests.closed.secret_market import HIDDEN, VARIANTS, VAULT, Planted, plant
-from tests.market.market_world import BASE_CASH, BOND, CASH, ROLES, account
+from tests.market.market_world import BASE_CASH, BOND, CASH, ROLES, account, genesis
 from tests.market.small_market import key
 
 ACCOUNTS = [VAULT, *map(account, ("alice", "broker", "carol", "sse", "regulator"))]
@@ -155,12 +156,9 @@ def blanked(text: str, planted: Planted) -> str:
     return re.sub("-[0-9a-f]{16}-", "-#-", text)  # The cursor of an event has the first bytes of its block.
 
 
-def answers(planted: Planted, reader: str, non_members: tuple[str, ...] = ()) -> dict[str, str]:
+def answers(planted: Planted, reader: str) -> dict[str, str]:
     found = {}
     with closing(Past.beside(planted.directory)) as past:
-        past.genesis = replace(
-            past.genesis, members=tuple(x for x in past.genesis.members if x.name not in non_members)
-        )
         session = {"key": key(reader).public_key, "session": reader, "config": load_config(planted.directory)}
         look = ReadContext(past, past.index.height, until_s=time.monotonic() + 3_600, **session)
         for question, ask in questions(planted, look, reader):
@@ -185,9 +183,12 @@ def test_an_outsider_cannot_tell_the_networks_apart(networks: list[Planted], out
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_closed", [False, True], ids=["open", "closed"])
-def test_a_guest_learns_neither_secrets_nor_who_else_invests(tmp_path_factory, is_closed) -> None:
+def test_a_guest_learns_neither_secrets_nor_who_else_invests(tmp_path_factory, monkeypatch, is_closed) -> None:
+    firms = tuple(each for each in genesis().members if each.roles != ("investor",))
+    keys = MemberKeys(replace(genesis(), members=firms))
+    monkeypatch.setattr(MemberKeys, "of", lambda _: keys)  # This market's investors are founders.
     twins = (plant(tmp_path_factory.mktemp("guest"), each, is_closed=is_closed, party_access=1) for each in VARIANTS)
-    one, other = (answers(each, "carol", non_members=("alice", "bob", "carol", "dave")) for each in twins)
+    one, other = (answers(each, "carol") for each in twins)
     assert {question: (one[question], other[question]) for question in one if one[question] != other[question]} == {}
     marks = re.compile("|".join([HIDDEN.hex()[:8], *(f"{name}|{account(name).hex()}" for name in ("bob", "dave"))]))
     served = {question: text for question, text in one.items() if question.startswith("/")}  # Exports need the files.

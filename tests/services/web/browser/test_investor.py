@@ -3,7 +3,7 @@
 import pytest
 from selenium.webdriver.support.select import Select
 
-from tests.access.investors import OTHER, SHARE, investor_network
+from tests.access.investors import CASH, OTHER, SHARE, investor_network
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.web.browser.conftest import Page
 
@@ -43,7 +43,7 @@ def test_an_investor_reads_subscribes_and_votes(driver, tmp_path, p2pledger, is_
         page.choose("main input[name=key]", ida.key_file)
         page.sees("Acme shares")
         page.logged("browser")
-        for words in ("Holdings and tasks", "Statement", "Drafts", "Instruments", "Offerings", "R-1"):
+        for words in ("Holdings and tasks", "Statement of account", "Drafts", "Instruments", "Offerings", "R-1"):
             page.follow(words)
 
         page.find("[name=quantity]").send_keys("1.5\n")
@@ -68,3 +68,30 @@ def test_an_investor_reads_subscribes_and_votes(driver, tmp_path, p2pledger, is_
         assert OTHER not in page.text()
         page.go(f"?member={OTHER}")
         page.sees("You may not read this")
+
+
+def test_an_investor_elects_directors_and_votes_in_a_campaign(driver, tmp_path, p2pledger):
+    with investor_network(tmp_path, p2pledger) as network:
+        ida, _ = network.register("Ida", 60), network.do("issue", asset=SHARE, target="CCDC", amount=100)
+        terms = {"security": SHARE, "money": CASH, "quantity": 100, "price": "1", "lot": 1, "target": 100}
+        terms |= {"withdraw_until_ms": "1h", "closes_ms": "3d", "registration": "C-1", "upfront_percent": 20}
+        campaign = network.do("open_campaign", by="CCDC", **terms, milestones="prototype,30,30d;launch,50,90d").made
+        network.run("company", "offering", "subscribe", "Ida", campaign, 10, "-d", ida.directory)
+        network.do("subscribe", investor="broker-1", offering=campaign, quantity=90)
+        _, vote = network.open_offering_and_vote(seats=2, candidates=["Ann", "Bo", "Cy"])
+        network.cluster.fast_forward("2d")
+        network.do("report_milestone", by="CCDC", campaign=campaign, milestone=1, report="ab" * 32)
+        page = InvestorPage(driver, network.web.address)
+        page.open("?decisions=Ida")
+        page.choose("main input[name=key]", ida.key_file)
+
+        page.find("button[name=cast_ballot]").click()
+        page.sees("at least one candidate")
+        page.find("[name=votes0]").send_keys("100")
+        page.find("[name=votes2]").send_keys("20")
+        page.picture("investor-election")
+        page.sign("cast_ballot")
+        assert [each.votes for each in network.admin.ballots(vote)] == [{"Ann": 100, "Cy": 20}]
+        Select(page.find("[name=verdict]")).select_by_value("reject")
+        page.sign("vote_in_campaign")
+        assert [each.verdict for each in network.admin.subscriptions(campaign, "Ida")] == ["reject"]
