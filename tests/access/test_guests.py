@@ -3,7 +3,9 @@
 ``test_withdrawal.py`` replaces her key, and ``tests/closed/test_secrets.py`` asks all views and routes for secrets.
 """
 
+import json
 import time
+from base64 import b64encode
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import replace
 
@@ -161,6 +163,19 @@ def test_http_serves_only_her_business(network):
         assert OTHER.encode() not in web.ask(f"/api/v1/{path}", **token)[1]
     assert web.get(f"parties/{OTHER}", **token)["country"] == ""
     assert web.get("parties/Ida/positions", 401)["code"] == "no_member"
+
+
+def test_her_drafts_and_submissions_over_http_are_limited(network):
+    web, token = network.web, network.token(network.ida)
+    drafts = [network.admin.draft("transfer", source="Ida", target=NODE, asset=CASH, amount=1) for _ in range(13)]
+    for draft in drafts[:-1]:
+        web.post("drafts", draft.encode(), **token)
+    assert b"too_many_drafts" in web.ask("/api/v1/drafts", "POST", drafts[-1].encode(), **token)[1]
+    assert web.get("drafts", **network.token(network.other))["lines"] == []
+    signed = drafts[0].sign(network.ida.key).signed
+    many = json.dumps({"transactions": [b64encode(signed).decode()] * 500}).encode()
+    assert web.post("submissions", many, 413, **token)["code"] == "too_large"
+    assert web.post("transactions", signed, **token)["code"] == "ok"
 
 
 def test_members_keep_their_rights(network):

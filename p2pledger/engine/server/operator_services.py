@@ -19,7 +19,6 @@ from p2pledger.engine.network.events import (
     MetersSet,
     OperatorSettings,
 )
-from p2pledger.engine.network.queries import session_access
 from p2pledger.engine.network.read_only import ConfigurablePeer
 from p2pledger.engine.server.attendance import Attendance, attendance_of
 from p2pledger.engine.server.health import Monitor, node_status
@@ -120,8 +119,9 @@ class OperatorServices:
         match query.arguments:
             case (bytes(key), str(name)) if len(key) == 32 and len(name) <= _MAX_NAME_LENGTH:
                 is_admitted = self._admission.check_identity(Identity(key, CLIENT, name)) is None
-                reads_all = session_access(self._peer.node, key, name).reads_all
-                return Answer(query.request, "", (int(is_admitted), int(reads_all)))
+                node, genesis = self._peer.node, self._peer.genesis
+                access = node.application.access(node.final_version, key, name, node.keypair.public_key, genesis)
+                return Answer(query.request, "", (int(is_admitted), int(access.reads_all)))
         return Answer(query.request, "bad_arguments", ("access takes a public key and a session name",))
 
     def _answer_health(self, query: Query) -> Answer:

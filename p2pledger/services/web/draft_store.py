@@ -12,6 +12,7 @@ import threading
 from collections.abc import Mapping
 from copy import copy
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -53,8 +54,11 @@ class Tray:
         with self.changing:
             if known := self.waiting(look, draft.id):
                 return self.sign(known[0], draft.signatures)
-            if self._is_full(proposer) and self.waiting(look) and self._is_full(proposer):  # Reading clears it up.
-                hint = f"Send or decline some. There is room for {MOST_DRAFTS_EACH} of a party, {MOST_DRAFTS:,} in all"
+            divisor = 4 if look.scope.is_guest else 1
+            each, total = MOST_DRAFTS_EACH // divisor, MOST_DRAFTS // divisor
+            is_full = partial(self._is_full, proposer, each, total)
+            if is_full() and self.waiting(look) and is_full():  # Reading clears it up.
+                hint = f"Send or decline some. There is room for {each} of a party, {total:,} in all"
                 raise Problematic("too many drafts are stored", hint=hint, code="too_many_drafts")
             return self._store(Waiting(proposer, draft))
 
@@ -130,9 +134,9 @@ class Tray:
                 found.append((proposer, path))
         return sorted(found)
 
-    def _is_full(self, proposer: bytes) -> bool:
+    def _is_full(self, proposer: bytes, each: int, total: int) -> bool:
         owners = [owner for owner, _ in self._files()]
-        return len(owners) >= MOST_DRAFTS or owners.count(proposer.hex()) >= MOST_DRAFTS_EACH
+        return len(owners) >= total or owners.count(proposer.hex()) >= each
 
 
 def _names_in(folder: str) -> list[str]:

@@ -32,6 +32,7 @@ from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 from p2pledger.primitives.text.saved_tables import normalise_column_name
 from p2pledger.services.web.chain import OperationLine, operation_lines
 from p2pledger.services.web.draft_store import Waiting
+from p2pledger.services.web.guests import guest_party
 from p2pledger.services.web.read_context import NO_KEY, ReadContext
 from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
@@ -149,6 +150,8 @@ async def propose(errand: Errand) -> DraftAnswer:
     stored draft adds its signatures."""
     made = None
     if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
+        if errand.guest:  # The node would resolve its names with the operator's rights.
+            raise InvalidInput("only members may add a draft as JSON", hint="Upload a draft file", code="not_entitled")
         made, height = await errand.desk.transaction_of(await _operations(errand))
         errand.require_height(height)  # The node may know accounts and assets that the index does not have yet.
 
@@ -160,7 +163,8 @@ async def propose(errand: Errand) -> DraftAnswer:
         if signer is None:
             hint = f"Sign the file first, or send {_TOKEN}"
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
-        return _answer(errand.tray.put(look, holder_of(look.read.books, signer), found))
+        proposer = guest_party(look.scope) or holder_of(look.read.books, signer)
+        return _answer(errand.tray.put(look, proposer, found))
 
     return await errand.answer(keep)
 

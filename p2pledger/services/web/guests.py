@@ -38,7 +38,7 @@ _READS: Final = frozenset(
     }
 )
 _WRITES: Final = frozenset(
-    {"/transactions", "/submissions", "/drafts/{id}", "/drafts/{id}/signatures", "/drafts/{id}/submission"}
+    {"/transactions", "/submissions", "/drafts", "/drafts/{id}", "/drafts/{id}/signatures", "/drafts/{id}/submission"}
 )
 MAX_REQUESTS: Final = 64
 MAX_REQUESTS_PER_GUEST: Final = 16
