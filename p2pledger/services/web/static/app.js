@@ -80,7 +80,9 @@ async function navigate({ isFirst = false } = {}) {
   main.setAttribute("aria-busy", "true");
   await loadWords(place().parameters.get("lang"));
   const status = at() || token() ? await get("status").catch(() => null) : null;
-  if (!signal.aborted && status?.is_guest && place().page === "overview") return go(address("member", status.reader), { replace: true });
+  if (!signal.aborted && status?.is_guest && place().page === "overview") {
+    history.replaceState(null, "", address("member", status.reader));
+  }
   if (!signal.aborted) drawFrame(status);
   if (!main.firstChild) show(main, h("p", { class: "empty" }, t("loading")));
   const { page, id, parameters } = place();
@@ -113,6 +115,7 @@ const skip = h("a", { class: "skip visually-hidden", href: "#main", onclick: (ev
 /** `status` says who reads, and which block answers for the past; null where that is not asked or not known. */
 function drawFrame(status) {
   const { page, parameters } = place();
+  document.body.dataset.guest = status?.is_guest ? page : "";
   show(frame,
     h("header", { class: "masthead" },
       h("a", { class: "brand", href: address("overview") }, h("img", { src: "icon.svg", alt: "p2pledger" }), h("span", {}, "p2pledger")),

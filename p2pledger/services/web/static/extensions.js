@@ -3,7 +3,7 @@
 // The script of each, in pages/, exports:
 //   default                        its pages
 //   decisionSubject(line)          the terms of an open decision, as rows of a record
-//   decisionForms(line)            optional: the forms that answer it (signing/answer.js), or a promise of them
+//   decisionForms(line, party)     optional: the forms that answer it (signing/answer.js), or a promise of them
 //   instrumentBlocks(name, terms)  optional: [title, body] pairs for a security's page; `terms` promises its share terms
 
 import declared from "./declared.js";

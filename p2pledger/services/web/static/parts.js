@@ -46,6 +46,7 @@ export async function section(title, load, view, { wide = false, live = null } =
       const answer = await load();
       show(body, live ? following(live, load, view, answer) : view(answer));
     } catch (error) {
+      body.toggleAttribute("data-denied", error.code === "not_entitled");
       show(body, failure(error, fill));
     }
     body.removeAttribute("aria-busy");

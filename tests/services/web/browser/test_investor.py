@@ -65,6 +65,8 @@ def test_an_investor_reads_subscribes_and_votes(driver, tmp_path, p2pledger, is_
 
         page.go(f"?instrument={SHARE}")
         page.picture("investor-instrument")
+        assert "You may not" not in page.text()
+        assert not page.run("return document.querySelector('.progress')")
         assert OTHER not in page.text()
         page.go(f"?member={OTHER}")
         page.sees("You may not read this")

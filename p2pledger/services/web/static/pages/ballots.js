@@ -64,11 +64,11 @@ export default async ({ id }) => termsPage(id, vote(await get("views/vote", { vo
 export const decisionSubject = (line) => [[t("vote.question"), voteLink(line.vote)], ...voteTerms(line.vote)];
 
 /** Returns a form for each holding that the task's account votes, as its holder or its proxy. */
-export async function decisionForms({ task, vote: line }) {
+export async function decisionForms({ task, vote: line }, party) {
   const { rows } = await allPages("views/voting_rights", { vote: line.vote, party: task.account });
   return rows.filter((right) => [right.holder, right.proxy].includes(task.account) && [null, "", "custodian"].includes(right.cast_as)).map((right) => [
     h("p", {}, account(right, "holder"), " · ", asset(right.asset), " · ", t("vote.available", { votes: number(right.available) })),
-    ballotForm(line, right, task.account),
+    ballotForm(line, right, right.holder === task.account ? party : task.account), // Its broker may have the account's keys.
   ]);
 }
 

@@ -6,7 +6,7 @@ import { h, show } from "../dom.js";
 import { EXTENSIONS, deciding, scriptOf } from "../extensions.js";
 import { account, link, sentence, text } from "../links.js";
 import { block, empty, failure, following, heading, mark, record } from "../parts.js";
-import { mayAnswer } from "../signing/answer.js";
+import { keyNotice, mayAnswer } from "../signing/answer.js";
 import { duration, said, t, time } from "../words.js";
 
 const URGENT_MS = 86_400_000;
@@ -17,7 +17,7 @@ export default async function ({ id, parameters, signal }) {
   const [party, first, ...scripts] = await Promise.all([get(path), load(), ...EXTENSIONS.map(scriptOf)]);
   const script = (line) => scripts[EXTENSIONS.indexOf(deciding(line.task))];
   const hasForms = (line) => mayAnswer() && script(line).decisionForms;
-  const controls = (line) => (hasForms(line) ? forms(script(line), line) : line.answers.map(answer));
+  const controls = (line) => (hasForms(line) ? forms(script(line), line, party.account) : line.answers.map(answer));
   const name = party.name || id;
   const view = ({ lines, time: now, next }) => [
     !lines.every(hasForms) && h("p", { class: "why how" }, t("decision.how")),
@@ -28,14 +28,15 @@ export default async function ({ id, parameters, signal }) {
     title: `${t("decision.all")} ${name}`,
     body: [
       heading(t("decision.all"), text(name), h("div", { class: "choices" }, link(address("member", id), t("desk")))),
+      keyNotice(),
       following(signal, load, view, first),
     ],
   };
 }
 
-function forms(script, line) {
+function forms(script, line, party) {
   const place = h("div", {});
-  Promise.resolve(script.decisionForms(line)).catch(failure).then((found) => show(place, found));
+  Promise.resolve(script.decisionForms(line, party)).catch(failure).then((found) => show(place, found));
   return place;
 }
 

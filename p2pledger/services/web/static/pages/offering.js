@@ -5,7 +5,7 @@ import { get, token } from "../api.js";
 import { h } from "../dom.js";
 import { account, accounts, asset, link, sentence, short, text } from "../links.js";
 import { allPages, block, empty, figures, heading, pages, record, table } from "../parts.js";
-import { answerForm, choiceField, mayAnswer, numberField } from "../signing/answer.js";
+import { answerForm, choiceField, keyNotice, mayAnswer, numberField } from "../signing/answer.js";
 import { unitsOf } from "../signing/operations.js";
 import { stage } from "../states.js";
 import { amount, number, said, t, time } from "../words.js";
@@ -55,7 +55,7 @@ const subscriptionBlock = (rows) => rows.length > 0 && block(t("offering.yours")
     { head: t("board.security"), cell: (line) => link(address("offering", line.offering), text(line.security_name || line.security)) },
     { head: t("account"), cell: (line) => account(line, "investor") },
     { head: t("board.quantity"), cell: (line) => amount(line.quantity), number: true },
-    { head: t("set_aside"), cell: (line) => amount(line.funds, line.money), number: true },
+    { head: t("offering.funds"), cell: (line) => amount(line.funds, line.money), number: true },
     { head: t("stage.allotted"), cell: (line) => amount(line.allotted), number: true },
     { head: t("state"), cell: (line) => [stage(line.result), h("span", { class: "why" }, sentence(line.reason))] },
   ],
@@ -81,6 +81,7 @@ export default async function ({ page, id }) {
     title: `${kindOf(line)} ${line.registration}`,
     body: [
       heading(kindOf(line), text(line.registration), stage(line.status), sentence(line.reason)),
+      line.status === "open" && keyNotice(),
       figures([
         money(t("offering.raised"), line.raised),
         ...(campaign

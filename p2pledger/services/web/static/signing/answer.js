@@ -1,14 +1,19 @@
 // The form in which an investor answers a decision, and signs the answer with her key file.
 
 import { at, reload } from "../address.js";
+import { token } from "../api.js";
 import { h } from "../dom.js";
-import { signer } from "../keys.js";
-import { acting } from "../parts.js";
-import { said } from "../words.js";
+import { canSign, signer } from "../keys.js";
+import { acting, keyChooser } from "../parts.js";
+import { said, t } from "../words.js";
 import { encodeOperation } from "./operations.js";
 import { review } from "./review.js";
 
 export const mayAnswer = () => Boolean(signer()) && !at();
+
+/** Asks a signed-in reader for her key, which is gone after the page was loaded again. */
+export const keyNotice = () => Boolean(token()) && !signer() && !at() && canSign() &&
+  h("div", { class: "notice screen" }, h("div", { class: "fields" }, h("p", {}, t("decision.key")), keyChooser()));
 
 export const numberField = (name, label, { required = false } = {}) => h("label", {}, label, h("input", { name, required, inputmode: "decimal", autocomplete: "off" }));
 
