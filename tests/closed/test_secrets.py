@@ -66,7 +66,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code", "kind"), ()),
         **dict.fromkeys(("all", "removed"), ("yes", "no")),
         **dict.fromkeys(("block", "height"), heights),
-        **dict.fromkeys(("record", "id"), every),
+        **dict.fromkeys(("record", "records", "id"), every),
         **dict.fromkeys(("market", "calendar"), ("NET",)),
         **dict.fromkeys(("cycle", "number", "operation", "first", "levels", "interval_s"), ("1",)),
         **dict.fromkeys(("asset", "security"), tuple(map(asset_text, (BOND, CASH, COMMON, PREFERRED, BASE_CASH)))),

@@ -5,7 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.features.offerings.invitations import MAX_INVITATIONS
+from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.terms import terms_text
@@ -14,6 +16,7 @@ from p2pledger.primitives.market.actions import FundAction
 from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.drafts import SignDraft
 from p2pledger.primitives.market.money import Attest
+from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.offerings import Subscribe
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.notation.operations import parse_operation
@@ -25,8 +28,10 @@ from tests.market.authority import by_authority, release
 from tests.market.closing import close
 from tests.market.features.corporate_actions.bonds import bond
 from tests.market.features.drafts.drafts import posting
+from tests.market.features.netting.house import NET, house, join
 from tests.market.features.offerings.raising import offering, opened
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, ROLES, START_MS, account, founded, with_money
+from tests.market.reading.full_market import write
 from tests.market.small_market import key
 from tests.market.trading import affirm, dvp, instruct
 
@@ -294,3 +299,17 @@ def test_any_operation_that_a_stranger_drafts_has_a_short_printable_text(world):
     for kind in [*all_operations().values()] * 3:
         text = terms_text(read, form_values.operation(kind, rng))
         assert (text.isprintable(), len(text) <= 404) == (True, True), kind
+
+
+def test_a_defaulter_is_told():
+    world = house(bob={CASH: 100})
+    join(world, "bob", cover={CASH: 100})
+    world.do(DeclareDefault(BOB, NET), "sse")
+    assert f"bob is declared in default at {NET}" in [each.sentence for each in tasks(world, "bob")]
+
+
+def test_an_expelled_broker_and_its_customer_are_each_told_once(world):
+    omnibus_share(world, "dave")
+    do(world, "broker dave", "open_sub_account", account="broker", customer="dave")
+    write(world, lambda books: set_account_flag(books, account("broker"), AccountFlag.EXPELLED, True))
+    assert kinds(world, "broker") == kinds(world, "dave") == [("restricted", 0)]

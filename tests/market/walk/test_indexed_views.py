@@ -10,12 +10,14 @@ from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.conditions.markets import MarketRow
+from p2pledger.market.overview.identifiers import KINDS
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.indexes import SUBJECT_BYTES, stored_entries
 from p2pledger.oversight.reports.exposure import exposures
+from p2pledger.primitives.responses.views import pack
 from tests.market.features.indexes.unindexed import without_indexes
-from tests.market.market_world import account
+from tests.market.market_world import ROLES, account
 from tests.market.small_market import key
 from tests.market.walk.episodes import draw_episode
 from tests.market.walk.room import SeededDice
@@ -78,3 +80,20 @@ def test_views_answer_the_same_without_indexes_on_a_state_from_a_snapshot(earlie
             compare()
     assert answered["tasks"]
     assert answered["instructions"]
+
+
+@pytest.mark.slow
+def test_every_state_has_tasks_and_summaries_of_its_records():
+    walker = Walker.on("pos", SeededDice.of(28), Tally(), 0, is_fast=True)
+    stage, summarised = walker.stage, set()
+    with cached_rows():
+        for _ in range(12):
+            for _ in range(15):
+                walker.fill()
+            assert all(pack(answer(stage, stage.version, "tasks", account(name))) for name in ROLES)
+            for name, kind in KINDS.items():
+                records = tuple(at[len(kind.prefix) :][:32] for at, _ in stage.books.rows(kind.row))[:50]
+                if records and answer(stage, stage.version, "record_summaries", records).lines:
+                    summarised.add(name)
+    assert summarised >= {"vote", "offering", "action", "order", "sale", "posting", "offer", "repo", "contract"}
+    assert summarised >= {"escrow", "payment", "obligation"}
