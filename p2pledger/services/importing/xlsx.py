@@ -16,7 +16,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
-from p2pledger.primitives.text.parsers import MAX_DEPTH, MAX_DOCUMENT_BYTES, MAX_TABLE_BYTES
+from p2pledger.primitives.text.parsers import MAX_DEPTH, MAX_DOCUMENT_BYTES, MAX_ROW_LENGTH, MAX_TABLE_BYTES
 from p2pledger.services.importing.cells import Cell
 from p2pledger.services.importing.workbook import (
     STALE_CELL,
@@ -51,6 +51,8 @@ _CELL: Final = f"{_NAMESPACE}c"
 _INLINE_TEXT: Final = f"{_NAMESPACE}is"
 _MAX_ELEMENTS: Final = {"row": 8 * MAX_COLUMNS, "fonts": 2**20, "cellXfs": 2**19}
 """The maximum number of XML elements within one of these. A row's limit holds for any other."""
+_MAX_ROW_BYTES: Final = 8 * 2**20
+"""The maximum size of the XML of one row or shared string. A spreadsheet's cell has at most 32,767 characters."""
 _TRUE: Final = ("1", "true")
 _PLAIN_STYLE: Final = Style()
 _STRUCK_TEXT: Final = "\0"
@@ -95,7 +97,8 @@ def sheets(path: Path, *, reads_struck: bool = False) -> Iterator[Worksheet]:
 
 
 def _styles(source: IO[bytes], epoch: datetime, *, reads_struck: bool) -> Iterator[Style]:
-    lists = {each.tag.removeprefix(_NAMESPACE): each for each in _elements(source, "numFmts", "fonts", "cellXfs")}
+    elements = _elements(source, "numFmts", "fonts", "cellXfs", max_bytes=MAX_DOCUMENT_BYTES)
+    lists = {each.tag.removeprefix(_NAMESPACE): each for each in elements}
     codes = {int(each.get("numFmtId")): each.get("formatCode") for each in lists.get("numFmts", ())}
     struck = {at for at, font in enumerate(lists.get("fonts", ())) if not reads_struck and _has_struck_run(font)}
     for each in lists.get("cellXfs", ()):
@@ -143,14 +146,29 @@ def _check_sizes(path: Path) -> None:
         raise ValueError(f"it has more than {MAX_DOCUMENT_BYTES >> 20} MiB of shared texts and styles")
 
 
-def _elements(source: IO[bytes], *names: str) -> Iterator[Any]:
+class _MeteredSource:
+    """Bounds the bytes that the parser reads for one element, since it reports a text only once it has all of it."""
+
+    def __init__(self, source: IO[bytes], max_bytes: int) -> None:
+        self._source, self._max_bytes = source, max_bytes
+        self.read_bytes = 0
+
+    def read(self, size: int) -> bytes:
+        if self.read_bytes > self._max_bytes:
+            raise ValueError(f"a cell or a row has more than {self._max_bytes >> 20} MiB")
+        self.read_bytes += size
+        return self._source.read(size)
+
+
+def _elements(source: IO[bytes], *names: str, max_bytes: int = _MAX_ROW_BYTES) -> Iterator[Any]:
     """Yield each element of these names with its children. Whatever has been read is removed from the tree."""
     from defusedxml.ElementTree import iterparse
 
     limits = {_NAMESPACE + name: _MAX_ELEMENTS.get(name, _MAX_ELEMENTS["row"]) for name in names}
     parents: list[Any] = []
     wanted, room = None, 0
-    for event, element in iterparse(source, ("start", "end")):
+    metered = _MeteredSource(source, max_bytes)
+    for event, element in iterparse(metered, ("start", "end")):
         if wanted is not None and element is not wanted:
             if (room := room - 1) < 0:
                 raise ValueError(f"a {wanted.tag.removeprefix(_NAMESPACE)} element is larger than a spreadsheet allows")
@@ -161,6 +179,7 @@ def _elements(source: IO[bytes], *names: str) -> Iterator[Any]:
             if element.tag in limits:
                 wanted, room = element, 2 * limits[element.tag]  # An element has two events.
         else:
+            metered.read_bytes = 0
             if parents.pop() is wanted:
                 wanted = None
                 yield element
@@ -225,6 +244,8 @@ def _read_cell(book: _Book, element: Any, style: Style) -> Cell:
         from openpyxl.utils.datetime import from_ISO8601
 
         value = from_ISO8601(value)
+    if isinstance(value, str) and len(value) > MAX_ROW_LENGTH:
+        raise ValueError(f"a cell has more than {MAX_ROW_LENGTH:,} characters")
     if element.find(_FORMULA) is not None:  # Tools that cannot calculate store no result, or 0.
         is_absent = value is None and (kind == "n" or element.find(_VALUE) is None)
         if is_absent or (value == 0 and book.calculation.get("fullCalcOnLoad") in _TRUE):

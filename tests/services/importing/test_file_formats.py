@@ -2,6 +2,7 @@
 
 import struct
 import tracemalloc
+import zipfile
 from datetime import date
 
 import pytest
@@ -167,3 +168,30 @@ def test_an_xls_whose_short_sectors_form_a_loop_is_refused(tmp_path):
     sectors = header, struct.pack("<4i", -3, -2, -2, -2), directory, struct.pack("<i", 0), b""
     [problem] = read(tmp_path, b"".join(each.ljust(512, b"\xff") for each in sectors))
     assert "form a loop" in problem.cause
+
+
+@pytest.mark.parametrize(("size", "cause"), [(2**19, "262,144 characters"), (40 * 2**20, "more than 8 MiB")])
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_huge_cell_is_refused_before_it_is_read_whole(tmp_path, is_shared, size, cause):
+    book = Workbook()
+    book.active.append(HEADER)
+    book.active.append(ROW)
+    book.save(path := tmp_path / "t.xlsx")
+    sheet, text = "xl/worksheets/sheet1.xml", b"K" * size
+    if is_shared:
+        kind = b"application/vnd.openxmlformats-officedocument.spreadsheetml.sharedStrings+xml"
+        entry = b'<Override PartName="/xl/texts.xml" ContentType="%s"/><Override' % kind
+        with_part(path, "[Content_Types].xml", b'<Override PartName="/xl/styles', entry + b' PartName="/xl/styles')
+        with_part(path, sheet, b'"inlineStr"><is><t>K-7</t></is>', b'"s"><v>0</v>')
+        with zipfile.ZipFile(path, "a") as archive:
+            namespace = b"http://schemas.openxmlformats.org/spreadsheetml/2006/main"
+            archive.writestr("xl/texts.xml", b'<sst xmlns="%s"><si><t>%s</t></si></sst>' % (namespace, text))
+    else:
+        with_part(path, sheet, b"K-7", text)
+    tracemalloc.start()
+    try:
+        [(_, _, found)] = problems(list(read_rows(path)))
+        assert cause in found
+        assert tracemalloc.get_traced_memory()[1] < 20 * 2**20
+    finally:
+        tracemalloc.stop()
