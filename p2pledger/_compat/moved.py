@@ -492,6 +492,9 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "State": "p2pledger.market.serving.queries:State",
             "answer_about": "p2pledger.market.serving.queries:answer_about",
         },
+        "p2pledger.services.importing.mapping": {
+            "draft_mapping": "p2pledger.services.importing.drafting:draft_mapping"
+        },
         # What a compiled core asks for that was built when the reference was one file.
         "p2pledger._reference": {
             f"_{name}": f"p2pledger._reference.arguments:{name}"

@@ -1,7 +1,7 @@
-"""One bond trade gets the same legs in every notation, by import, FIX and ISO 20022."""
+"""One bond trade gets the same legs in every notation, by import, FIX and ISO 20022; a holding, the same units."""
 
 from decimal import ROUND_HALF_UP, Decimal
-from itertools import product
+from itertools import count, product
 from random import Random
 from types import SimpleNamespace
 
@@ -9,6 +9,7 @@ import pytest
 import trio
 
 import p2pledger
+from p2pledger.primitives.names import is_valid_isin
 from p2pledger.services.importing import Format, import_market
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import at_noon
@@ -184,3 +185,38 @@ async def test_every_notation_gives_the_same_legs(office, tmp_path, seed):
             legs = (await ledger.client.instruction(found.line.id)).statement.legs
             expected = [(seller, buyer, t.units), (buyer, seller, t.net * 100)]
             assert [(leg.giver, leg.taker, leg.amount) for leg in legs] == expected, reference
+
+
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("is_bond", [True, False])
+async def test_every_notation_gives_the_same_holding(office, tmp_path, is_bond, seed):
+    """A row with a price and a value needs no other evidence. Without them, the instrument says how it is quoted."""
+    t = draw(seed)
+    if is_bond:
+        face_value, quoted_in, quoted, value = t.face, "face", t.units * t.face, t.gross
+        priced = [(header, quoted, t.percent) for header in ("Quantity", "Nominal", "Face Amount")]
+        priced += [("Face Amount", quoted, t.price), ("Position", quoted, f"{t.percent}%")]
+        priced += product(("Quantity", "Nominal", "Units"), [t.units], (t.price, t.percent))
+    else:
+        price = CENT * Random(seed).randint(200, 20_000)
+        face_value, quoted_in, quoted, value = ("0.01", 1, 5, 50)[seed], "units", t.units, t.units * price
+        priced = [(header, t.units, price) for header in ("Quantity", "Nominal", "Stück/Nominal", "Shares")]
+    values = [{"Market Value": value}, {"Market Value": round(value)}]
+    values += [{"Accrued": t.interest, "Market Value": value + each} for each in (0, t.interest)] * is_bond
+    rows = [("", {header: size, "Price": price, **each}) for (header, size, price), each in product(priced, values)]
+    for header, each in product(("Quantity", "Nominal"), ({}, {"Price": priced[0][2]}, values[0])):
+        rows.append((quoted_in, {header: quoted, **each}))
+
+    isins = filter(is_valid_isin, (f"XS97{seed}{is_bond:d}{number:06}" for number in count()))
+    listed, instruments = dict(zip(isins, rows, strict=False)), ["instrument,register,name,face_value,quoted_in"]
+    for isin, (notation, row) in listed.items():
+        instruments.append(f"{isin},CSDC,Paper,{face_value},{notation}")
+        text = f"Account,ISIN,{','.join(row)}\nbroker-1,{isin},{','.join(map(str, row.values()))}"
+        (tmp_path / f"{isin}.csv").write_text(text, "utf-8")
+    (tmp_path / "instruments.csv").write_text("\n".join(instruments))
+    for new in (len(rows), 0):
+        report = (await import_market(tmp_path, office.directory, format=Format("."))).check()
+        assert (report.tables["holdings"].new, report.reconciled) == (new, len(rows))
+    async with p2pledger.connect(office.directory) as ledger:
+        held = await ledger.holdings("broker-1")
+    assert [row for isin, row in listed.items() if held[f"{isin}@CSDC"] != t.units] == []

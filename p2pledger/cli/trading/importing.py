@@ -165,9 +165,12 @@ def import_files(
             say("A trade settles once both sides agree. 'p2pledger instruction breaks WHO' lists those that differ.")
     has_unknown = report.unknown or any("?" in each.columns.values() for each in report.sheets)
     if draft:
+        text = importing.draft_mapping(report, format)
         with draft.open("x", encoding="utf-8") as file:
-            file.write(importing.draft_mapping(report, format))
-        step = 'replace each "?" in it' if has_unknown else "set what applies in it"
+            file.write(text)
+        step = 'replace each "?" in it' if '"?"' in text else "set what applies in it"
+        if not report.sheets:
+            step = "no header could be read. Delete the draft, fix the problem above"
         is_ready = report.is_valid and not has_unknown
         say(f"drafted {draft}: " + ("it needs no change" if is_ready else f"{step}, and run this command again"))
     elif not mapping and (has_unknown or any(each.missing for each in report.sheets)):

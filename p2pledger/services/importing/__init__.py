@@ -7,7 +7,8 @@ reference), and the ledger refuses an identifier twice. So every run starts afre
 what is there, sends the rest, and reconciles. See docs/integrating/import.md.
 """
 
-from p2pledger.services.importing.mapping import Format, draft_mapping
+from p2pledger.services.importing.drafting import draft_mapping
+from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.reading import read_rows
 from p2pledger.services.importing.report import (
     Break,

@@ -42,9 +42,12 @@ NO_FACE_VALUE: Final[Doubt] = (
         'If the column counts units, set quantity_type = "units" in a mapping, and price_per = 100 if it applies'
     ),
 )
-_UNITS_OR_FACE: Final[Doubt] = (
+UNITS_OR_FACE: Final[Doubt] = (
     "quantity",
-    'it may count units or face amount. Set quantity_type = "units" or "face" in a mapping',
+    (
+        'it may count units or face amount. Set quantity_type = "units" or "face" in a mapping, '
+        "or add a table of instruments with the column quoted_in"
+    ),
 )
 MAX_PRICE_OF_PAR: Final = 3
 """A payment above this multiple of the quantity shows that the quantity is no face amount."""
@@ -56,27 +59,32 @@ class StatedAmounts(NamedTuple):
 
     Only interest and charges keep their signs. ``ignored_charges`` may or may not be part of the amount.
     ``is_outflow``: the amount is written as negative. ``charge_header`` names a column of interest or charges.
+    ``possible_totals`` are the positions of the charges that may repeat others. ``total_header`` names one that equals
+    the sum of the others. ``is_net_assumed``: a mapping names an unknown header as ``amount``.
     """
 
     quantity: str
-    currency: str
-    side: str
-    quantity_type: str
-    price_type: str
-    amount_type: str
-    lot_size: str
-    amount: Number | None
-    price: Number | None
-    dirty_price: Number | None
-    gross: Number | None
-    accrued_interest: Number | None
-    exchange_rate: Number | None
-    charges: tuple[Number, ...]
-    ignored_charges: tuple[Number, ...]
-    is_outflow: bool
-    may_accrue_per_price: bool
-    charge_header: str
-    doubt: Doubt | None
+    currency: str = ""
+    side: str = ""
+    quantity_type: str = ""
+    price_type: str = ""
+    amount_type: str = ""
+    lot_size: str = ""
+    amount: Number | None = None
+    price: Number | None = None
+    dirty_price: Number | None = None
+    gross: Number | None = None
+    accrued_interest: Number | None = None
+    exchange_rate: Number | None = None
+    charges: tuple[Number, ...] = ()
+    ignored_charges: tuple[Number, ...] = ()
+    is_outflow: bool = False
+    may_accrue_per_price: bool = False
+    charge_header: str = ""
+    doubt: Doubt | None = None
+    possible_totals: tuple[int, ...] = ()
+    total_header: str = ""
+    is_net_assumed: bool = False
 
 
 class Legs(NamedTuple):
@@ -102,8 +110,10 @@ def convert_face_amount(amounts: TradeAmounts) -> str:
 @exactly
 def resolve_legs(row: StatedAmounts, format: Format, face_value: Decimal | None = None, decimals: int = 2) -> Legs:
     """Return the legs of a row, or raise ``BadCell``. ``decimals`` are those of its currency."""
+    if row.is_net_assumed and row.accrued_interest and not row.gross and format.check_amounts:
+        row = row._replace(amount_type="")  # It may be a principal, which excludes the interest.
     failures: list[tuple[TradeAmounts, Mismatch | UnknownFaceValue]] = []
-    for notation in _notations(row, format, face_value):
+    for notation in list_notations(row, format, face_value):
         for reading in _readings(row, notation, format, decimals):
             try:
                 reading.check()
@@ -159,7 +169,7 @@ def _agrees(reading: TradeAmounts) -> bool:
     return True
 
 
-def _notations(row: StatedAmounts, format: Format, face_value: Decimal | None) -> Iterator[TradeAmounts]:
+def list_notations(row: StatedAmounts, format: Format, face_value: Decimal | None) -> Iterator[TradeAmounts]:
     """Yield the possible meanings of quantity and price, the likeliest first."""
     plain = TradeAmounts(
         *(Decimal(row.quantity), row.currency, False, face_value, Decimal(row.lot_size or 1)),
@@ -183,7 +193,7 @@ def _notations(row: StatedAmounts, format: Format, face_value: Decimal | None) -
         if not format.price_per:
             is_percent = row.price_type == PERCENT
             if (not kind if is_percent else kind == FACE_OR_UNITS and is_known) and face_value != 1:
-                raise BadCell(*_UNITS_OR_FACE)
+                raise BadCell(*UNITS_OR_FACE)
             yield plain._replace(is_face_amount=kind == FACE or (is_percent and kind != UNITS), is_percent=is_percent)
         return
     face_in_percent = [plain._replace(is_face_amount=True, is_percent=True)] * (row.price_type != PER_UNIT)
@@ -204,16 +214,13 @@ def _notations(row: StatedAmounts, format: Format, face_value: Decimal | None) -
 def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decimals: int) -> Iterator[TradeAmounts]:
     """Yield the ways in which a row's money may add up, the likeliest first."""
     amount, gross, interest = (
-        _money(each, decimals) if each else None for each in (row.amount, row.gross, row.accrued_interest)
+        read_money(each, decimals) if each else None for each in (row.amount, row.gross, row.accrued_interest)
     )
-    charges = [_money(each, decimals) for each in row.charges] if format.charges != "separate" else []
-    if amount is not None and format.tolerance:
-        allowed = Decimal(format.tolerance.rstrip("% ")) * (amount.value / 100 if "%" in format.tolerance else 1)
-        amount = amount._replace(rounding=amount.rounding + allowed)
+    charges = [read_money(each, decimals) for each in row.charges] if format.charges != "separate" else []
+    amount = amount and add_tolerance(amount, format)
     is_gross = amount is None or (row.amount_type == GROSS and bool(charges or interest))
     is_priced = row.price is not None or row.dirty_price is not None
     if amount is not None and not is_gross:
-        ignored = [_money(each, decimals) for each in row.ignored_charges]
         interests = [interest]
         if interest is not None and row.is_outflow:
             interests.append(interest.negated())
@@ -222,10 +229,11 @@ def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decima
             interests.append(
                 Amount(size * Decimal(row.accrued_interest[0]), "", size * price_rounding(row.accrued_interest[2]))
             )
-        costs = [*_signed_charges(charges, row.side, format)] if charges else [()]
-        for further in [ignored, *([each] for each in ignored)] if ignored else ():
-            costs += [(*costs[0], *each) for each in _signed_charges(further, "", format)]
-        for each_rate, each_interest, each_costs in product(_exchange_rates(row), interests, costs):
+        for each_costs, each_rate, each_interest in (
+            (costs, *others)
+            for costs in _included_charges(row, charges, format, decimals)
+            for others in product(_exchange_rates(row), interests)
+        ):
             reading = notation._replace(
                 net=amount, exchange_rate=each_rate, accrued_interest=each_interest, charges=each_costs
             )
@@ -269,11 +277,32 @@ def _is_clean(notation: TradeAmounts, gross: Amount) -> bool:
 
 def _as_gross(row: StatedAmounts, format: Format, reading: TradeAmounts, decimals: int) -> TradeAmounts:
     """Add interest and charges to a reading without a net amount, with the signs that the mapping gives them."""
-    charges = [_money(each, decimals) for each in row.charges] if format.charges != "separate" else []
+    charges = [read_money(each, decimals) for each in row.charges] if format.charges != "separate" else []
     if ("charges" in format.negative) ^ (row.side == "sell") ^ (format.charges == "received"):
         charges = [each.negated() for each in charges]
-    interest = _money(row.accrued_interest, decimals) if row.accrued_interest else None
+    interest = read_money(row.accrued_interest, decimals) if row.accrued_interest else None
     return reading._replace(accrued_interest=interest, charges=tuple(charges))
+
+
+def _included_charges(
+    row: StatedAmounts, charges: list[Amount], format: Format, decimals: int
+) -> Iterator[tuple[Amount, ...]]:
+    """Yield the charges that a stated payment may include, the likeliest first. None of them changes the payment."""
+    ignored = [read_money(each, decimals) for each in row.ignored_charges]
+    omissions = dict.fromkeys([(), *((at,) for at in row.possible_totals), tuple(row.possible_totals)])
+    for omitted in omissions:
+        parts = [each for at, each in enumerate(charges) if at not in omitted]
+        if omitted and not parts:
+            continue
+        costs = list(_signed_charges(parts, row.side, format))
+        yield from costs
+        for further in [ignored, *([each] for each in ignored)] if ignored else ():
+            yield from ((*costs[0], *each) for each in _signed_charges(further, "", format))
+        if parts and not format.charges:  # The party may receive them.
+            yield tuple(each.negated() for each in costs[0])
+    # They may be billed apart. Under any other header, such an amount may be gross instead.
+    if charges and not format.charges and row.amount_type == NET and not row.is_net_assumed:
+        yield ()
 
 
 def _signed_charges(charges: list[Amount], side: str, format: Format) -> Iterator[tuple[Amount, ...]]:
@@ -293,6 +322,9 @@ def _legs(
 ) -> Legs:
     if reading.net is None:
         _require_known_signs(row, format, reading)
+        if reading.charges and row.total_header:
+            how = 'Leave it out with --ignore if it is their total, or else map it as "charge"'
+            doubt = doubt or (row.total_header, f"it equals the sum of other charges. {how}")
         if payment < 0:
             raise BadCell("amount", f"interest and charges make it negative, {plain_text(payment)}")
     if format.round_amounts:
@@ -300,7 +332,7 @@ def _legs(
     if reading.is_face_amount and not reading.face_value:
         reading, doubt = reading._replace(face_value=Decimal(1)), doubt or NO_FACE_VALUE
     if not (row.quantity_type or row.price or row.dirty_price) and _may_be_face_amount(reading, payment):
-        doubt = doubt or _UNITS_OR_FACE
+        doubt = doubt or UNITS_OR_FACE
     return Legs(convert_face_amount(reading), plain_text(payment), doubt, reading.is_face_amount)
 
 
@@ -353,9 +385,20 @@ def _explain(row: StatedAmounts, failure: Mismatch) -> Doubt:
     )
 
 
-def _money(number: Number, decimals: int) -> Amount:
+def add_tolerance(amount: Amount, format: Format) -> Amount:
+    if not format.tolerance:
+        return amount
+    allowed = Decimal(format.tolerance.rstrip("% ")) * (amount.value / 100 if "%" in format.tolerance else 1)
+    return amount._replace(rounding=amount.rounding + allowed)
+
+
+def read_money(number: Number, decimals: int) -> Amount:
     return Amount(Decimal(number[0]), number[1], amount_of(1, min(number[2], decimals)))
 
 
 def _price(number: Number | None) -> Amount | None:
-    return Amount(Decimal(number[0]), number[1], price_rounding(number[2])) if number else None
+    """Return a price. Zero is exact, or its rounding would explain a small amount for any large quantity."""
+    if number is None:
+        return None
+    value = Decimal(number[0])
+    return Amount(value, number[1], price_rounding(number[2]) if value else value)

@@ -57,9 +57,18 @@ TABLES: Final[Mapping[str, tuple[Column, ...]]] = MappingProxyType(
 )
 """The columns of each table. The tables are in the order in which they are entered."""
 
+VALUATION: Final = (
+    Column("price", "number", is_required=False),
+    Column("market_value", "number", is_required=False),
+    Column("accrued_interest", "number", is_required=False),
+    Column("currency", "asset", is_required=False),
+    Column("price_currency", "asset", is_required=False),
+)
+"""The columns of holdings that only check the quantity."""
+
 _FURTHER: Final = {
-    "instruments": (Column("face_value", "number", is_required=False),),
-    "holdings": (Column("register", "code", is_required=False),),
+    "instruments": (Column("face_value", "number", is_required=False), Column("quoted_in", "word", is_required=False)),
+    "holdings": (Column("register", "code", is_required=False), *VALUATION),
     "trades": (
         Column("register", "code", is_required=False),
         Column("side", "word", is_required=False),

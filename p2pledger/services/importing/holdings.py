@@ -9,7 +9,6 @@ whether the row has changed.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from decimal import Decimal
 
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.primitives.chain.transactions import Issue, Open
@@ -17,20 +16,19 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import AssetKind, asset_text, opened_account_id
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
-from p2pledger.services.face_values import face_value_of
-from p2pledger.services.importing.arithmetic import NO_FACE_VALUE, convert_face_amount
+from p2pledger.services.importing.arithmetic import StatedAmounts
+from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, Position, units
+from p2pledger.services.importing.quantities import resolve_holding
 from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
-from p2pledger.services.importing.vocabulary import FACE, FACE_OR_UNITS
-from p2pledger.services.trade_amounts import TradeAmounts
 
 
 class Holdings:
     """The opening holdings of an import. After ``check``, a row's data are its account, asset and units."""
 
-    def __init__(self, market: Market, staging: Staging) -> None:
-        self._market, self._staging = market, staging
+    def __init__(self, market: Market, staging: Staging, format: Format) -> None:
+        self._market, self._staging, self._format = market, staging, format
         self._issued = {asset: line.issued for asset, line in market.assets.items()}
 
     def stated(self, *states: State) -> dict[Position, int]:
@@ -41,27 +39,27 @@ class Holdings:
         await self._staging.check("holdings", self._check)
 
     async def _check(self, row: Row) -> None:
-        market, (party, code, quantity, quantity_type) = self._market, row.data
+        market, (party, code, quantity, amounts, is_template) = self._market, row.data
         account, line = await market.account("party", party), market.asset("instrument", code)
-        face_value = face_value_of(market.face_values, line.asset)
-        is_face_amount = quantity_type == FACE or (quantity_type == FACE_OR_UNITS and face_value is not None)
-        if is_face_amount and face_value:
-            quantity = convert_face_amount(TradeAmounts(Decimal(quantity), is_face_amount=True, face_value=face_value))
-        asset, amount = line.asset, units("quantity", quantity, line)
+        asset, doubt = line.asset, None
+        if line.kind == AssetKind.SECURITY and not quantity.startswith("-"):
+            stated, quotation = StatedAmounts(*amounts), await market.quotation(asset)
+            quantity, _, doubt, _ = resolve_holding(stated, self._format, quotation, is_template=is_template)
+        try:
+            amount = units("quantity", quantity, line)
+        except BadCell as bad:
+            raise (BadCell(*doubt) if doubt else bad) from None
         self._staging.claim("holdings", account + asset, row, "party and instrument")
         row = row._replace(data=(account, asset, amount))
         await market.read_policy(line.issuer)
         first, second = self._markers(row)
         if not market.absent.intersection((account, asset)) and await self._exists(first):
             if not await self._exists(second):
-                raise BadCell(
-                    "quantity",
-                    "this holding was already imported with a different quantity. An import never changes existing "
-                    "entries",
-                )
+                cause = "this holding was already imported with a different quantity"
+                raise BadCell(*doubt or ("quantity", f"{cause}. An import never changes existing entries"))
             return self._staging.rewrite(row, row.data, State.PRESENT)
-        if is_face_amount and not face_value and line.kind == AssetKind.SECURITY:
-            raise BadCell(*NO_FACE_VALUE)
+        if doubt:
+            raise BadCell(*doubt)
         for other in () if account in market.absent else market.namesakes(code):
             if other != asset and await self._exists(self._markers(row._replace(data=(account, other, amount)))[0]):
                 cause = f"this party's {code} was imported as {asset_text(other)}"
@@ -99,6 +97,9 @@ class Holdings:
     def _done(self, job: Job, outcome: Outcome) -> None:
         if outcome.code in (Reason.OK, Reason.ACCOUNT_EXISTS):
             self._staging.mark(job.row, State.ENTERED if outcome.ok else State.PRESENT)
+        elif outcome.code == Reason.NOT_ACCREDITED:
+            how = "Its depository runs 'p2pledger party accredit', 'asset describe' and 'asset set-status'"
+            self._staging.fail(job.row, "", f"{refusal(outcome).rstrip('.')}. {how}. Then import again")
         else:
             self._staging.fail(job.row, "", refusal(outcome))
 

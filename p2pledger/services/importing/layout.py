@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import Cell, text_in, unwrapped
-from p2pledger.services.importing.columns import COLUMNS, TABLES
+from p2pledger.services.importing.columns import COLUMNS, TABLES, VALUATION
 from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
 from p2pledger.services.importing.vocabulary import (
     CHARGE,
@@ -19,6 +19,7 @@ from p2pledger.services.importing.vocabulary import (
     FACE_OR_UNITS,
     GROSS,
     HEADERS,
+    LOCAL_CODE,
     LOTS,
     NET,
     NO_UNIT,
@@ -50,6 +51,9 @@ _CHARGE_WORDS: Final = re.compile(
     re.IGNORECASE,
 )
 """Matches an unknown header whose column, though ignored, may explain an amount."""
+_MARKERS: Final = {"trades": (NET_AMOUNT, CHARGE), "instruments": (LOCAL_CODE,)}
+"""The meanings that a mapping may give a header, besides the columns of its table."""
+_VALUATION: Final = tuple(each.name for each in VALUATION)
 _MAX_SPLIT_LENGTH: Final = 100
 _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]+mm(dd|tt)"))
 
@@ -59,6 +63,7 @@ class Heading(NamedTuple):
 
     ``meaning`` is the import column that it names, or a marker such as ``describes``. ``note`` is the date order or
     time zone that it states. ``notation`` is the type of a quantity, a price or an amount, such as ``face``.
+    ``is_assumed``: neither the header nor the mapping states that notation.
     """
 
     meaning: str
@@ -68,6 +73,7 @@ class Heading(NamedTuple):
     states_unit: bool = False
     notation: str = ""
     is_mapped: bool = False
+    is_assumed: bool = False
 
 
 class Layout:
@@ -96,6 +102,7 @@ class Layout:
             self.places = _columns("trades", self.headings)
         self.charges = [at for at in range(len(self.names)) if self.table == "trades" and self._is_charge(at)]
         """The positions of the columns of charges. An ignored one is among them, since the amount may include it."""
+        self.local_codes = [at for at, each in enumerate(self.headings) if each.meaning == LOCAL_CODE]
         self.unnamed = [at for at, each in enumerate(self.headings) if not self.names[at] and not each.is_mapped]
 
     @property
@@ -165,16 +172,16 @@ class Layout:
         if stated:
             for table in TABLES:
                 own = [_known_heading(table, name) if name else Heading(IGNORE) for name in self.names]
-                meanings = {each.meaning for each in own}
+                meanings = {each.meaning for each in own} - ({DESCRIBES} if table == "instruments" else set())
                 needed = {each.name for each in TABLES[table] if each.is_required}
-                if table != stated and needed <= meanings <= {*COLUMNS[table], IGNORE}:
+                if table != stated and needed <= meanings <= {*_identifying(table), LOCAL_CODE, IGNORE}:
                     if self._missing(stated, self._read(stated)) or self._by_position:
-                        return table, _resolve_choices(self.names, own)
+                        return table, _resolve_choices(table, self.names, own)
             return stated, self._read(stated)
         readings = {table: self._read(table) for table in TABLES}
 
         def fit(table: str) -> tuple[bool, int, int]:
-            found = _columns(table, readings[table])
+            found = _columns(table, readings[table]).keys() & _identifying(table)
             return len(found) > 1, len(found) - len(self._missing(table, readings[table])), -len(TABLES[table])
 
         table = max(TABLES, key=fit)
@@ -201,7 +208,7 @@ class Layout:
 
     def _read(self, table: str) -> list[Heading]:
         names = self.names + [""] * (max(self._by_position, default=-1) + 1 - len(self.names)) * bool(self.names)
-        return _resolve_choices(names, [self._heading(table, at, name) for at, name in enumerate(names)])
+        return _resolve_choices(table, names, [self._heading(table, at, name) for at, name in enumerate(names)])
 
     def _heading(self, table: str, at: int, name: str) -> Heading:
         meaning = self._by_position.get(at) or (self._by_name.get(key_of(name)) if name else None)
@@ -210,7 +217,7 @@ class Layout:
             return known._replace(meaning=IGNORE, is_mapped=True)
         if known.meaning == "amount" and known.is_first_choice:
             known = known._replace(notation=NET)
-        if meaning is None or meaning not in (*COLUMNS[table], *(NET_AMOUNT, CHARGE) * (table == "trades")):
+        if meaning is None or meaning not in (*COLUMNS[table], *_MARKERS.get(table, ())):
             is_unused = known.meaning == "reference" and self._format.references == BY_CONTENT
             return Heading(DESCRIBES) if is_unused else known
         heading = Heading("amount" if meaning == NET_AMOUNT else meaning)
@@ -218,7 +225,7 @@ class Layout:
         # ``amount`` is the payment, unless the header itself says that it is gross, or leaves that open.
         may_be_gross = known.meaning in ("amount", "gross_amount") and known.notation != NET
         if meaning == NET_AMOUNT or (heading.meaning == "amount" and not may_be_gross):
-            heading = heading._replace(notation=NET)
+            heading = heading._replace(notation=NET, is_assumed=meaning != NET_AMOUNT and known.notation != NET)
         return heading._replace(is_mapped=True)
 
     def _missing(self, table: str, headings: Sequence[Heading]) -> list[str]:
@@ -243,6 +250,11 @@ def _misspelt(header: str, columns: Collection[str]) -> str:
     return f"Did you mean {near[0]}?" if near else f"Known: {', '.join(columns)}"
 
 
+def _identifying(table: str) -> set[str]:
+    """Return the columns by which a table is recognised. A price or a currency is no sign of holdings."""
+    return set(COLUMNS[table]).difference(_VALUATION if table == "holdings" else ())
+
+
 def _columns(table: str, headings: Sequence[Heading]) -> dict[str, int]:
     places: dict[str, int] = {}
     for at, heading in enumerate(headings):
@@ -251,13 +263,14 @@ def _columns(table: str, headings: Sequence[Heading]) -> dict[str, int]:
     return places
 
 
-def _resolve_choices(names: Sequence[str], headings: Sequence[Heading]) -> list[Heading]:
+def _resolve_choices(table: str, names: Sequence[str], headings: Sequence[Heading]) -> list[Heading]:
     """Give each heading the meaning that the others leave for it."""
     chosen = {each.meaning for each in headings if each.is_first_choice}
     has_amount, resolved = any(each.meaning == "amount" for each in headings), []
     for name, heading in zip(names, headings, strict=True):
         if heading.meaning in chosen and not heading.is_first_choice:
             other = {"amount": "gross_amount", "side": "kind"}.get(heading.meaning, DESCRIBES)
+            other = LOCAL_CODE if table == "instruments" else other
             heading = heading._replace(meaning=DESCRIBES if other == "gross_amount" and other in chosen else other)
             chosen.add(other)
         elif heading.meaning == "gross_amount" and not has_amount:
@@ -268,7 +281,8 @@ def _resolve_choices(names: Sequence[str], headings: Sequence[Heading]) -> list[
         resolved.append(heading)
     # Of several columns that only check the payment, one is enough. If they computed it, the choice would matter.
     has_net = any(each.notation == NET for each in resolved)
-    for meaning in ("dirty_price",) * has_amount + ("gross_amount", "accrued_interest") * has_net:
+    checks = ("dirty_price",) * has_amount + ("gross_amount", "accrued_interest") * has_net
+    for meaning in _VALUATION if table == "holdings" else checks:
         same = [
             (not x.is_mapped, x.states_unit or bool(x.notation), at)
             for at, x in enumerate(resolved)
@@ -311,6 +325,8 @@ def _with_suffix(table: str, heading: Heading, suffix: str) -> Heading | None:
         return heading._replace(note=order or suffix) if order or suffix in UTC_OFFSETS else None
     if meaning in ("price", "dirty_price", "accrued_interest", CHARGE, DESCRIBES) and suffix in ("%", "in %"):
         return heading._replace(notation=PERCENT)
+    if meaning == "market_value" and suffix in ("%", "in %"):  # The holding's weight in its portfolio.
+        return Heading(DESCRIBES)
     if (column is None or column.kind == "number") and (unit := unit_of(suffix)) is not None:
         return heading._replace(unit=unit, states_unit=True)
     return None

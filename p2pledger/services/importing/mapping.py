@@ -1,4 +1,4 @@
-"""The format options of an import, the mapping file that stores them, and the drafting of that file."""
+"""The format options of an import, and the mapping file that stores them."""
 
 from __future__ import annotations
 
@@ -12,17 +12,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.client.api.zones import load_zone
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
-from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
+from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.services.importing.columns import COLUMNS
-from p2pledger.services.importing.report import Report
-from p2pledger.services.importing.vocabulary import CHARGE, FACE, PER_UNIT, PERCENT, UNITS, WORDS
+from p2pledger.services.importing.vocabulary import CHARGE, FACE, LOCAL_CODE, PER_UNIT, PERCENT, UNITS, WORDS
 
 IGNORE: Final = "ignore"
 UNDECIDED: Final = "?"
@@ -113,7 +111,7 @@ class Format:
         except ValueError:
             raise InvalidInput("settle_from must be a date such as 2026-03-02", code="usage") from None
         _require("price_per", filter(None, [self.price_per]), _POWERS_OF_TEN[:4])
-        _require("columns", self.columns.values(), [*_NAMES, NET_AMOUNT, CHARGE, IGNORE, UNDECIDED])
+        _require("columns", self.columns.values(), [*_NAMES, NET_AMOUNT, CHARGE, LOCAL_CODE, IGNORE, UNDECIDED])
         _require("defaults", self.defaults, [name for name in _NAMES if name != "reference"])
         _require("values", self.values, [*dict.fromkeys(VALUES_OF.values()), "unit"])
         _require("scale", self.scale, ["quantity", "amount"])
@@ -162,86 +160,3 @@ def _require(key: str, given: Iterable[object], known: Collection[object]) -> No
             choices = list(map(str, known))
             hint = suggest_name(each, choices) if isinstance(each, str) else f"Known: {', '.join(choices)}"
             raise InvalidInput(f"{key} cannot have {each!r}", hint=hint, code="usage")
-
-
-_SETTINGS: Final = (
-    ("table", '"trades"', "or holdings, instruments or parties"),
-    ("own_side", "true", "each row is only the party's side, which the counterparty's must match"),
-    ("cash_tolerance", '"0.05"', "by which the counterparty's side may differ, instead of the market's setting"),
-    ("decimal", '","', "the decimal separator, where 1.234 is ambiguous"),
-    ("dates", '"dmy"', "or mdy or ymd, where 01/02/26 is ambiguous"),
-    ("encoding", '"gb18030"', "of CSV files that are not Unicode"),
-    ("zone", '"Europe/London"', "in which timestamps become dates"),
-    ("hidden", '"skip"', "or read: hidden sheets and struck-through rows; skip also leaves out hidden rows"),
-    ("references", '"daily"', "if references restart on each trade date; or unique; or content, if there are none"),
-    ("whole_days", "true", "without references: each file has all trades of its days, so files may overlap"),
-    ("source", '"Broker A"', "without references: tells this sender's files from others of the same party"),
-    ("settle_from", '"2026-03-02"', "earlier settlement dates move to this one, for a history of old trades"),
-    ("signed", "true", "if a sale has a negative quantity"),
-    ("negative", '["charges"]', "if costs are negative; also proceeds, if the amount of a sale is"),
-    ("quantity_type", '"face"', "or units"),
-    ("price_type", '"unit"', "or percent of the face value"),
-    ("price_per", "100", "instead: the units that a price is for"),
-    ("charges", '"paid"', "by the party, as part of the payment; or received; or separate"),
-    ("round_amounts", "true", "round payments half up to the currency's decimals"),
-    ("tolerance", '"0.5%"', "or an amount: for interest or charges that the files do not show"),
-    ("check_amounts", "false", "accept rows that do not add up"),
-    ("ignore", '["Notes"]', "sheets, columns and lines to leave out"),
-)
-
-
-def draft_mapping(report: Report, format: Format | None = None) -> str:
-    """Return a mapping file with the settings of ``format``, and a ``?`` for all that a run did not understand."""
-    format = format or Format()
-    lines = [f'# How to read these files. Replace each "{UNDECIDED}", and remove the # of the settings that apply.', ""]
-    tables, unset = {sheet.table for sheet in report.sheets if sheet.table}, Format()
-    drafted: dict[str, Any] = {
-        "table": tables.pop() if len(tables) == 1 and not any("table" in x.missing for x in report.sheets) else "",
-        # An unknown header may yet turn out to be the reference.
-        "references": BY_CONTENT
-        * any("reference" in x.missing and UNDECIDED not in x.columns.values() for x in report.sheets),
-    }
-    drafted["own_side"] = (
-        Gate.TRADES_SETTLE_ONCE.applies(report.rules_version)
-        and BY_CONTENT not in (format.references, drafted["references"])
-        and any({"counterparty", "reference"} <= set(sheet.columns.values()) for sheet in report.sheets)
-    )
-    for key, example, meaning in _SETTINGS:
-        value = drafted[key] if key in drafted and not getattr(format, key) else getattr(format, key)
-        if key in ("ignore", "negative"):
-            value = list(value) or ()
-        is_set = value != getattr(unset, key)
-        lines.append(f"{key} = {toml_value(value)}" if is_set else f"# {key} = {example}  # {meaning}")
-    columns, missing = dict(format.columns), dict[str, str]()
-    lines += [
-        "",
-        "[columns]",
-        f'# A header or a position such as "#8", and its column, "{NET_AMOUNT}", "{CHARGE}" or "{IGNORE}".',
-    ]
-    lines += [f"# {table}: {', '.join(names)}" for table, names in COLUMNS.items()]
-    for sheet in report.sheets:
-        columns = {header: UNDECIDED for header, meaning in sheet.columns.items() if meaning == UNDECIDED} | columns
-        missing |= {
-            name: "T+2" if name == "settlement_date" else UNDECIDED
-            for name in sheet.missing
-            if name not in ("table", "reference")
-        }
-    known = {header: meaning for sheet in report.sheets for header, meaning in sheet.columns.items()}
-    lines += [f"# {toml_value(header)}: {meaning}" for header, meaning in known.items() if header not in columns]
-    lines += _pairs(columns)
-    lines += ["", "[defaults]", "# The value of a column that the files lack.", *_pairs(format.defaults)]
-    lines += [f"# {line}" for line in _pairs(missing)]
-    lines += ["", "[scale]", "# amount = 1000  # if amounts are in thousands", *_pairs(format.scale)]
-    lines += ["", "[skip]", '# "Type" = ["Dividend", "Fee*", ""]  # leaves out the rows with these values']
-    lines += _pairs({header: list(values) for header, values in format.skip.items()})
-    for kind in dict.fromkeys((*format.values, *report.unknown)):
-        values = dict.fromkeys(report.unknown.get(kind, ()), UNDECIDED) | dict(format.values.get(kind, {}))
-        lines += ["", f"[values.{kind}]"]
-        if kind in WORDS:
-            lines.append(f"# {', '.join(dict.fromkeys(WORDS[kind].values()))} or {SKIP}")
-        lines += _pairs(values)
-    return "\n".join(lines) + "\n"
-
-
-def _pairs(table: Mapping[str, object]) -> list[str]:
-    return [f"{toml_value(key)} = {toml_value(value)}" for key, value in table.items()]

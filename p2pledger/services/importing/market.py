@@ -20,6 +20,7 @@ from p2pledger.client.api.sub_accounts import find_sub_accounts
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
+from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.conditions.retired import Horizon
@@ -36,12 +37,16 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.netting import NetLine
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.text.amounts import amount_text
-from p2pledger.services.face_values import fetch_face_values, load_face_values
+from p2pledger.services.face_values import face_value_of, fetch_face_values, load_face_values
+from p2pledger.services.importing.quantities import Quotation
 from p2pledger.services.importing.staging import BadCell
+from p2pledger.services.importing.vocabulary import UNITS
 
 Position: TypeAlias = tuple[bytes, bytes]
 """An account and an asset."""
 
+_COUNTED_CLASSES: Final = ("E", "C", "R")
+"""The CFI categories that are quoted in units: equities, funds and rights (ISO 10962)."""
 _PAGE: Final = 1_000
 _MAX_SUGGESTIONS: Final = 200
 
@@ -75,6 +80,9 @@ class Market:
         self._signing: dict[bytes, tuple[Keypair, ...]] = {}
         self._owners: dict[bytes, Owner] = {}
         self._by_code: defaultdict[str, list[bytes]] = defaultdict(list)
+        self._by_local_code: defaultdict[str, set[bytes]] = defaultdict(set)
+        self._quoted_in: dict[bytes, str] = {}
+        self._quotations: dict[bytes, Quotation] = {}
         self._is_readable: dict[bytes, bool] = {}
         self._suggestions: dict[str, str] = {}
         self._cash_markets: list[str] = []
@@ -150,6 +158,25 @@ class Market:
         for code in (text, text.partition("@")[0]):
             self._by_code[code].append(line.asset)
 
+    def describe(self, asset: bytes, quoted_in: str, local_codes: Iterable[str]) -> None:
+        """Note the data of an instrument's row that the ledger does not keep."""
+        self._quoted_in[asset] = quoted_in
+        register = asset_text(asset).partition("@")[2]
+        for code in map(str.upper, local_codes):
+            self._by_local_code[code].add(asset)
+            self._by_local_code[f"{code}@{register}"].add(asset)
+
+    async def quotation(self, asset: bytes) -> Quotation:
+        """Return how an asset is quoted, by its row among the instruments or else by its CFI code."""
+        if asset not in self._quotations:
+            row = None if asset in self.absent else (await self.client.row(InstrumentRow.table, asset)).value
+            category = InstrumentRow.decode(row).cfi[:1] if row else ""
+            quantity_type = self._quoted_in.get(asset) or UNITS * (category in _COUNTED_CLASSES)
+            self._quotations[asset] = Quotation(
+                face_value_of(self.face_values, asset), quantity_type, category == "D", self.assets[asset].decimals
+            )
+        return self._quotations[asset]
+
     def skeleton(self, name: str) -> str:
         """Return the normalised form of a name that the ledger compares to refuse names that look alike."""
         return (
@@ -216,13 +243,18 @@ class Market:
     def asset(self, column: str, code: str) -> AssetLine:
         """Return the asset that a code names: ``ISIN@REGISTER``, or an ISIN or currency alone. Raises ``BadCell``.
 
-        If the code matches assets in several registers, the files must list exactly one of them.
+        If the code matches assets in several registers, the files must list exactly one of them. An instrument
+        may also be named by a local code.
         """
         if code in self.bad_names:
             raise BadCell(column, "")
         found = self._by_code.get(code, [])
         if len(found) > 1:
             found = [asset for asset in found if asset in self.listed] or found
+        if column == "instrument" and code in self._by_local_code:
+            found = sorted(self._by_local_code[code].union(found))
+            if len(found) > 1:
+                raise BadCell(column, f"{code} names several instruments. Write {' or '.join(map(asset_text, found))}")
         if len(found) != 1:
             self.on_unknown(column, code)
         if len(found) > 1:
@@ -249,7 +281,8 @@ class Market:
 
     def namesakes(self, code: str) -> list[bytes]:
         """Return all assets that a code may mean."""
-        return self._by_code[code]
+        isins = (asset_text(asset).partition("@")[0] for asset in self._by_local_code.get(code, ()) if "@" not in code)
+        return self._by_code.get(next(isins, code), [])
 
     def _needs_suggestion(self, text: str) -> bool:
         return text not in self._suggestions and len(self._suggestions) < _MAX_SUGGESTIONS  # Each one is slow.

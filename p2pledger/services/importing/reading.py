@@ -21,11 +21,12 @@ from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
 from p2pledger.primitives.text.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
 from p2pledger.primitives.text.saved_text import detect_encoding, normalise_spaces
 from p2pledger.services.importing import xls, xlsx
-from p2pledger.services.importing.arithmetic import NO_FACE_VALUE, StatedAmounts, resolve_legs
+from p2pledger.services.importing.arithmetic import NO_FACE_VALUE, StatedAmounts
 from p2pledger.services.importing.cells import Cell, plain_reference, text_in
 from p2pledger.services.importing.columns import COLUMNS, TABLES, Column
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import UNDECIDED, Format
+from p2pledger.services.importing.quantities import Quotation, resolve_trade
 from p2pledger.services.importing.report import Problem, Sheet
 from p2pledger.services.importing.staging import PAGE, BadCell, Progress, Staging, State
 from p2pledger.services.importing.table import Rows, TableReader, is_number
@@ -65,7 +66,7 @@ def read_rows(
             for row in staging.rows(table, State.NEW):
                 cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
                 if table == "trades":
-                    action, replaces, _, _, amounts, common = row.data[len(columns) :]
+                    action, replaces, _, _, amounts, common, _ = row.data[len(columns) :]
                     try:
                         cells |= _show_legs(StatedAmounts(*amounts), format or Format()) if amounts else {}
                     except BadCell as bad:
@@ -74,15 +75,17 @@ def read_rows(
                     cells["reference"] = plain_reference(cells["reference"])
                     further = {"action": action, "replaces": plain_reference(replaces), "common_reference": common}
                     cells |= {name: cell for name, cell in further.items() if cell}
-                elif table == "instruments" and row.data[-1]:
-                    cells["face_value"] = row.data[-1]
+                elif table == "instruments":
+                    face_value, quoted_in, _ = row.data[len(columns) :]
+                    further = {"face_value": face_value, "quoted_in": quoted_in}
+                    cells |= {name: cell for name, cell in further.items() if cell}
                 yield table, cells
         yield from staging.problems()
 
 
 def _show_legs(amounts: StatedAmounts, format: Format) -> dict[str, str]:
     """Return a trade's quantity and amount, as far as they are known without the ledger. Raises ``BadCell``."""
-    legs = resolve_legs(amounts, format)
+    legs = resolve_trade(amounts, format, Quotation())
     if legs.doubt and legs.doubt != NO_FACE_VALUE:
         raise BadCell(*legs.doubt)
     is_face = legs.is_face_amount and (amounts.price is not None or amounts.quantity_type == FACE)
@@ -240,7 +243,7 @@ class _Reader:
             table.count,
             layout.meanings() | table.unnamed,
             names,
-            tuple(layout.missing),
+            (*layout.missing, *["trade_date"] * table.has_only_times),
             table.totals,
         )
         lines = tuple(table.left_out), str(table.hidden_rows)

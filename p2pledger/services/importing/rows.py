@@ -1,9 +1,10 @@
 """Turns the cells of one row into a staged row: it applies units, currencies, sides and signs.
 
-A staged row has the cells of ``TABLES``. An instrument then has its face value, and a holding the type of its quantity.
+A staged row has the cells of ``TABLES``. An instrument then has its face value, its quotation and its local codes.
+A holding has its ``StatedAmounts``, and whether its header is the template's.
 A trade has its action, the reference that it replaces, its currency as written if that was translated, its party, and
 its ``StatedAmounts`` if it has more numbers than units and a payment. These are resolved once the face value is known.
-The common reference comes last.
+The common reference and the type of its quantity come last.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from p2pledger.services.importing.arithmetic import (
     plain_text,
     resolve_legs,
 )
-from p2pledger.services.importing.cells import Cell, Spelling, text_in
+from p2pledger.services.importing.cells import Cell, Spelling, normalise_value, text_in, unwrapped
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.layout import Heading, Layout
 from p2pledger.services.importing.mapping import IGNORE, Format
@@ -44,10 +45,11 @@ from p2pledger.services.importing.vocabulary import (
     Unit,
 )
 
-TERMS: Final[tuple[str, ...]] = ("price", "dirty_price", "gross_amount", "accrued_interest", "exchange_rate")
-"""The columns that explain an amount. Their cells reach ``RowReader`` unconverted."""
+_TRADE_TERMS: Final[tuple[str, ...]] = ("price", "dirty_price", "gross_amount", "accrued_interest", "exchange_rate")
+TERMS: Final[tuple[str, ...]] = (*_TRADE_TERMS, "market_value")
+"""The columns that explain an amount or a quantity. Their cells reach ``RowReader`` unconverted."""
 _PRICES: Final = TERMS[:2]
-_ALL_CHARGES: Final = re.compile(r"fees|charges|gebühren|spesen|费用", re.IGNORECASE)
+_ALL_CHARGES: Final = re.compile(r"total|gesamt|fees|charges|costs|gebühren|spesen|费用|手续费|总", re.IGNORECASE)
 _FRACTION: Final = re.compile(r"[.,](\d+)\D*$")
 _BLANK: Final = re.compile(r"[-\u2013\u2014 ]*|n/?a|none|null", re.IGNORECASE)
 
@@ -66,7 +68,9 @@ class RowReader:
         self._quantity_type = format.quantity_type or self._headings["quantity"].notation
         stated = {*layout.places, *format.defaults}
         self._has_amount = "amount" in layout.places or ("amount" in stated and not format.price_per)
-        self._terms = [name for name in TERMS if name in stated]
+        self._terms = [name for name in _TRADE_TERMS if name in stated]
+        self._is_template = not self._terms and "market_value" not in stated
+        self._is_template &= all(each.name in layout.names for each in TABLES["holdings"])
         self._is_plain = self._quantity_type in ("", UNITS) and not (
             self._terms or layout.charges or "lot_size" in stated or format.round_amounts
         )
@@ -74,15 +78,15 @@ class RowReader:
         self._sign_counts = Counter[tuple[str, str, bool]]()
         self._sign_lines: defaultdict[tuple[str, str, bool], list[int]] = defaultdict(list)
 
-    def read(self, line: int, values: dict[str, Any], charges: Sequence[Cell]) -> list[Any]:
-        """Return the staged row. ``charges`` are the cells of ``Layout.charges``."""
+    def read(self, line: int, values: dict[str, Any], further: Sequence[Cell]) -> list[Any]:
+        """Return the staged row. ``further`` are the cells of ``Layout.charges`` or ``Layout.local_codes``."""
         if (table := self._layout.table) == "trades":
-            return self._trade(line, values, charges)
+            return self._trade(line, values, further)
         if table == "holdings":
             code, quantity, power = self._quantity(values)
             written = values["quantity"][0]
             self._add((code, power, "", False, written[0] == "-"), written)
-            return [values["party"], code, quantity, self._quantity_type]
+            return [values["party"], code, quantity, tuple(self._state_valuation(values, quantity)), self._is_template]
         if table == "parties":
             return [values[each.name] for each in TABLES[table]]
         if values["instrument"] in MINOR_UNITS:
@@ -91,6 +95,8 @@ class RowReader:
         return [
             *(values[each.name] for each in TABLES[table]),
             face_value and _shifted(face_value, self._power("face_value", unit)),
+            values["quoted_in"],
+            [code for cell in further if not _BLANK.fullmatch(code := normalise_value(unwrapped(text_in(cell))))],
         ]
 
     def odd_signs(self) -> Iterator[tuple[int, str, str]]:
@@ -168,6 +174,7 @@ class RowReader:
             party,
             deferred,
             values["common_reference"],
+            self._quantity_type,
         ]
 
     def _amount(self, values: dict[str, Any]) -> tuple[str, str, int]:
@@ -180,6 +187,38 @@ class RowReader:
             raise BadCell("amount", "it is empty")
         currency, minor = _currency("amount", code, self._headings["amount"].unit, unit)
         return number, currency, self._power("amount", unit) + minor
+
+    def _state_valuation(self, values: dict[str, Any], quantity: str) -> StatedAmounts:
+        """Return the numbers of a holding, with its market value as the amount."""
+        price_type, doubt = self._format.price_type or self._headings["price"].notation, None
+        if (percentage := _without_percent_sign(values["price"])) is not None:
+            values["price"], price_type = percentage, PERCENT
+        # A default currency is that of the trades' payments.
+        own = values["currency"] * ("currency" in self._layout.places)
+        numbers: dict[str, Number | None] = dict.fromkeys(("price", "market_value", "accrued_interest"))
+        for name in numbers:
+            code = values["price_currency"] * (name == "price")
+            try:
+                numbers[name] = self._number(name, values[name], self._headings[name], code, own)
+            except BadCell as bad:
+                doubt = name, bad.cause
+            except ValueError as error:
+                doubt = name, f"{error}. So the quantity cannot be checked"
+        price, value, interest = numbers.values()
+        if price and value and price[1] and value[1] and price[1] != value[1]:
+            value = None  # It is converted to the portfolio's currency, at no stated rate.
+        if _are_zero(price, value):
+            price = value = None
+        if _currency_code(values["price_currency"] or own) in MINOR_UNITS:
+            price_type = price_type or PER_UNIT
+        currency = next((each[1] for each in (price, value, interest) if each and each[1]), "")
+        return StatedAmounts(
+            *(quantity, currency, "", self._quantity_type, price_type),
+            amount=value,
+            price=price,
+            accrued_interest=interest,
+            doubt=doubt,
+        )
 
     @exactly
     def _state_amounts(
@@ -209,7 +248,7 @@ class RowReader:
                 doubts.append((name, f"{error}. So the amount cannot be checked"))
                 return None
 
-        terms: dict[str, Number | None] = dict.fromkeys(TERMS)
+        terms: dict[str, Number | None] = dict.fromkeys(_TRADE_TERMS)
         for name in self._terms:
             cell, is_price = values[name], name in _PRICES
             if is_price and (percentage := _without_percent_sign(cell)) is not None:
@@ -223,18 +262,22 @@ class RowReader:
                 terms[name] = number[0][1:], number[1], number[2]
         price, dirty_price, gross, interest, rate = terms.values()
         if amount is None and not (price or dirty_price):
-            if not re.search("0", text_in(values["price"])):
-                raise BadCell("price", "it is empty")
-            price = "0", "", 2
+            raise BadCell("price", "it is empty")
+        if not _are_zero(price, dirty_price):  # A table with both columns fills the one that does not apply with 0.
+            price, dirty_price = (None if _are_zero(each) else each for each in (price, dirty_price))
+        elif amount and _are_zero(amount, gross):  # Zeros agree in every notation, so they confirm none.
+            price = dirty_price = None
+        if amount and _are_zero(amount, gross):
+            gross = None
         if _currency_code(values["price_currency"] or own) in MINOR_UNITS:
             price_type = price_type or PER_UNIT
-        quoted = (price or dirty_price or ("", currency))[1]
+        quoted = (price or dirty_price or ("", ""))[1] or currency
         if quoted != currency and not rate and amount_type == NET and not headings["price_currency"].is_mapped:
             price = dirty_price = gross = None  # The file says that it was paid in another currency, at no stated rate.
         if gross and amount and gross[0] == amount[0] and not headings["gross_amount"].is_first_choice:
             gross = None  # A column such as Total may repeat the net amount.
 
-        charges, ignored, names = list[Number](), list[Number](), list[str]()
+        charges, ignored, places = list[Number](), list[Number](), list[int]()
         header = (
             layout.names[layout.places["accrued_interest"]] if interest and "accrued_interest" in layout.places else ""
         )
@@ -247,16 +290,13 @@ class RowReader:
                     raise BadCell(name, "a rate of charges needs a net amount. Leave it out if it is paid apart")
                 basis = Decimal(gross[0]) if gross else Decimal(quantity) * Decimal(price[0] if price else 0)
                 ignored.append((plain_text(basis * Decimal(number[0]) / 100), "", 2))
-            elif heading.meaning == IGNORE or (amount_type == NET and _may_be_total(name, number, charges)):
+            elif heading.meaning == IGNORE:
                 ignored.append(number)
             else:
                 charges.append(number)
-                names.append(name)
+                places.append(at)
                 header = header or name
-        for at, name in enumerate(names[:-1] if amount_type == NET else ()):  # A total may also precede its parts.
-            if _may_be_total(name, charges[at], charges[:at] + charges[at + 1 :]):
-                ignored.append(charges.pop(at))
-                break
+        possible_totals, total_header = self._find_totals(charges, places)
         lot_size = values["lot_size"][0] and _shifted(
             values["lot_size"][0], self._power("lot_size", values["lot_size"][1])
         )
@@ -273,16 +313,38 @@ class RowReader:
             or headings["accrued_interest"].notation == PERCENT,
             charge_header=header[:60],
             doubt=doubts[0] if doubts else None,
+            possible_totals=possible_totals,
+            total_header=total_header,
+            is_net_assumed=headings["amount"].is_assumed,
         )
 
+    def _find_totals(self, charges: Sequence[Number], places: Sequence[int]) -> tuple[tuple[int, ...], str]:
+        """Return the charges that may be totals, and the unmapped header of one that is the sum of others.
+
+        ``places`` are the columns of the charges. A total sums all other charges, or those before it.
+        """
+        values, totals, header = [Decimal(each[0]) for each in charges], [], ""
+        whole, before = sum(values), Decimal(0)
+        for index, (value, at) in enumerate(zip(values, places, strict=True)):
+            is_general = bool(_ALL_CHARGES.match(self._layout.names[at]))
+            is_sum = value == whole - value or (is_general and value == before)
+            if is_general or (is_sum and len(values) > 2):
+                totals.append(index)
+                if is_sum and not self._layout.headings[at].is_mapped:
+                    header = self._layout.label(at)[:60]
+            before += value
+        return tuple(totals), header
+
     def _number(self, name: str, cell: Cell, heading: Heading, code: str, own: str) -> Number | None:
-        """Read a price or an amount; None if it is blank or zero. Raises ValueError.
+        """Read a price or an amount; None if it is blank, or a charge, interest or rate of 0. Raises ValueError.
 
         ``code`` is the currency that another column gives it, and ``own`` that of the row.
         """
         if isinstance(cell, str) and _BLANK.fullmatch(cell):
             return None
         number, unit = self._spelling.number(cell)
+        if number == "0" and name in (*_PRICES, "gross_amount", "market_value"):
+            return number, "", 0 if name == "market_value" else 2
         if number in ("", "0"):
             return None
         decimals = len(number.partition(".")[2])
@@ -295,10 +357,15 @@ class RowReader:
         except BadCell:
             if code:
                 raise
-            currency, minor = _currency(name, "", heading.unit, unit)
+            if not own and not any(each.currencies[0] for each in (heading.unit, unit) if each.currencies):
+                currency, minor = "", 0  # A sign such as $ serves for a holding's valuation.
+            else:
+                currency, minor = _currency(name, "", heading.unit, unit)
         power = self._power(name if name in _PRICES else "amount", unit, heading) + minor
         if name in _PRICES or name == "accrued_interest":
             return _shifted(number, power), currency, max(decimals, 2) - power
+        if name == "market_value":  # Statements often round it to whole units.
+            return _shifted(number, power), currency, min(decimals, 2) - power
         return _shifted(number, power), currency, 2 - max(power, 0)
 
     def _check_sides(self, values: dict[str, Any]) -> None:
@@ -351,9 +418,9 @@ def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
     return (MINOR_UNITS[name] + at + register, -2) if name in MINOR_UNITS else (name + at + register, 0)
 
 
-def _may_be_total(header: str, number: Number, parts: Sequence[Number]) -> bool:
-    """Return whether a charge has a general name, and repeats the sum of other charges."""
-    return bool(_ALL_CHARGES.match(header)) and Decimal(number[0]) == sum(Decimal(each[0]) for each in parts)
+def _are_zero(*numbers: Number | None) -> bool:
+    """Return whether all of the numbers that are stated are 0."""
+    return all(each is None or each[0] == "0" for each in numbers)
 
 
 def _currency_code(text: str) -> str:

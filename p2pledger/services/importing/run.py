@@ -171,7 +171,7 @@ class _Run:
         self, market: Market, staging: Staging, sender: Sender, progress: Progress, options: Options, format: Format
     ) -> None:
         self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
-        self._standing, self._holdings = Standing(market, staging), Holdings(market, staging)
+        self._standing, self._holdings = Standing(market, staging), Holdings(market, staging, format)
         self._trades = Trades(market, staging, progress, options, format)
         self._is_correcting = options.correct
         self._missing: list[Discrepancy] = []

@@ -34,9 +34,11 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.text.prices import read_price
+from p2pledger.services.face_values import face_value_of
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
 from p2pledger.services.importing.staging import PAGE, BadCell, Row, Staging, State
+from p2pledger.services.importing.vocabulary import FACE
 
 _MAX_DECIMALS: Final = 18
 
@@ -142,7 +144,7 @@ class Standing:
 
     async def _check_instrument(self, row: Row) -> None:
         market = self._market
-        code, register, name, issuer_name, decimals, face_value = row.data
+        code, register, name, issuer_name, decimals, face_value, quoted_in, local_codes = row.data
         kind = AssetKind.MONEY if is_valid_currency(code) else AssetKind.SECURITY
         if kind is AssetKind.SECURITY and not is_valid_isin(code):
             raise BadCell("instrument", f"{code} is neither a currency code nor an ISIN with its check digit")
@@ -155,6 +157,9 @@ class Standing:
         issuer = await market.account("issuer", issuer_name) if issuer_name else keeper
         market.listed.add(asset)
         setting = self._set_face_value(keeper, asset, kind, face_value) if face_value else ()
+        if quoted_in == FACE and not face_value_of(market.face_values, asset):
+            raise BadCell("face_value", "an instrument that is quoted in face amount needs one")
+        market.describe(asset, quoted_in, local_codes)
         if present := market.assets.get(asset):
             _require_same("name", name, present.name)
             _require_same("decimals", decimals or str(present.decimals), str(present.decimals))

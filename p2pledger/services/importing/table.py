@@ -61,6 +61,7 @@ _MAX_COMPARED_GROUPS: Final = 200
 _HALF_A_CENT: Final = Decimal("0.005")
 """The tolerance of a total, since spreadsheets add in binary floating point."""
 _NOTE: Final = re.compile(r"\D[:：]|^\W*end of ", re.IGNORECASE)
+_TIME_OF_DAY: Final = re.compile(r"\d\d?:\d\d(:\d\d)?")
 _NO_NUMBER: Final = ("", NO_UNIT)
 
 
@@ -113,6 +114,8 @@ class TableReader:
         self.skipped = Counter[str]()
         self.unnamed: dict[str, str] = {}
         """The columns that have cells but no header, for the draft of a mapping."""
+        self.has_only_times = False
+        """Whether the column that was taken for the trade date has times of day instead."""
         self._stated: list[tuple[int, Cell]] = []
         self._left_out: defaultdict[str, _Lines] = defaultdict(_Lines)
         self.hidden_rows = _Lines()
@@ -153,6 +156,8 @@ class TableReader:
             if self._skips(rules, line, row):
                 continue
             self.unnamed |= {f"#{at + 1}": UNDECIDED for at in layout.unnamed if _at(row, at)}
+            if (at := layout.places.get("trade_date")) is not None:
+                self.has_only_times |= bool(_TIME_OF_DAY.fullmatch(unwrapped(text_in(_at(row, at)))))
             for at, read in words:
                 try:
                     read(_at(row, at))
@@ -222,12 +227,12 @@ class TableReader:
         A total has None for its cells. A skipped row has only its amount, in a tuple, since a total may include it.
         """
         layout, spelling = self._layout, self._spelling
-        names, places = layout.names, [*layout.places.values(), *layout.charges]
+        names, places = layout.names, [*layout.places.values(), *layout.charges, *layout.local_codes]
         unnamed, width = layout.unnamed, 1 + max(places)
         # A row may end before the columns that only explain its amount.
         min_width = (
             1 + max(at for name, at in layout.places.items() if name not in TERMS)
-            if self._is_net
+            if self._is_net or self._table != "trades"
             else 1 + max(at for at in places if layout.headings[at].meaning != IGNORE)
         )
         of_kind = [(at, self._columns[name]) for at, name in enumerate(layout.places)]
@@ -349,6 +354,8 @@ class TableReader:
     def _is_note(self, cells: Sequence[Cell], texts: Sequence[str], *, is_closed: bool) -> bool:
         """Return whether a row is a remark such as ``Prepared by: AB``, rather than a data row with missing cells."""
         read = dict(zip(self._layout.places, cells, strict=False))
+        if self._table == "holdings":
+            read = {name: cell for name, cell in read.items() if name not in TERMS}
         if any(is_number(read.get(name, "")) for name in ("quantity", "amount")):
             return False
         if read.get("reference") and read.get("instrument"):

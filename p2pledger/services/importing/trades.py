@@ -22,8 +22,7 @@ from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import AssetKind, asset_text, suggest_name
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
-from p2pledger.services.face_values import face_value_of
-from p2pledger.services.importing.arithmetic import StatedAmounts, resolve_legs
+from p2pledger.services.importing.arithmetic import StatedAmounts
 from p2pledger.services.importing.booking import REPLACE, Trade, reference_salt, side_key
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
@@ -32,10 +31,11 @@ from p2pledger.services.importing.mapping import BY_CONTENT, Format
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.own_sides import OwnSideSearch
 from p2pledger.services.importing.pairing import Pairing
+from p2pledger.services.importing.quantities import resolve_trade
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import BadCell, Changes, Progress, Row, Staging, State
 from p2pledger.services.importing.unreferenced import UnreferencedTrades
-from p2pledger.services.importing.vocabulary import AMEND, CANCEL, UNITS, VOID
+from p2pledger.services.importing.vocabulary import AMEND, CANCEL, FACE, UNITS, VOID
 
 _parse_day: Final = lru_cache(1_024)(day_of_text)
 _MAX_ROUNDS: Final = 8
@@ -205,12 +205,14 @@ class Trades:
             raise BadCell(
                 "currency", f"{currency} is {'also the instrument' if money is asset else 'not a money asset'}"
             )
-        doubt = None
+        doubt, quotation = None, await market.quotation(asset.asset)
+        if not amounts and quotation.quantity_type == FACE:
+            amounts = StatedAmounts(quantity, quantity_type=row.data[16], amount=(amount, "", 2))
         if amounts:
-            stated, face_value = StatedAmounts(*amounts), face_value_of(market.face_values, asset.asset)
+            stated = StatedAmounts(*amounts)
             if asset.kind == AssetKind.MONEY:
                 stated = stated._replace(quantity_type=UNITS)
-            quantity, amount, doubt, _ = resolve_legs(stated, self._format, face_value, money.decimals)
+            quantity, amount, doubt, _ = resolve_trade(stated, self._format, quotation, money.decimals)
         legs = asset.asset, units("quantity", quantity, asset), money.asset, units("amount", amount, money)
         if calendar not in market.calendars:
             known = suggest_name(calendar, list(filter(None, market.calendars)))

@@ -18,6 +18,8 @@ DESCRIBES: Final = "describes"
 """The meaning of a column that can change no amount, date or owner."""
 CHARGE: Final = "charge"
 """The meaning of a column of fees or taxes, which a net amount includes."""
+LOCAL_CODE: Final = "local_code"
+"""The meaning of a column of instruments whose codes other tables may use in place of the ISIN."""
 UNITS: Final = "units"
 FACE: Final = "face"
 FACE_OR_UNITS: Final = "nominal"
@@ -74,12 +76,15 @@ _PRICE: Final = (
     "price, px, unit price, trade price, clean price, Kurs, Preis, Ausführungskurs, "
     "价格, 成交价格, 成交价, 成交均价, 净价"
 )
+_PRICE_CURRENCY: Final = "price currency, price ccy, px ccy, Kurswährung, Preiswährung, 价格币种, 报价币种"
+_INTEREST: Final = "accrued interest, accrued, Stückzinsen, 应计利息总额 | 应计利息"
+_CODES: Final = "ticker, symbol, SEDOL, CUSIP, WKN"
 _REMARKS: Final = (
     "#, no, nr, row, line, lfd Nr, Pos, 序号, comment, comments, remark, remarks, note, notes, narrative, description, "
     "Bemerkung, Bemerkungen, Kommentar, Notiz, Anmerkung, Beschreibung, 备注, 说明, 摘要"
 )
 _ABOUT_SECURITY: Final = (
-    "ticker, symbol, SEDOL, CUSIP, WKN, CFI, asset class, security type, sector, coupon, maturity, maturity date, "
+    f"{_CODES}, CFI, asset class, security type, sector, coupon, maturity, maturity date, "
     "Kupon, Fälligkeit, 到期日, 票面利率, 证券类别"
 )
 _SECURITY_NAME: Final = (
@@ -103,8 +108,10 @@ HEADERS: Final = {
         name=_SECURITY_NAME,
         issuer="issuer, Emittent, 发行人",
         decimals="decimals, decimal places, Nachkommastellen, Dezimalstellen, 小数位数",
-        face_value="face value, 面值",
+        face_value="face value, par value, 面值",
+        quoted_in="quoted in, quotation, quantity type, Notierungsart, 报价方式",
         describes=f"{_REMARKS}, {_ABOUT_SECURITY}",
+        local_code=f"local code, Valor, {_CODES}",
     ),
     "holdings": _headers(
         party="party, holder, owner, account, firm, Inhaber, Depot, Konto, 持有人, 账户, 账户名称",
@@ -112,8 +119,13 @@ HEADERS: Final = {
         quantity=f"{_QUANTITY}, balance, opening balance, position, holding, Bestand, Anfangsbestand, Saldo, "
         "余额, 期初余额, 持仓数量, 持有数量",
         register=_REGISTER,
-        describes=f"{_REMARKS}, {_ABOUT_SECURITY}, {_SECURITY_NAME}, {_PRICE}, market value, book value, as of, "
-        "as of date, Kurswert, Marktwert, Stichtag, 市值",
+        price=f"market price, closing price, last price, Bewertungskurs, 市价, 最新价, 收盘价 | {_PRICE}",
+        market_value="market value, Kurswert, Marktwert, 市值, 最新市值",
+        accrued_interest=_INTEREST,
+        currency=_CURRENCY,
+        price_currency=_PRICE_CURRENCY,
+        describes=f"{_REMARKS}, {_ABOUT_SECURITY}, {_SECURITY_NAME}, book value, as of, as of date, Stichtag, "
+        "trade price, cost price, Ausführungskurs, Einstandskurs, 成交价格, 成交价, 成交均价, 成本价",
     ),
     "trades": _headers(
         reference="reference, ref, trade ref, trade reference, trade id, trade no, trade number, our ref, "
@@ -132,7 +144,7 @@ HEADERS: Final = {
         buyer="buyer, buyer name, buying party, receiver, Käufer, 买方, 买入方, 买方名称",
         side="side, buy/sell, B/S, direction, Kauf/Verkauf, K/V, "
         "Richtung, Seite, 买卖方向, 交易方向, 方向, 买卖, 买/卖, 买卖标志, 买卖类别 "
-        "| type, trade type, transaction type, Geschäftsart",
+        "| type, trade type, transaction, transaction type, Geschäftsart, 业务名称",
         kind="kind",
         party="party, firm, our firm, entity, legal entity, account, portfolio, fund, Mandant, Depot, Konto, Fonds, "
         "本方, 本方名称, 本方机构, 我方, 账户, 账户名称",
@@ -145,12 +157,12 @@ HEADERS: Final = {
         price=_PRICE,
         dirty_price="dirty price, 全价",
         exchange_rate="exchange rate, Devisenkurs, 汇率",
-        price_currency="price currency, price ccy, px ccy, Kurswährung, Preiswährung, 价格币种, 报价币种",
+        price_currency=_PRICE_CURRENCY,
         amount="net amount, net amt, net consideration, net proceeds, net money, settlement amount, settle amount, "
         "ausmachender Betrag, Nettobetrag, Abrechnungsbetrag, Endbetrag, 结算金额, 交收金额, 清算金额, 发生金额 "
         "| amount, amt, consideration, cash amount, total amount, Betrag, Gegenwert, 金额, 成交金额, 交易金额",
-        gross_amount="gross amount, gross consideration, Kurswert, Bruttobetrag",
-        accrued_interest="accrued interest, accrued, Stückzinsen, 应计利息总额 | 应计利息",
+        gross_amount="gross amount, gross consideration, principal, trade money, Kurswert, Bruttobetrag",
+        accrued_interest=_INTEREST,
         charge_currency="charge currency",
         currency=f"{_CURRENCY}, settlement currency, settlement ccy, settle ccy, Abrechnungswährung, 结算币种",
         calendar="calendar, Kalender, 日历",
@@ -162,7 +174,7 @@ HEADERS: Final = {
         "Ursprungsreferenz, Originalreferenz, ersetzt, 原成交编号, 原交易编号, 原编号",
         charge="charge, commission, comm, brokerage, fee, fees, charges, tax, stamp duty, levy, "
         "Provision, Courtage, Gebühr, Gebühren, Spesen, Steuer, Steuern, 佣金, "
-        "手续费, 印花税, 过户费, 费用",
+        "手续费, 印花税, 过户费, 费用, total fees, total charges, Gesamtgebühren, 总费用, 费用合计",
         describes=f"{_REMARKS}, {_ABOUT_SECURITY}, {_SECURITY_NAME}, trader, desk, strategy, venue, exchange, market, "
         "MIC, yield, their ref, counterparty ref, entered by, Händler, Börse, Handelsplatz, Börsenplatz, "
         "time, Uhrzeit, Rendite, 交易员, 市场, 交易市场, 交易场所, 收益率, 到期收益率",
@@ -186,6 +198,10 @@ _SIDES: Final = _words(
 WORDS: Final = {
     "side": _SIDES,
     "kind": dict.fromkeys((*_SIDES, "trade"), "trade"),
+    "quoted_in": _words(
+        units="units, unit, shares, Stück, Stücknotiz, 股, 张, 份",
+        face="face, face amount, FAMT, percent, Nennwert, Prozentnotiz, 面额",
+    ),
     "action": _ACTIONS,
     "status": _ACTIONS,
     "cancelled": _words(new="no, N, false, 0, nein, 否", void="yes, Y, X, true, 1, ja, J, Storno, storniert, 是"),

@@ -276,7 +276,7 @@ class _Run:
                 decimals = str(outline.decimals[identifier])
                 self._assets[identifier] = asset = asset_id(f"{isin}@{self._register}")
                 name = market.assets[asset].name if asset in market.assets else clipped(item.text("name"), 64)
-                self._add("instruments", item, isin, self._register, name, self._company, decimals, "")
+                self._add("instruments", item, isin, self._register, name, self._company, decimals, "", "", "")
         await self._standing.check()
 
     async def _look_up_parties(self, outline: Plan) -> None:

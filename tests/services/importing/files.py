@@ -34,3 +34,8 @@ def with_part(path: Path, part: str, old: bytes, new: bytes) -> Path:
         for name, data in (parts | {part: parts[part].replace(old, new)}).items():
             archive.writestr(name, data)
     return path
+
+
+def questions(draft: str) -> list[str]:
+    """The lines of a drafted mapping that have a question mark, or offer a setting."""
+    return [line for line in draft.splitlines() if "?" in line or (line.startswith("#") and " = " in line)]

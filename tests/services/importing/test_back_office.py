@@ -213,7 +213,9 @@ def test_a_bad_mapping_is_refused_by_name(tmp_path: Path, text: str, why: str) -
 
 def test_each_header_has_a_meaning_of_its_table() -> None:
     for name, headers in vocabulary.HEADERS.items():
-        assert {meaning for meaning, _ in headers.values()} - {"describes", "charge"} == set(COLUMNS[name])
+        assert {meaning for meaning, _ in headers.values()} - {"describes", "charge", "local_code"} == set(
+            COLUMNS[name]
+        )
         assert [column for column in COLUMNS[name] if headers[vocabulary.key_of(column)][0] != column] == []
 
 

@@ -2,12 +2,14 @@
 
 import csv
 from collections import Counter
+from dataclasses import replace
 from decimal import ROUND_HALF_UP, Decimal
 from pathlib import Path
 
 import pytest
 
-from p2pledger.services.importing import Format, import_market_sync
+from p2pledger.services.importing import Format, draft_mapping, import_market_sync, read_rows
+from tests.services.importing.files import questions
 from tests.services.importing.imports import TODAY
 from tests.services.importing.imports import desk as desk
 
@@ -60,3 +62,26 @@ def test_an_export_imports_with_a_short_mapping(shared_data, desk, name, read, c
         for who, sign in ("Client", 1), ("Broker", -1):
             held = {asset.partition("@")[0]: units for asset, units in ledger.holdings(who).items()}
             assert held == {code: OPENING + sign * change for code, change in changes.items()}
+
+
+@pytest.mark.quick_cases("huaxi.xls")
+@pytest.mark.parametrize("name", ["ibtrades.csv", "swissquote.csv", "huaxi.xls"])
+def test_a_draft_has_at_most_ten_questions(shared_data, desk, name):
+    path, format = shared_data / "trade_files" / name, Format(encoding="gb18030")
+    report = import_market_sync(path, desk.cluster.directory, format=format, dry_run=True)
+    draft = draft_mapping(report, format)
+    assert 0 < len(questions(draft)) <= 10
+
+    # With its questions answered, the draft reads the same trades as the full mapping.
+    full = Format.load(Path(__file__).parent / "mappings" / f"{path.stem}.toml")
+    full = replace(full, defaults={**full.defaults, "party": "Client"}, values={})
+    columns, _, rest = draft.partition("[defaults]")
+    answered = columns.replace('"?"', '"ignore"') + "[defaults]" + rest.replace('"?"', '"skip"')
+    (mapping := desk.folder / "mapping.toml").write_text(answered, "utf-8")
+    drafted = Format.load(mapping)
+    asked = {header: name for header, name in full.columns.items() if name in ("currency", "trade_date")}
+    settings = {key: getattr(full, key) for key in ("defaults", "references", "charges", "negative", "round_amounts")}
+    skip = full.skip if name == "ibtrades.csv" else {}
+    rows = list(read_rows(path, replace(drafted, columns=drafted.columns | asked, skip=skip, **settings)))
+    assert rows == list(read_rows(path, full))
+    assert {table for table, _ in rows} == {"trades"}

@@ -1,0 +1,194 @@
+"""Decides whether a quantity counts units or face amount, for holdings and trades alike.
+
+The evidence counts in this order: the mapping, the instrument, the row's price and value, and the header. A header
+decides only if nothing contradicts it. Holdings and free deliveries have no payment, so their market value takes its
+place in the arithmetic.
+"""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from itertools import product
+from typing import Final, NamedTuple
+
+from p2pledger.primitives.decimals import EXACT, exactly
+from p2pledger.services.importing.arithmetic import (
+    MAX_PRICE_OF_PAR,
+    NO_FACE_VALUE,
+    UNITS_OR_FACE,
+    Doubt,
+    Legs,
+    StatedAmounts,
+    add_tolerance,
+    convert_face_amount,
+    list_notations,
+    read_money,
+    resolve_legs,
+)
+from p2pledger.services.importing.mapping import Format
+from p2pledger.services.importing.vocabulary import FACE, FACE_OR_UNITS, NET, PERCENT, UNITS
+from p2pledger.services.trade_amounts import Mismatch, TradeAmounts, UnknownFaceValue
+
+_QUOTED_IN_HUNDREDTHS: Final = ("GBP", "ILS", "ZAR")
+"""The currencies whose exchanges quote shares in the minor unit."""
+_MIN_DISTINCT_FACE_VALUE: Final = 10
+"""From this face value on, a price of about 1 is likelier a fraction of par than the price of a unit."""
+
+
+class Quotation(NamedTuple):
+    """An instrument's evidence. ``quantity_type`` is empty if it is not stated, as debt is counted in both ways."""
+
+    face_value: Decimal | None = None
+    quantity_type: str = ""
+    is_debt: bool = False
+    decimals: int = 0
+
+    def may_be_face_amount(self, quantity: Decimal) -> bool:
+        """Return whether a quantity is the face amount of a number of units that can be held, and of at least one."""
+        if not self.face_value or quantity < self.face_value:
+            return False
+        return not EXACT.remainder(EXACT.scaleb(quantity, self.decimals), self.face_value)
+
+
+@exactly
+def resolve_trade(row: StatedAmounts, format: Format, quotation: Quotation, decimals: int = 2) -> Legs:
+    """Return the legs of a trade, or raise ``BadCell``. ``decimals`` are those of its currency."""
+    if _is_valued_free_delivery(row, format):
+        return resolve_holding(row._replace(amount=row.gross), format, quotation, value_column="gross_amount")
+    row, conflict = _apply_quotation(row, format, quotation)
+    legs = resolve_legs(row, format, quotation.face_value, decimals)
+    doubt = legs.doubt or conflict
+    if row.quantity_type != UNITS:
+        doubt = doubt or _find_lookalike(row, format, quotation, legs)
+    return legs._replace(doubt=doubt)
+
+
+@exactly
+def resolve_holding(
+    row: StatedAmounts,
+    format: Format,
+    quotation: Quotation,
+    *,
+    is_template: bool = False,
+    value_column: str = "market_value",
+) -> Legs:
+    """Return the units of a row whose ``amount`` is a market value, or raise ``BadCell``.
+
+    ``is_template``: the table has the template's header, under which a quantity counts units by default.
+    """
+    row, conflict = _apply_quotation(row, format, quotation)
+    doubt, legs = row.doubt, None
+    if _has_price_and_value(row):
+        try:
+            legs = _decide_by_numbers(row, format, quotation.face_value)
+        except UnknownFaceValue:
+            doubt = NO_FACE_VALUE
+        except Mismatch as mismatch:
+            how = "A bond needs its face value" if mismatch.is_far else "Set tolerance in a mapping"
+            doubt = value_column, f"the row does not add up: {mismatch}. {how}, or leave this column out with --ignore"
+    legs = legs or _decide_by_header(row, format, quotation, is_template=is_template)
+    doubt = doubt if format.check_amounts else None
+    return legs._replace(doubt=doubt or legs.doubt or conflict or _find_lookalike(row, format, quotation, legs))
+
+
+def _is_valued_free_delivery(row: StatedAmounts, format: Format) -> bool:
+    if row.amount is None or Decimal(row.amount[0]) or not (row.price or row.dirty_price):
+        return False
+    has_charges = bool(row.charges) and format.charges != "separate"
+    return not has_charges and (row.amount_type == NET or not row.accrued_interest)
+
+
+def _has_price_and_value(row: StatedAmounts) -> bool:
+    return row.amount is not None and bool(row.price or row.dirty_price)
+
+
+def _apply_quotation(row: StatedAmounts, format: Format, quotation: Quotation) -> tuple[StatedAmounts, Doubt | None]:
+    """Give a row its instrument's notation. If its header states the opposite, only its numbers can decide."""
+    stated = quotation.quantity_type
+    if format.quantity_type or stated in ("", row.quantity_type):
+        return row, None
+    if row.quantity_type in ("", FACE_OR_UNITS) or quotation.face_value == 1:
+        return row._replace(quantity_type=stated), None
+    if _has_price_and_value(row):
+        return row._replace(quantity_type=""), None
+    cause = f'its header says "{row.quantity_type}", but the instrument is quoted in "{stated}"'
+    return row, ("quantity", f"{cause}. Set quantity_type in a mapping")
+
+
+def _decide_by_numbers(row: StatedAmounts, format: Format, face_value: Decimal | None) -> Legs:
+    """Return the units for which the price gives the value, clean or with interest. Raises the nearest failure."""
+    assert row.amount is not None
+    value = add_tolerance(read_money(row.amount, 2), format)
+    interests = [None, read_money(row.accrued_interest, 2)] if row.accrued_interest else [None]
+    agreeing, failures = list[TradeAmounts](), list[Mismatch | UnknownFaceValue]()
+    for notation, interest in product(list_notations(row, format, face_value), interests):
+        try:
+            notation._replace(net=value, accrued_interest=interest).check()
+        except (Mismatch, UnknownFaceValue) as error:
+            failures.append(error.with_traceback(None))
+        else:
+            agreeing.append(notation)
+    if not agreeing:
+        raise min(failures, key=lambda each: each.is_far if isinstance(each, Mismatch) else 0.5)
+    is_open = face_value not in (None, 1) and len({each.is_face_amount for each in agreeing}) > 1
+    return _count_units(agreeing[0], is_open=is_open)
+
+
+def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, *, is_template: bool) -> Legs:
+    """Return the units that the header suggests, with a doubt if a lone price or value does not bear it out."""
+    kind, face_value = row.quantity_type, quotation.face_value
+    in_units = TradeAmounts(Decimal(row.quantity), face_value=face_value, lot_size=Decimal(row.lot_size or 1))
+    in_face = in_units._replace(is_face_amount=True)
+    if format.quantity_type or kind == UNITS or face_value == 1 or not in_units.quantity:
+        return _count_units(in_face if kind == FACE else in_units)
+    of_par = _fraction_of_par(row)
+    is_far_above_par = of_par > MAX_PRICE_OF_PAR
+    is_debt = quotation.is_debt or row.price_type == PERCENT
+    if kind == FACE or (kind == FACE_OR_UNITS and is_debt):
+        return _count_units(in_face, is_open=is_far_above_par and row.amount is not None)
+    if face_value is None:
+        is_face_amount = kind == FACE_OR_UNITS and row.amount is not None and _is_near_par(of_par)
+        return _count_units(in_face if is_face_amount else in_units)
+    if kind == FACE_OR_UNITS:
+        may_be_shares = face_value < 1 or (of_par > 0 and not _is_near_par(of_par))
+        return _count_units(in_face, is_open=may_be_shares)
+    may_be_face_amount = (is_debt or face_value > 1) and quotation.may_be_face_amount(in_units.units())
+    return _count_units(in_units, is_open=may_be_face_amount and not (is_far_above_par or is_template))
+
+
+def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, legs: Legs) -> Doubt | None:
+    """Return a doubt if the opposite notation gives the same numbers, with a price that is written in another way.
+
+    A share's price in pence looks like a percentage, and a bond's price of 1.015 times par like that of a unit.
+    """
+    face_value = quotation.face_value
+    if not face_value or row.amount is None or format.quantity_type or format.price_per or row.price_type:
+        return None
+    if quotation.quantity_type == (FACE if legs.is_face_amount else UNITS):
+        return None
+    if legs.is_face_amount:
+        may_be_shares = face_value < 1 and row.quantity_type != FACE and not quotation.is_debt
+        is_open = may_be_shares and row.currency in ("", *_QUOTED_IN_HUNDREDTHS)
+    else:
+        is_open = face_value >= _MIN_DISTINCT_FACE_VALUE and quotation.may_be_face_amount(Decimal(legs.quantity))
+        is_open = is_open and _is_near_par(_fraction_of_par(row))
+    return UNITS_OR_FACE if is_open else None
+
+
+def _fraction_of_par(row: StatedAmounts) -> Decimal:
+    """Return the worth of 1 of face amount, if the row's quantity is a face amount; 0 without a price or value."""
+    if row.amount is not None:
+        return Decimal(row.amount[0]) / (Decimal(row.quantity) * Decimal(row.lot_size or 1))
+    price = row.price or row.dirty_price
+    return Decimal(price[0]) / 100 if price else Decimal(0)
+
+
+def _is_near_par(fraction: Decimal) -> bool:
+    return Decimal("0.5") <= fraction <= Decimal("1.5")
+
+
+def _count_units(reading: TradeAmounts, *, is_open: bool = False) -> Legs:
+    doubt = UNITS_OR_FACE if is_open and reading.quantity else None
+    if reading.is_face_amount and not reading.face_value:
+        reading, doubt = reading._replace(face_value=Decimal(1)), NO_FACE_VALUE
+    return Legs(convert_face_amount(reading), "0", doubt, reading.is_face_amount)

@@ -1,0 +1,38 @@
+"""A drafted mapping asks only what the file leaves open."""
+
+from p2pledger.services.importing import Format, draft_mapping, import_market_sync
+from tests.services.importing.files import questions
+from tests.services.importing.imports import ANN, BO, BOND, TODAY
+from tests.services.importing.imports import desk as desk
+
+
+def draft(desk, *lines):
+    (path := desk.folder / "statement.csv").write_text("\n".join(lines), "utf-8")
+    format = Format(defaults={"party": ANN, "counterparty": BO, "currency": "CNY", "settlement_date": "T+0"})
+    return draft_mapping(import_market_sync(path, desk.cluster.directory, format=format, dry_run=True), format)
+
+
+def test_fees_balances_and_cash_events_are_proposed(desk):
+    desk.run().check()
+    text = draft(
+        desk,
+        "Ref,Date,Transaction,ISIN,Qty,Price,ClearingFee,Venue Levy,Net Amount,Cash Balance,Amount after Tax",
+        f"1,{TODAY},Sell,{BOND},4,10,0.30,0.20,39.50,39.50,",
+        f"2,{TODAY},Coupon,{BOND},96,,,,8,47.50,",
+        f"3,{TODAY},Stock Dividend,{BOND},2,,,,0,47.50,",
+    )
+    assert questions(text) == ['"Amount after Tax" = "?"', '"Stock Dividend" = "?"']
+    (mapping := desk.folder / "m.toml").write_text(text.replace('"?"', '"ignore"', 1).replace('"?"', '"skip"'), "utf-8")
+    report = import_market_sync(desk.folder / "statement.csv", desk.cluster.directory, format=Format.load(mapping))
+    assert "1 skipped with Transaction = Coupon: row 3" in report.check().sheets[0].left_out
+    assert desk.holdings(BO) == (4, 460.5)
+
+
+def test_a_setting_is_offered_only_for_a_problem_and_many_codes_are_one_question(desk):
+    desk.run().check()
+    header = "Ref,Date,B/S,Security,Qty,Amount"
+    assert questions(draft(desk, header, f"1,{TODAY},Sell,{BOND},4,40")) == []
+    [question] = questions(draft(desk, header, f"1,01/02/2026,Sell,{BOND},4,40"))
+    assert question.startswith("# dates = ")
+    [question] = questions(draft(desk, header, *(f"{at},{TODAY},Sell,{600_000 + at},4,40" for at in range(30))))
+    assert "and 27 more" in question

@@ -1,0 +1,158 @@
+"""Holdings and free deliveries get their units from the instrument, the row's numbers or the header, or are refused."""
+
+from itertools import count
+
+import pytest
+
+from p2pledger.primitives.names import is_valid_isin
+from p2pledger.services.importing import Format, import_market_sync
+from tests.services.importing.imports import TODAY, started
+from tests.services.venues.files import directory_of
+
+pytestmark = pytest.mark.usefixtures("no_decimal_context")
+
+ISINS = filter(is_valid_isin, (f"XS98{number:08}" for number in count()))
+OPEN = "units or face amount"
+DEFAULTS = {"trade_date": str(TODAY), "settlement_date": "T+0", "currency": "CNY"}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with started(tmp_path_factory.mktemp("holdings")) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def load(cluster, tmp_path):
+    def load(*texts, directory=cluster.directory, **settings):
+        paths = [tmp_path / f"{at}.csv" for at in range(len(texts))]
+        for path, text in zip(paths, texts, strict=True):
+            path.write_text(text, "utf-8")
+        return import_market_sync(paths, directory, format=Format(".", **settings))
+
+    return load
+
+
+def instrument(terms):
+    isin = next(ISINS)
+    return isin, f"ISIN,Register,Name,Face Value,Quoted In\n{isin},CCDC,Paper,{terms}"
+
+
+def held(cluster, isin, who="broker-1"):
+    return cluster.ledger().holdings(who).get(f"{isin}@CCDC", 0)
+
+
+def expect(report, units, expected):
+    if isinstance(expected, str):
+        [problem] = report.problems
+        assert (problem.row, expected in problem.cause, units) == (2, True, 0), problem.cause
+    else:
+        assert (report.check().reconciled > 0, units) == (True, expected)
+
+
+@pytest.mark.parametrize(
+    ("terms", "headers", "cells", "settings", "expected"),
+    [
+        # The numbers decide.
+        ("500,", "Quantity,Price,Market Value", "40000,98.25,39300", {}, 80),
+        ("500,", "Quantity,Price,Market Value", "80,98.25,39300", {}, 80),
+        ("5,", "Nominal,Kurs,Kurswert", "300,41.20,12360", {}, 300),
+        ("500,", "Quantity,Price,Accrued,Market Value", "40000,98.25,210,39510", {}, 80),
+        (",", "Quantity,Price,Market Value", "3,41.20,124", {}, 3),
+        (",", "Quantity,Price,Market Value", "3,$41.20,$123.60", {}, 3),
+        (",", "Quantity,Price,Market Value", "300,41.20,12630", {}, "300 x 41.2 = 12,360, not 12,630"),
+        (",", "Quantity,Price,Market Value", "300,41.20,12630", {"tolerance": "3%"}, 300),
+        (",", "Quantity,Price,Market Value", "300,41.20,12630", {"ignore": ["Market Value"]}, 300),
+        (",", "Quantity,Price,Market Value", "300,#N/A,12630", {}, "cannot be checked"),
+        (",", "Quantity,Price,Ccy,Market Value (CHF)", "300,41.20,USD,11000", {}, 300),
+        (",", "Quantity,Price,Market Price,Market Value %,Market Value", "300,30,41.20,7,12360", {}, 300),
+        (",", "Quantity,Price,Market Value", "40000,98.25,39300", {}, "needs the face value"),
+        (",", "Quantity,Price,Market Value", "300,0,1", {}, "= 0, not 1"),
+        (",", "Quantity,Price,Market Value", "300,41.20,0", {}, "not 0"),
+        (",", "Quantity,Price,Market Value", "300,0,0", {}, 300),
+        # Numbers that fit both notations.
+        ("500,", "Quantity,Price,Market Value", "40000,0,0", {}, OPEN),
+        ("500,", "Quantity,Price,Market Value", "40000,0.9825,39300", {}, OPEN),
+        ("0.25,", "Quantity,Price,Market Value", "1000,120,1200", {}, OPEN),
+        ("0.25,", "Quantity,Price (GBp),Market Value", "1000,120,1200", {}, 1000),
+        # The instrument decides.
+        ("500,face", "Quantity", "40000", {}, 80),
+        ("5,units", "Nominal", "300", {}, 300),
+        ("500,face", "Shares,Price,Market Value", "40000,98.25,39300", {}, 80),
+        ("500,face", "Units", "80", {}, 'quoted in "face"'),
+        ("5,units", "Quantity,Price,Market Value", "1000,120,1200", {}, "not 1,200"),
+        (",face", "Quantity", "40000", {}, "needs one"),
+        # The header decides.
+        ("500,", "Nominal,Price", "40000,98.25", {}, 80),
+        ("5,", "Nominal,Price", "300,41.20", {}, OPEN),
+        ("0.25,", "Nominal", "300", {}, OPEN),
+        ("5,", "Face Amount,Market Value", "300,12360", {}, OPEN),
+        ("500,", "Units,Price,Market Value", "40000,98.25,39300", {}, "not 39,300"),
+        ("5,", "Quantity,Market Value", "300,12360", {}, 300),
+        ("500,", "Quantity", "40000", {}, OPEN),
+        ("500,", "Quantity", "40000", {"quantity_type": "face"}, 80),
+        ("500,", "Quantity", "40001", {}, 40001),
+        ("500,", "quantity", "40000", {}, 40000),
+    ],
+)
+def test_a_holding_is_read_as_meant_or_refused(cluster, load, terms, headers, cells, settings, expected):
+    isin, listing = instrument(terms)
+    report = load(listing, f"party,instrument,{headers}\nbroker-1,{isin},{cells}", **settings)
+    expect(report, held(cluster, isin), expected)
+
+
+@pytest.mark.parametrize(
+    ("terms", "headers", "cells", "expected"),
+    [
+        (",", "Qty,Price,Net Amount", "1000,41.20,0", 1000),
+        ("500,", "Qty,Price,Gross Amount,Net Amount", "1000,98.25,982.50,0", 2),
+        ("500,", "Qty,Price,Net Amount", "1000,98.25,0", OPEN),
+        ("500,", "Qty,Price,Net Amount", "1000,0.9825,982.50", OPEN),
+        ("500,face", "Qty,Net Amount", "1000,0", 2),
+        ("500,face", "Qty,Net Amount", "1000,982.50", 2),
+        ("5,units", "Nominal,Net Amount", "1000,1200", 1000),
+    ],
+)
+def test_a_trade_follows_the_same_rules(cluster, load, terms, headers, cells, expected):
+    isin, listing = instrument(terms)
+    load(listing, f"party,ISIN,Units\nbroker-1,{isin},5000", quantity_type="units").check()
+    report = load(
+        listing, f"Ref,Seller,Buyer,ISIN,{headers}\n{isin},broker-1,broker-2,{isin},{cells}", defaults=DEFAULTS
+    )
+    expect(report, held(cluster, isin, "broker-2"), expected)
+
+
+@pytest.mark.parametrize(("cfi", "expected"), [("ESVUFR", 300), ("DBFTFR", 60)])
+def test_the_cfi_code_says_what_a_nominal_is(cluster, load, cfi, expected):
+    isin, listing = instrument("5,")
+    load(listing).check()
+    terms = {"nature": "native", "cfi": cfi, "ticker": cfi, "currency": "CNY", "governing_law": "China"}
+    days = {"issue_size": "0", "issue_day": str(TODAY), "maturity_day": "2049-12-31"}
+    cluster.ledger().do("accredit", by="CCDC", issuer="CCDC", until_ms="2049-12-31T00:00Z").check()
+    cluster.ledger().do("describe", by="CCDC", asset=f"{isin}@CCDC", **terms, **days).check()
+    cluster.ledger().do("set_status", by="CCDC", asset=f"{isin}@CCDC", status="active").check()
+    expect(load(f"party,ISIN,Nominal,Price\nbroker-1,{isin},300,41.20"), held(cluster, isin), expected)
+
+
+def test_a_face_amount_that_entered_as_units_does_not_reconcile(load):
+    isin, listing = instrument("500,")
+    plain = f"party,ISIN,Qty\nbroker-1,{isin},40000"
+    load(listing, plain, quantity_type="units").check()
+    assert load(plain).check().tables["holdings"].present == 1
+    [problem] = load(f"party,ISIN,Qty,Price,Market Value\nbroker-1,{isin},40000,98.25,39300").problems
+    assert "different quantity" in problem.cause
+
+
+def test_local_codes_come_from_the_instruments(cluster, load, tmp_path):
+    first, second = next(ISINS), next(ISINS)
+    listing = f"ISIN,Register,Name,证券代码,Ticker,WKN\n{first},CCDC,A,000017,osr,X1\n{second},CCDC,B,600017,CNY,X1"
+    trade = "Ref,Seller,Buyer,Security,Qty,Amount\nL1,broker-1,broker-2,{},4,90"
+    load(trade.format("OSR"), "party,Security,Qty\nbroker-1,000017,9", listing, defaults=DEFAULTS).check()
+    assert (held(cluster, first), held(cluster, first, "broker-2")) == (5, 4)
+    assert load(trade.format(first), defaults=DEFAULTS).check().tables["trades"].present == 1
+    home = directory_of(cluster, tmp_path / "office", "broker-2")
+    again = load(listing, trade.format("000017"), directory=home, defaults=DEFAULTS).check()
+    assert (again.tables["instruments"].present, again.tables["trades"].present, again.drafts) == (2, 1, {})
+    for code, cause in ("X1", "several instruments"), ("CNY", "several instruments"), ("17", "no instrument"):
+        [problem] = load(listing, trade.format(code), table="trades", defaults=DEFAULTS).problems
+        assert cause in problem.cause
