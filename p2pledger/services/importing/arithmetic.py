@@ -249,6 +249,8 @@ def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decima
                 )
         if row.amount_type == NET or not is_priced or not (charges or interest):
             return
+        if gross is not None and row.exchange_rate is None and gross.value != amount.value:
+            return  # Another column is the gross amount, although the price's rounding may allow this one too.
     reading = _as_gross(row, format, notation._replace(gross=amount), decimals)
     # A rate only checks the price. No part of a payment is computed from it, since its direction is not stated.
     is_stated = amount is not None and all(x.currency in ("", row.currency) for x in (*charges, interest) if x)

@@ -33,6 +33,7 @@ def blotter(folder, headers, *rows, **format):
         ("Qty,Gross Amount,Net Amount", "Buy,9000,0,12", {}, "= 0, not 12"),
         ("Qty,Price,Dirty Price,Net Amount", "Buy,10,5,0,50", {}, ("10", "50")),
         ("Qty,Price", "Buy,10,0", BY_PRICE, ("10", "0")),
+        ("Qty,Price,Kurswert,Fee,Amount", "Buy,10000,99,990000,3,990005", PAID, "not 990,005"),
         ("Qty,Principal,Accrued", "Buy,10,990,7", {}, ("10", "997")),
         ("Qty,Capital,Accrued", "Buy,10,990,7", {"columns": {"Capital": "amount"}}, "net_amount or gross_amount"),
         ("Qty,Price,Capital,Accrued", "Buy,10,99,990,7", {"columns": {"Capital": "amount"}}, ("10", "997")),

@@ -35,7 +35,7 @@ def load(cluster, tmp_path):
 
 def instrument(terms):
     isin = next(ISINS)
-    return isin, f"ISIN,Register,Name,Face Value,Quoted In\n{isin},CCDC,Paper,{terms}"
+    return isin, f"ISIN,Register,Name,Face Value,Quoted In\n{isin},CCDC,Paper {isin},{terms}"
 
 
 def held(cluster, isin, who="broker-1"):
