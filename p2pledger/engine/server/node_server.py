@@ -99,7 +99,7 @@ class NodeServer:
             LocalIdentity(node.genesis.hash, node.keypair, VALIDATOR if _may_produce(node) else OBSERVER, config.name),
             NodeCertificate.fresh(),
             admit=node.peer.admit,
-            guest_of=node.peer.guest_of,
+            guest_of=getattr(node.peer, "guest_of", lambda identity: b""),  # A peer from ``make_peer`` may lack it.
             deliver=self._driver.deliver,
             log=journal.write,
             clock_us=None if tracer is None else clock_us,
