@@ -47,8 +47,12 @@ RISKS: Final = {
     Gate.TRADES_SETTLE_ONCE: "A trade settles twice if both sides instruct it and affirm each other.",
     Gate.UNMATCHED_WAIT_IS_LIMITED: "Unmatched instructions with distant dates stay in the state for years.",
     Gate.FIRMS_MATCH: "A trade can settle twice if a side names another account, or repeats a venue's trade.",
+    Gate.DEALS_BOOKED_ONCE: "A trade, repo or contract that both firms draft can be booked twice.",
+    Gate.KEYS_EXPIRE: "A retry in another spelling can pay twice if over eight calls share its idempotency key.",
     Gate.FIRMS_ARE_RESPONSIBLE: "A broker's trades in sub-accounts escape its limits and its mandate for penalties.",
     Gate.PRICES_KEEP_THEIR_DATE: "A bid from before an ex-date can pay the full price and lose the dividend.",
+    Gate.CLAIMS_FOLLOW_OWNERS: "An allocation or a buy-back around an ex-date can give the wrong side the dividend.",
+    Gate.SETTLEMENT_QUEUE: "A newer trade can take the units that an older fail is waiting for.",
 }
 """For each version gate, the risk to a network whose rules version lacks it: by version, the gravest first."""
 
