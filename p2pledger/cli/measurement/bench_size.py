@@ -38,6 +38,7 @@ _VALIDATORS_PER_CORE: Final = 4
 
 @benchmark_command
 def size(
+    context: typer.Context,
     validators: Annotated[
         int | None,
         typer.Option("--validators", "-n", min=1, max=200, help="Validators; by default 4, or those of --from."),
@@ -53,15 +54,15 @@ def size(
         int, typer.Option("--objective", metavar="MS", min=1, max=60_000, help="The latency goal for 99 % of them.")
     ] = 1_000,
     hold: Annotated[
-        int | None,
+        int,
         typer.Option(
             "--hold",
             metavar="SECONDS",
             min=10,
             max=3_600,
-            help="How long the sustained rate must hold, on top of the budget. Default: up to 60, within it.",
+            help="How long the sustained rate must hold. If given, it is never shortened, and extends the budget.",
         ),
-    ] = None,
+    ] = 60,
     predict: Annotated[
         bool | None,
         typer.Option(
@@ -96,7 +97,8 @@ def size(
     if predict is None:
         predict = question.validators > min(MAX_VALIDATORS, _VALIDATORS_PER_CORE * processor_count())
     question = replace(question, rate=rate, objective_ms=objective, workload=workload, budget_s=budget)
-    question = replace(question, hold_s=hold or question.hold_s, may_shorten_hold=hold is None)
+    source = context.get_parameter_source("hold")
+    question = replace(question, hold_s=hold, may_shorten_hold=source is not None and source.name == "DEFAULT")
     question = replace(question, is_predicted=predict, fixed=read_overrides(set_options), seed=seed)
     measure = partial(size_network, question, on_finding=lambda text: say(wrap(text)))
     show_answer(measure_into(folder_of("size", out), measure), as_json)
