@@ -33,6 +33,15 @@ _QUOTED_IN_HUNDREDTHS: Final = ("GBP", "ILS", "ZAR")
 """The currencies whose exchanges quote shares in the minor unit."""
 _MIN_DISTINCT_FACE_VALUE: Final = 10
 """From this face value on, a price of about 1 is likelier a fraction of par than the price of a unit."""
+_MIN_DENOMINATION: Final = 100
+"""From this face value on, a share priced like a percentage in pence would be worth at most 3% of its par value."""
+_PENCE_OR_PERCENT: Final[Doubt] = (
+    "quantity",
+    (
+        "it may count units or face amount, since the price may be in pence or cents, or in percent. For a share, "
+        'give a price_currency such as GBp. For a bond, give quoted_in, or set quantity_type = "face" in a mapping'
+    ),
+)
 
 
 class Quotation(NamedTuple):
@@ -80,11 +89,12 @@ def resolve_holding(
     doubt, legs = row.doubt, None
     if _has_price_and_value(row):
         try:
-            legs = _decide_by_numbers(row, format, quotation.face_value)
+            legs = _decide_by_numbers(row, format, quotation)
         except UnknownFaceValue:
             doubt = NO_FACE_VALUE
         except Mismatch as mismatch:
             how = "A bond needs its face value" if mismatch.is_far else "Set tolerance in a mapping"
+            how = f"A price in pence or in another currency needs a price_currency. {how}"
             doubt = value_column, f"the row does not add up: {mismatch}. {how}, or leave this column out with --ignore"
     legs = legs or _decide_by_header(row, format, quotation, is_template=is_template)
     doubt = doubt if format.check_amounts else None
@@ -115,13 +125,16 @@ def _apply_quotation(row: StatedAmounts, format: Format, quotation: Quotation) -
     return row, ("quantity", f"{cause}. Set quantity_type in a mapping")
 
 
-def _decide_by_numbers(row: StatedAmounts, format: Format, face_value: Decimal | None) -> Legs:
+def _decide_by_numbers(row: StatedAmounts, format: Format, quotation: Quotation) -> Legs:
     """Return the units for which the price gives the value, clean or with interest. Raises the nearest failure."""
     assert row.amount is not None
     value = add_tolerance(read_money(row.amount, 2), format)
     interests = [None, read_money(row.accrued_interest, 2)] if row.accrued_interest else [None]
     agreeing, failures = list[TradeAmounts](), list[Mismatch | UnknownFaceValue]()
-    for notation, interest in product(list_notations(row, format, face_value), interests):
+    notations = list(list_notations(row, format, quotation.face_value))
+    if _may_be_priced_in_pence(row, quotation):
+        notations.append(notations[0]._replace(is_percent=False, price_per=100))
+    for notation, interest in product(notations, interests):
         try:
             notation._replace(net=value, accrued_interest=interest).check()
         except (Mismatch, UnknownFaceValue) as error:
@@ -130,7 +143,7 @@ def _decide_by_numbers(row: StatedAmounts, format: Format, face_value: Decimal |
             agreeing.append(notation)
     if not agreeing:
         raise min(failures, key=lambda each: each.is_far if isinstance(each, Mismatch) else 0.5)
-    is_open = face_value not in (None, 1) and len({each.is_face_amount for each in agreeing}) > 1
+    is_open = quotation.face_value not in (None, 1) and len({each.is_face_amount for each in agreeing}) > 1
     return _count_units(agreeing[0], is_open=is_open)
 
 
@@ -143,7 +156,7 @@ def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, 
         return _count_units(in_face if kind == FACE else in_units)
     of_par = _fraction_of_par(row)
     is_far_above_par = of_par > MAX_PRICE_OF_PAR
-    is_debt = quotation.is_debt or row.price_type == PERCENT
+    is_debt = _is_debt(row, quotation)
     if kind == FACE or (kind == FACE_OR_UNITS and is_debt):
         return _count_units(in_face, is_open=is_far_above_par and row.amount is not None)
     if face_value is None:
@@ -166,13 +179,27 @@ def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, le
         return None
     if quotation.quantity_type == (FACE if legs.is_face_amount else UNITS):
         return None
-    if legs.is_face_amount:
-        may_be_shares = face_value < 1 and row.quantity_type != FACE and not quotation.is_debt
-        is_open = may_be_shares and row.currency in ("", *_QUOTED_IN_HUNDREDTHS)
-    else:
+    if face_value == 1 or not Decimal(row.quantity):  # Both notations give the same units.
+        return None
+    of_par = _fraction_of_par(row)
+    if not legs.is_face_amount:
         is_open = face_value >= _MIN_DISTINCT_FACE_VALUE and quotation.may_be_face_amount(Decimal(legs.quantity))
-        is_open = is_open and _is_near_par(_fraction_of_par(row))
-    return UNITS_OR_FACE if is_open else None
+        return UNITS_OR_FACE if is_open and _is_near_par(of_par) else None
+    if row.quantity_type == FACE or _is_debt(row, quotation) or row.currency not in ("", *_QUOTED_IN_HUNDREDTHS):
+        return None
+    if not row.price:
+        return UNITS_OR_FACE if face_value < 1 else None
+    return _PENCE_OR_PERCENT if face_value < _MIN_DENOMINATION or of_par > MAX_PRICE_OF_PAR else None
+
+
+def _is_debt(row: StatedAmounts, quotation: Quotation) -> bool:
+    return quotation.is_debt or row.price_type == PERCENT or bool(row.accrued_interest or row.dirty_price)
+
+
+def _may_be_priced_in_pence(row: StatedAmounts, quotation: Quotation) -> bool:
+    """Return whether a row that is known to count shares may leave the minor unit of its price unlabelled."""
+    is_counted = row.quantity_type == UNITS and (quotation.quantity_type == UNITS or quotation.face_value is None)
+    return is_counted and row.currency in _QUOTED_IN_HUNDREDTHS and not (row.price_type or _is_debt(row, quotation))
 
 
 def _fraction_of_par(row: StatedAmounts) -> Decimal:

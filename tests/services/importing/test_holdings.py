@@ -75,6 +75,17 @@ def expect(report, units, expected):
         ("500,", "Quantity,Price,Market Value", "40000,0.9825,39300", {}, OPEN),
         ("0.25,", "Quantity,Price,Market Value", "1000,120,1200", {}, OPEN),
         ("0.25,", "Quantity,Price (GBp),Market Value", "1000,120,1200", {}, 1000),
+        ("5,", "Quantity,Price,Market Value", "1000,120,1200", {}, "in pence"),
+        ("5,", "Nominal,Price,Market Value (GBP)", "1000,120,1200", {}, "in pence"),
+        ("100,", "Quantity,Price,Market Value (ZAR)", "1000,9500,95000", {}, "in pence"),
+        ("5,", "Quantity,Price,Market Value", "1000,120,1200", {"defaults": {"price_currency": "GBp"}}, 1000),
+        ("5,", "Quantity,Price,Market Value (EUR)", "1000,120,1200", {}, 200),
+        ("1,", "Quantity,Price,Market Value (GBP)", "1000,120,1200", {}, 1000),
+        ("100,", "Quantity,Price,Market Value (GBP)", "1000,120,1200", {}, 10),
+        ("0.01,", "Nominal,Price,Accrued,Market Value (GBP)", "1000,120,7,1200", {}, 100_000),
+        ("0.01,", "Nominal,Price,Market Value (GBP)", "0,120,0", {}, 0),
+        ("5,units", "Quantity,Price,Market Value (GBP)", "1000,120,1200", {}, 1000),
+        (",", "Shares,Price,Market Value (GBP)", "1000,120,1200", {}, 1000),
         # The instrument decides.
         ("500,face", "Quantity", "40000", {}, 80),
         ("5,units", "Nominal", "300", {}, 300),
@@ -156,3 +167,19 @@ def test_local_codes_come_from_the_instruments(cluster, load, tmp_path):
     for code, cause in ("X1", "several instruments"), ("CNY", "several instruments"), ("17", "no instrument"):
         [problem] = load(listing, trade.format(code), table="trades", defaults=DEFAULTS).problems
         assert cause in problem.cause
+
+
+@pytest.mark.parametrize(
+    ("terms", "headers", "cells", "expected"),
+    [
+        ("5,", "Qty,Price,Net Amount", "1000,120,1200", "in pence"),
+        ("5,", "Qty,Price,Price Ccy,Net Amount", "1000,120,GBp,1200", 1000),
+        ("100,", "Qty,Price,Net Amount", "1000,120,1200", 10),
+        ("0.01,", "Nominal,Price,Accrued,Net Amount", "10,120,0.07,12.07", 1000),
+    ],
+)
+def test_a_trade_in_pounds_tells_pence_from_percent(cluster, load, terms, headers, cells, expected):
+    isin, listing = instrument(terms)
+    load(f"{listing}\nGBP,ICBC,Pound,,", f"party,ISIN,Units\nbroker-1,{isin},5000\nbroker-2,GBP,9000")
+    trade = f"Ref,Seller,Buyer,ISIN,Ccy,{headers}\n{isin},broker-1,broker-2,{isin},GBP,{cells}"
+    expect(load(trade, defaults=DEFAULTS), held(cluster, isin, "broker-2"), expected)
