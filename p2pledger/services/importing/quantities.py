@@ -117,12 +117,24 @@ def _apply_quotation(row: StatedAmounts, format: Format, quotation: Quotation) -
     stated = quotation.quantity_type
     if format.quantity_type or stated in ("", row.quantity_type):
         return row, None
-    if row.quantity_type in ("", FACE_OR_UNITS) or quotation.face_value == 1:
+    is_open = row.quantity_type in ("", FACE_OR_UNITS)
+    if stated == UNITS and _is_priced_as_face_amount(row, format, quotation):
+        is_open = False
+    if is_open or quotation.face_value == 1:
         return row._replace(quantity_type=stated), None
     if _has_price_and_value(row):
         return row._replace(quantity_type=""), None
     cause = f'its header says "{row.quantity_type}", but the instrument is quoted in "{stated}"'
     return row, ("quantity", f"{cause}. Set quantity_type in a mapping")
+
+
+def _is_priced_as_face_amount(row: StatedAmounts, format: Format, quotation: Quotation) -> bool:
+    """Return whether a row's numbers show its ``Nominal`` to be a face amount, as for some preference shares."""
+    if row.quantity_type != FACE_OR_UNITS or not quotation.face_value or not Decimal(row.quantity):
+        return False
+    if row.price_type == PERCENT or format.price_per == 100:
+        return True
+    return quotation.face_value >= _MIN_DENOMINATION and row.amount is not None and _is_near_par(_fraction_of_par(row))
 
 
 def _decide_by_numbers(row: StatedAmounts, format: Format, quotation: Quotation) -> Legs:
@@ -166,7 +178,9 @@ def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, 
         may_be_shares = face_value < 1 or (of_par > 0 and not _is_near_par(of_par))
         return _count_units(in_face, is_open=may_be_shares)
     may_be_face_amount = (is_debt or face_value > 1) and quotation.may_be_face_amount(in_units.units())
-    return _count_units(in_units, is_open=may_be_face_amount and not (is_far_above_par or is_template))
+    # A value in a weaker currency is far above par too, so it must also be plausible for one unit.
+    is_worth_units = is_far_above_par and (row.amount is None or of_par >= face_value / 2)
+    return _count_units(in_units, is_open=may_be_face_amount and not (is_worth_units or is_template))
 
 
 def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, legs: Legs) -> Doubt | None:

@@ -93,6 +93,9 @@ def expect(report, units, expected):
         ("500,face", "Units", "80", {}, 'quoted in "face"'),
         ("5,units", "Quantity,Price,Market Value", "1000,120,1200", {}, "not 1,200"),
         (",face", "Quantity", "40000", {}, "needs one"),
+        ("500,units", "Nominal,Market Value", "40000,39300", {}, 'quoted in "units"'),
+        ("500,units", "Nominal,Price", "40000,98.25%", {}, 'quoted in "units"'),
+        ("500,units", "Nominal,Market Value", "80,39300", {}, 80),
         # The header decides.
         ("500,", "Nominal,Price", "40000,98.25", {}, 80),
         ("5,", "Nominal,Price", "300,41.20", {}, OPEN),
@@ -100,6 +103,8 @@ def expect(report, units, expected):
         ("5,", "Face Amount,Market Value", "300,12360", {}, OPEN),
         ("500,", "Units,Price,Market Value", "40000,98.25,39300", {}, "not 39,300"),
         ("5,", "Quantity,Market Value", "300,12360", {}, 300),
+        ("500,", "Quantity,Market Value (HKD)", "40000,306540", {}, OPEN),
+        ("500,", "Quantity,Market Value", "1000,491250", {}, 1000),
         ("500,", "Quantity", "40000", {}, OPEN),
         ("500,", "Quantity", "40000", {"quantity_type": "face"}, 80),
         ("500,", "Quantity", "40001", {}, 40001),
@@ -121,6 +126,8 @@ def test_a_holding_is_read_as_meant_or_refused(cluster, load, terms, headers, ce
         ("500,", "Qty,Price,Net Amount", "1000,0.9825,982.50", OPEN),
         ("500,face", "Qty,Net Amount", "1000,0", 2),
         ("500,face", "Qty,Net Amount", "1000,982.50", 2),
+        ("500,units", "Nominal,Net Amount", "1000,982.50", 'quoted in "units"'),
+        ("500,units", "Nominal,Price,Net Amount", "1000,98.25,982.50", 2),
         ("5,units", "Nominal,Net Amount", "1000,1200", 1000),
     ],
 )
