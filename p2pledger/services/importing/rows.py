@@ -84,6 +84,9 @@ class RowReader:
             return self._trade(line, values, further)
         if table == "holdings":
             code, quantity, power = self._quantity(values)
+            if MINOR_UNITS.get(_currency_code(values["currency"])) == values["instrument"].partition("@")[0]:
+                if "currency" in self._layout.places:
+                    raise BadCell("currency", "the balance may be in this minor unit. Write it as the instrument too")
             written = values["quantity"][0]
             self._add((code, power, "", False, written[0] == "-"), written)
             return [values["party"], code, quantity, tuple(self._state_valuation(values, quantity)), self._is_template]
@@ -204,6 +207,8 @@ class RowReader:
                 doubt = name, bad.cause
             except ValueError as error:
                 doubt = name, f"{error}. So the quantity cannot be checked"
+        if any(isinstance(values[name], str) and _BLANK.fullmatch(values[name]) for name in ("price", "market_value")):
+            doubt = None  # There is no product to check.
         price, value, interest = numbers.values()
         if price and value and price[1] and value[1] and price[1] != value[1]:
             value = None  # It is converted to the portfolio's currency, at no stated rate.

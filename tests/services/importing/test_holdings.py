@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.services.importing import Format, import_market_sync
+from tests.services.importing.files import problems, read
 from tests.services.importing.imports import TODAY, started
 from tests.services.venues.files import directory_of
 
@@ -70,6 +71,8 @@ def expect(report, units, expected):
         (",", "Quantity,Price,Market Value", "300,0,1", {}, "= 0, not 1"),
         (",", "Quantity,Price,Market Value", "300,41.20,0", {}, "not 0"),
         (",", "Quantity,Price,Market Value", "300,0,0", {}, 300),
+        (",", "Quantity,Price", "300,suspended", {}, 300),
+        (",", "Quantity,Price,Market Value", "300,#N/A,", {}, 300),
         # Numbers that fit both notations.
         ("500,", "Quantity,Price,Market Value", "40000,0,0", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0.9825,39300", {}, OPEN),
@@ -190,3 +193,9 @@ def test_a_trade_in_pounds_tells_pence_from_percent(cluster, load, terms, header
     load(f"{listing}\nGBP,ICBC,Pound,,", f"party,ISIN,Units\nbroker-1,{isin},5000\nbroker-2,GBP,9000")
     trade = f"Ref,Seller,Buyer,ISIN,Ccy,{headers}\n{isin},broker-1,broker-2,{isin},GBP,{cells}"
     expect(load(trade, defaults=DEFAULTS), held(cluster, isin, "broker-2"), expected)
+
+
+def test_a_balance_in_pence_is_not_issued_as_pounds(tmp_path):
+    found = read(tmp_path, "Account,Asset,Balance,Ccy\nAnn,GBP,5000,GBX\nBo,GBp,5000,GBX\nCy,GBP,50,GBP")
+    assert [each[:2] for each in problems(found)] == [(2, "currency")]
+    assert [cells["quantity"] for _, cells in found[:2]] == ["50", "50"]
