@@ -59,8 +59,8 @@ class StatedAmounts(NamedTuple):
 
     Only interest and charges keep their signs. ``ignored_charges`` may or may not be part of the amount.
     ``is_outflow``: the amount is written as negative. ``charge_header`` names a column of interest or charges.
-    ``possible_totals`` are the positions of the charges that may repeat others. ``total_header`` names one that equals
-    the sum of the others. ``is_net_assumed``: a mapping names an unknown header as ``amount``.
+    ``possible_totals`` are the positions of the charges that may repeat others. ``total_header`` names one that seems
+    to do so. ``is_net_assumed``: a mapping names an unknown header as ``amount``.
     """
 
     quantity: str
@@ -325,8 +325,8 @@ def _legs(
     if reading.net is None:
         _require_known_signs(row, format, reading)
         if reading.charges and row.total_header:
-            how = 'Leave it out with --ignore if it is their total, or else map it as "charge"'
-            doubt = doubt or (row.total_header, f"it equals the sum of other charges. {how}")
+            how = 'Leave out a total or its parts with --ignore, or map a further fee as "charge"'
+            doubt = doubt or (row.total_header, f"it is named as a total, or equals the sum of other charges. {how}")
         if payment < 0:
             raise BadCell("amount", f"interest and charges make it negative, {plain_text(payment)}")
     if format.round_amounts:

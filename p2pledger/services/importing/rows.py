@@ -50,6 +50,9 @@ TERMS: Final[tuple[str, ...]] = (*_TRADE_TERMS, "market_value")
 """The columns that explain an amount or a quantity. Their cells reach ``RowReader`` unconverted."""
 _PRICES: Final = TERMS[:2]
 _ALL_CHARGES: Final = re.compile(r"total|gesamt|fees|charges|costs|gebühren|spesen|费用|手续费|总", re.IGNORECASE)
+_TOTAL_CHARGES: Final = re.compile(r"total|gesamt|总|合计", re.IGNORECASE)
+_ANY_CHARGE: Final = re.compile(r"fee|charge|gebühr", re.IGNORECASE)
+_TAX: Final = re.compile(r"tax|duty|levy|steuer|税", re.IGNORECASE)
 _FRACTION: Final = re.compile(r"[.,](\d+)\D*$")
 _BLANK: Final = re.compile(r"[-\u2013\u2014 ]*|n/?a|none|null", re.IGNORECASE)
 
@@ -324,19 +327,31 @@ class RowReader:
         )
 
     def _find_totals(self, charges: Sequence[Number], places: Sequence[int]) -> tuple[tuple[int, ...], str]:
-        """Return the charges that may be totals, and the unmapped header of one that is the sum of others.
+        """Return the charges that a stated payment may omit as totals, and an unmapped header that repeats others.
 
-        ``places`` are the columns of the charges. A total sums all other charges, or those before it.
+        ``places`` are the columns of the charges. Under a general name, a total sums all other charges or those
+        before it. Any tax may sum the other taxes, and any fee the other fees.
         """
         values, totals, header = [Decimal(each[0]) for each in charges], [], ""
+        names = [self._layout.names[at] for at in places]
+        by_kind: defaultdict[bool, list[Decimal]] = defaultdict(list)
+        for name, value in zip(names, values, strict=True):
+            by_kind[bool(_TAX.search(name))].append(value)
+        subtotals = {is_tax: sum(parts) / 2 for is_tax, parts in by_kind.items() if len(parts) > 2}
         whole, before = sum(values), Decimal(0)
-        for index, (value, at) in enumerate(zip(values, places, strict=True)):
-            is_general = bool(_ALL_CHARGES.match(self._layout.names[at]))
-            is_sum = value == whole - value or (is_general and value == before)
-            if is_general or (is_sum and len(values) > 2):
+        for index, (name, value, at) in enumerate(zip(names, values, places, strict=True)):
+            is_general = bool(_ALL_CHARGES.match(name))
+            sums_several = len(values) > 2 and value == whole - value
+            repeats_others = (
+                (len(values) > 1 and _TOTAL_CHARGES.search(name))
+                or (is_general and value in (whole - value, before))
+                or (sums_several and _ANY_CHARGE.match(name))
+                or value == subtotals.get(bool(_TAX.search(name)))
+            )
+            if repeats_others or sums_several or (is_general and not self._format.charges):
                 totals.append(index)
-                if is_sum and not self._layout.headings[at].is_mapped:
-                    header = self._layout.label(at)[:60]
+            if repeats_others and not self._layout.headings[at].is_mapped:
+                header = self._layout.label(at)[:60]
             before += value
         return tuple(totals), header
 
