@@ -154,6 +154,10 @@ def _choose_gross_or_net(row: StatedAmounts, format: Format, as_net: TradeAmount
             is_net, is_gross = (
                 _agrees(each._replace(price=price, dirty_price=dirty_price)) for each in (as_net, as_gross)
             )
+            if is_net and is_gross and row.is_net_assumed and row.amount:  # The tolerance alone may allow both.
+                stated = read_money(row.amount, decimals)
+                if _agrees(as_net._replace(price=price, dirty_price=dirty_price, net=stated)):
+                    is_gross = _agrees(as_gross._replace(price=price, dirty_price=dirty_price, gross=stated))
             if is_gross and not is_net:
                 return _legs(row, format, as_gross, as_gross.payment(), decimals, doubt)
             if is_net == is_gross:
@@ -249,7 +253,7 @@ def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decima
                 )
         if row.amount_type == NET or not is_priced or not (charges or interest):
             return
-        if gross is not None and row.exchange_rate is None and gross.value != amount.value:
+        if gross is not None and row.exchange_rate is None and abs(gross.value - amount.value) >= gross.rounding:
             return  # Another column is the gross amount, although the price's rounding may allow this one too.
     reading = _as_gross(row, format, notation._replace(gross=amount), decimals)
     # A rate only checks the price. No part of a payment is computed from it, since its direction is not stated.

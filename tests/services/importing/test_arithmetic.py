@@ -8,6 +8,7 @@ pytestmark = pytest.mark.usefixtures("no_decimal_context")
 
 HEAD, ROW = "Trade Date,Settle Date,Firm,Counterparty,ISIN,Ccy,Ref,B/S", "2026-12-28,2026-12-30,Ann,Bo,XS9900000019,CNY"
 PAID, BY_PRICE = {"charges": "paid"}, {"price_type": "unit"}
+TOLERANT = {"columns": {"Montant": "amount"}, "tolerance": "1%"}
 
 
 def blotter(folder, headers, *rows, **format):
@@ -54,6 +55,9 @@ def blotter(folder, headers, *rows, **format):
         ("Qty,Commission,Stamp Duty,Levy,Gross Amount", "Buy,10,6,5,1,1000", PAID, ("10", "1012")),
         ("Qty,Commission,Stamp Duty,Levy,Gross Amount", "Buy,10,4,5,1,1000", PAID, ("10", "1010")),
         ("Qty,Price,Commission,Fees,Net Amount", "Buy,10,100,2,5,1002", PAID, "= 1,007, not 1,002"),
+        ("Qty,Price,Kurswert,Fee,Amount", "Buy,3,33.334,100.002,2,100.00", PAID, ("3", "102")),
+        ("Qty,Price,Montant,Accrued", "Buy,10,99,997,7", TOLERANT, ("10", "997")),
+        ("Qty,Price,Montant,Accrued", "Buy,10,99,990,7", TOLERANT, "net_amount or gross_amount"),
         ("Qty,Price,Fee,Net Amount", "Sell,10,100,2,1002", {}, ("10", "1002")),
         ("Qty,Price,Fee,Net Amount", "Buy,10,100,2,1000", {}, ("10", "1000")),
         ("Qty,Price,Fee,Net Amount", "Buy,10,100,2,1001", {}, "= 1,002, not 1,001"),
