@@ -169,6 +169,8 @@ def import_files(
         with draft.open("x", encoding="utf-8") as file:
             file.write(text)
         step = 'replace each "?" in it' if '"?"' in text else "set what applies in it"
+        if "# proposed" in text:
+            step += ', check the lines marked "proposed"'
         if not report.sheets:
             step = "no header could be read. Delete the draft, fix the problem above"
         is_ready = report.is_valid and not has_unknown

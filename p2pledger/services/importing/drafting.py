@@ -46,7 +46,11 @@ _MAX_ASKED_CODES: Final = 3
 _FEE: Final = (
     "(?:fees?|commissions?|costs|charges?|tax(?:es)?|levy|duty|gebuehr(?:en)?|entgelt|spesen|steuer|[费税]|佣金)"
 )
-_NO_SUM: Final = "(?!.*(?:amount|price|total|after|before|incl|excl|netof|betrag|gesamt|[含总额价]))"
+_NO_SUM: Final = (
+    "(?!.*(?:amount|price|total|after|before|incl|excl|netof|less|plus|pretax|proceeds|value|profit|gain|cumul|ytd"
+    "|betrag|gesamt|summe|nach|inkl|[含总额价计]))"
+)
+_SEVERAL_FEES: Final = re.compile(".*(?:fees|costs|charges|gebuehren|spesen|费用|手续费)")
 _PROPOSED_COLUMNS: Final = {
     CHARGE: re.compile(f"{_NO_SUM}.*{_FEE}"),
     "charge_currency": re.compile(f".*{_FEE}(?:currency|ccy|waehrung|币种)"),
@@ -124,18 +128,26 @@ def _is_table_open(sheet: Sheet) -> bool:
 def _has_open_charges(sheet: Sheet) -> bool:
     """Return whether a table whose rows could not be checked yet has charges, but no net amount."""
     proposed = _propose_columns(sheet)
-    has_net = any(HEADERS["trades"].get(key_of(header)) == ("amount", True) for header in sheet.columns)
-    return bool(sheet.missing or proposed) and not has_net and CHARGE in (*sheet.columns.values(), *proposed.values())
+    has_charges = CHARGE in (*sheet.columns.values(), *proposed.values())
+    return bool(sheet.missing or proposed) and has_charges and not _has_net_amount(sheet)
+
+
+def _has_net_amount(sheet: Sheet) -> bool:
+    return any(HEADERS["trades"].get(key_of(header)) == ("amount", True) for header in sheet.columns)
 
 
 def _propose_columns(sheet: Sheet) -> dict[str, str]:
     """Return a proposal or ``?`` for each unknown header."""
     patterns = _PROPOSED_COLUMNS if sheet.table == "trades" else {}
-    return {
+    proposed = {
         header: next((name for name, pattern in patterns.items() if pattern.fullmatch(key_of(header))), UNDECIDED)
         for header, meaning in sheet.columns.items()
         if meaning == UNDECIDED
     }
+    if not _has_net_amount(sheet) and [*sheet.columns.values(), *proposed.values()].count(CHARGE) > 1:
+        # A mapped charge is added to a computed payment even if it is the total of the others.
+        proposed |= {header: UNDECIDED for header in proposed if _SEVERAL_FEES.fullmatch(key_of(header))}
+    return proposed
 
 
 def _draft_columns(report: Report, format: Format, missing: Iterable[str]) -> Iterator[str]:

@@ -36,3 +36,13 @@ def test_a_setting_is_offered_only_for_a_problem_and_many_codes_are_one_question
     assert question.startswith("# dates = ")
     [question] = questions(draft(desk, header, *(f"{at},{TODAY},Sell,{600_000 + at},4,40" for at in range(30))))
     assert "and 27 more" in question
+
+
+def test_a_column_that_may_repeat_other_amounts_is_not_proposed_as_a_charge(desk):
+    desk.run().check()
+    text = draft(
+        desk,
+        "Ref,Date,B/S,ISIN,Qty,Gross Amount,Commission,Venue Levy,Transaction Costs,Proceeds less Tax",
+        f"1,{TODAY},Sell,{BOND},4,40,0.30,0.20,0.50,39.80",
+    )
+    assert [line for line in text.splitlines() if "# proposed" in line] == ['"Venue Levy" = "charge"  # proposed']
