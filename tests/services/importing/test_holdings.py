@@ -199,3 +199,27 @@ def test_a_balance_in_pence_is_not_issued_as_pounds(tmp_path):
     found = read(tmp_path, "Account,Asset,Balance,Ccy\nAnn,GBP,5000,GBX\nBo,GBp,5000,GBX\nCy,GBP,50,GBP")
     assert [each[:2] for each in problems(found)] == [(2, "currency")]
     assert [cells["quantity"] for _, cells in found[:2]] == ["50", "50"]
+
+
+@pytest.mark.parametrize(
+    "identity", [{}, {"own_side": True}, {"references": "content"}, {"references": "content", "whole_days": True}]
+)
+@pytest.mark.parametrize(
+    ("terms", "headers", "cells", "earlier"),
+    [
+        ("5,units", "Nominal,Net Amount", "1000,1200", {"quantity_type": "face"}),
+        (",", "Qty,Principal,Accrued", "10,990,7", {"columns": {"Principal": "net_amount"}}),
+    ],
+)
+def test_a_row_that_is_now_read_differently_is_not_booked_again(
+    cluster, load, identity, terms, headers, cells, earlier
+):
+    """The ``earlier`` settings give the reading of 0.5.0."""
+    isin, listing = instrument(terms)
+    load(listing, f"party,ISIN,Units\nbroker-1,{isin},5000").check()
+    trade = f"Ref,Firm,B/S,Counterparty,ISIN,{headers}\n{isin},broker-1,Sell,broker-2,{isin},{cells}"
+    settings = {"defaults": DEFAULTS, **identity, **({"source": isin} if "references" in identity else {})}
+    assert load(listing, trade, **settings, **earlier).check().tables["trades"].new == 1
+    before = held(cluster, isin)
+    assert (load(listing, trade, **settings).is_valid, held(cluster, isin)) == (False, before)
+    assert load(listing, trade, **settings, **earlier).check().tables["trades"].present == 1
