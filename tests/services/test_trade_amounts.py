@@ -203,6 +203,8 @@ async def test_every_notation_gives_the_same_holding(office, tmp_path, is_bond, 
         priced = [(header, t.units, price) for header in ("Quantity", "Nominal", "Stück/Nominal", "Shares")]
     values = [{"Market Value": value}, {"Market Value": round(value)}]
     values += [{"Accrued": t.interest, "Market Value": value + each} for each in (0, t.interest)] * is_bond
+    if is_bond and 1 < face_value < 100:  # Without a currency, these are also the numbers of a share priced in pence.
+        values = [{**each, "Currency": "CNY"} for each in values]
     rows = [("", {header: size, "Price": price, **each}) for (header, size, price), each in product(priced, values)]
     for header, each in product(("Quantity", "Nominal"), ({}, {"Price": priced[0][2]}, values[0])):
         rows.append((quoted_in, {header: quoted, **each}))
