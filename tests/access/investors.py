@@ -84,6 +84,7 @@ class Network:
 @contextmanager
 def investor_network(folder, command, *, is_closed=False, party_access=1):
     members = [MemberPlan("admin", ("operator",)), *(MemberPlan(each, ("regulator",)) for each in ("CSRC", "court"))]
+    members.append(MemberPlan("SSE", ("venue",)))
     options = {"members": members, "overrides": {"party_access": party_access}, "directory": folder / "net"}
     with (
         sync.Cluster([NODE], seed=7, processes=False, index=True, **options) as cluster,

@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Party, Table, asset_of
 from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answer_or_refuse
 from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
@@ -209,6 +210,8 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
     reader.require_table(table)
     if reader.is_guest and table in (Table.PARTIES, Table.LOOKALIKES):
         return _named_party_row(state, table, fields, reader)
+    if reader.is_guest and table == SuccessorRow.table:
+        return _successor_rows(state, fields, reader)
     if not reader.may_read_table(table):
         raise reader.refusal(f"the whole table {Table(table).name}")
     after, limit = _after(fields, KEY_WIDTHS[table]), fields.integer("limit", most=_PAGE)
@@ -234,6 +237,15 @@ def _named_party_row(state: State, table: int, fields: Fields, reader: Reader) -
     if data is not None and table == Table.PARTIES:
         data = reader.party_entry(key, Party.decode(data)).encode()
     return answers.RowsAnswer(state.final_height, () if data is None else ((key, data),))
+
+
+def _successor_rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
+    """Answer a guest's query for the successors of members, without which it cannot find a register's calendar."""
+    table, prefix = SuccessorRow.table, SuccessorRow.prefix()
+    after, limit = _after(fields, KEY_WIDTHS[table]), fields.integer("limit", most=_PAGE)
+    if after is None or not after.startswith(prefix):
+        raise reader.refusal(f"the whole table {table.name}")
+    return answers.RowsAnswer(state.final_height, tuple(state.final_version.scan(table, prefix, after, limit)))
 
 
 def _as_in_version_7(table: int, data: bytes) -> bytes:
