@@ -11,9 +11,10 @@ from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.terms import terms_text
-from p2pledger.primitives.chain.transactions import Issue, Transfer, all_operations
+from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer, all_operations
 from p2pledger.primitives.market.actions import FundAction
 from p2pledger.primitives.market.ballots import CallVote
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.drafts import SignDraft
 from p2pledger.primitives.market.money import Attest
 from p2pledger.primitives.market.netting import DeclareDefault
@@ -33,7 +34,7 @@ from tests.market.features.offerings.raising import offering, opened
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, ROLES, START_MS, account, founded, with_money
 from tests.market.reading.full_market import write
 from tests.market.small_market import key
-from tests.market.trading import affirm, dvp, instruct
+from tests.market.trading import TODAY, affirm, dvp, instruct, matched
 
 ALICE, BOB, ISSUER = map(account, ("alice", "bob", "issuer"))
 NAMES = Names({name: account(name) for name in ROLES}, {BOND: 0, CASH: 2})
@@ -313,3 +314,32 @@ def test_an_expelled_broker_and_its_customer_are_each_told_once(world):
     do(world, "broker dave", "open_sub_account", account="broker", customer="dave")
     write(world, lambda books: set_account_flag(books, account("broker"), AccountFlag.EXPELLED, True))
     assert kinds(world, "broker") == kinds(world, "dave") == [("restricted", 0)]
+
+
+def test_frozen_units_count_in_a_shortfall_and_a_blocked_trade_uses_none(world):
+    sizes = (900, 50, 1_500)
+    trades = [matched(world, dvp(quantity=each), settle_day=TODAY + day) for day, each in enumerate(sizes, 1)]
+    order(world, Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=400)
+    found = {each.reference: each for each in tasks(world, "alice")}
+    assert [found[each].what if each in found else "" for each in trades] == ["restricted", "", "cover"]
+    assert f"lacks 950 {BOND_NAME}" in found[trades[2]].sentence
+    world.pass_days(3)
+    assert world.free("bob", BOND) == 1_050
+
+
+@pytest.mark.parametrize("catches_later", [False, True])
+@pytest.mark.parametrize("quantity", [300, 900])
+@pytest.mark.parametrize("consumes", [(), (Bucket.LOCKED, Bucket.FREE)])
+def test_exactly_the_available_units_can_move(world, catches_later, quantity, consumes):
+    world.do(Lock(ALICE, BOND, 200, BOB), "alice")
+    terms = {"quantity": quantity, "catches_later": catches_later, "consumes": consumes}
+    order(world, Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, **terms)
+    world.do(Transfer(BOB, ALICE, BOND, 150), "bob")
+    [frozen] = ask(world, "alice", FrozenUnits, "frozen_units", (ALICE,), b"")
+    world.refuse("order_stops", Transfer(ALICE, BOB, BOND, 951 - frozen.amount), "alice")
+    world.do(Transfer(ALICE, BOB, BOND, 950 - frozen.amount), "alice")
+
+
+def test_the_largest_times_break_no_inbox(world):
+    order(world, party=ALICE, expires_ms=2**64 - 1, appeal_until_ms=2**64 - 1)
+    assert kinds(world, "alice") == [("appeal_order", 2**64 - 1)]

@@ -58,12 +58,13 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 _ASK_FOR_BOOKING: Final = "affirm it with the own reference of your booking, or reject it"
+_Balances = dict[tuple[bytes, bytes], tuple[int, int]]
+"""By account and asset: the units that earlier instructions leave available, and the frozen ones."""
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the tasks of these accounts from open instructions, market claims, limits and penalties."""
-    # Each holding's free units after the instructions that it serves earlier.
-    left: dict[tuple[bytes, bytes], int] = {}
+    left: _Balances = {}
     breaks = Breaks(read)
     for item in sorted(queued_instructions(read, accounts), key=partial(serving_order, read, accounts)):
         yield from _instruction_tasks(read, item.reference, accounts, left, breaks)
@@ -77,7 +78,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def _instruction_tasks(
-    read: Reading, identifier: bytes, accounts: set[bytes], left: dict[tuple[bytes, bytes], int], breaks: Breaks
+    read: Reading, identifier: bytes, accounts: set[bytes], left: _Balances, breaks: Breaks
 ) -> Iterator[TaskLine]:
     books = read.books
     row = books.row(InstructionRow, identifier)
@@ -177,7 +178,7 @@ def _cover_tasks(
     row: InstructionRow,
     about: str,
     accounts: set[bytes],
-    left: dict[tuple[bytes, bytes], int],
+    left: _Balances,
 ) -> Iterator[TaskLine]:
     """Yield a task for each shortfall that must be covered before the instruction's next attempt.
 
@@ -186,14 +187,18 @@ def _cover_tasks(
     for (giver, asset), needed in needed_free(read, identifier, row).items():
         if giver not in accounts:
             continue
-        free = left.setdefault((giver, asset), read.books.holding(asset, giver).free)
-        if free >= needed:
-            left[giver, asset] = free - needed
-            if needed and (frozen := frozen_amount(read, asset, giver)) > free - needed:
-                sentence = f"{about} is not covered while {units_text(read, frozen, asset)} are frozen"
-                yield TaskLine("restricted", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
+        if (giver, asset) not in left:
+            frozen = frozen_amount(read, asset, giver)
+            left[giver, asset] = read.books.holding(asset, giver).free - frozen, frozen
+        available, frozen = left[giver, asset]
+        if available >= needed:
+            left[giver, asset] = available - needed, frozen
             continue
-        lacks = lacks_text(short_line(read, giver, asset, needed, free))
+        if available + frozen >= needed:
+            sentence = f"{about} is not covered while {units_text(read, frozen, asset)} are frozen"
+            yield TaskLine("restricted", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
+            continue
+        lacks = lacks_text(short_line(read, giver, asset, needed, available))
         last = f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
         sentence = "; ".join(filter(None, (f"{lacks} for {about}", priority_text(read, identifier), last)))
         yield TaskLine("cover", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
