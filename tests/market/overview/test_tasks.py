@@ -340,6 +340,13 @@ def test_exactly_the_available_units_can_move(world, catches_later, quantity, co
     world.do(Transfer(ALICE, BOB, BOND, 950 - frozen.amount), "alice")
 
 
+def test_a_customers_holding_invites_the_customer_and_not_its_broker(world):
+    omnibus_share(world, "dealer")
+    do(world, "broker", "open_sub_account", account="broker", customer="dealer")
+    made = opened(world, offering(world, security=BOND))
+    assert (kinds(world, "dealer"), kinds(world, "broker")) == ([("subscribe", made.closes_ms)], [])
+
+
 def test_the_largest_times_break_no_inbox(world):
     order(world, party=ALICE, expires_ms=2**64 - 1, appeal_until_ms=2**64 - 1)
     assert kinds(world, "alice") == [("appeal_order", 2**64 - 1)]

@@ -9,7 +9,7 @@ from typing import Final
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions import claims, permissions
 from p2pledger.market.conditions.membership import require_unexpelled
-from p2pledger.market.conditions.parties import has_role
+from p2pledger.market.conditions.parties import customer_of, has_role
 from p2pledger.market.features.offerings.admission import require_outsider
 from p2pledger.market.features.offerings.rows import (
     OfferingOf,
@@ -46,7 +46,8 @@ def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     party = next(filter(read.name, sorted(accounts)), None) if keys else None
     if party is None:
         return
-    is_investor, holders = has_role(read.books, party, Role.INVESTOR), HolderSearch(read, accounts)
+    own = {each for each in accounts if customer_of(read.books, each) in (None, party)}
+    is_investor, holders = has_role(read.books, party, Role.INVESTOR), HolderSearch(read, own)
     lines = []
     for identifier in dict.fromkeys(key[17:49] for key in keys):
         row, campaign = require_offering(read.books, identifier), campaign_of(read.books, identifier)

@@ -33,9 +33,15 @@ class HolderSearch:
 
     def __init__(self, read: Reading, accounts: set[bytes]) -> None:
         self._read, self._accounts = read, sorted(accounts)
+        self._found: dict[bytes, bytes] = {}
 
     def find(self, asset: bytes) -> bytes:
         """Return an account that holds the asset, directly or in an omnibus account; empty if none does."""
+        if asset not in self._found:
+            self._found[asset] = self._search(asset)
+        return self._found[asset]
+
+    def _search(self, asset: bytes) -> bytes:
         state, accounts, at = self._read.version, self._accounts, 0
         while at < len(accounts):  # It skips to the next holder, so the shorter of both lists bounds the work.
             if self._read.books.holding(asset, accounts[at]).total:
