@@ -30,7 +30,7 @@ from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
-from p2pledger.market.reading.frozen import frozen_amount
+from p2pledger.market.reading.frozen import frozen_amount, is_wholly_frozen
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.pages import BeneficiariesPage, InvestorPage, PositionsPage
 from p2pledger.primitives.responses.views import (
@@ -186,7 +186,7 @@ def _frozen_share(read: Reading, omnibus: bytes, asset: bytes, customer: bytes, 
         if over.all_hold == EVERYTHING and order and order.stands_at(read.place.time_ms):
             return share
     # A partial hold on the omnibus account is not assigned to customers, and would reveal the others' total.
-    return share if 0 < read.books.holding(asset, omnibus).free == frozen_amount(read, asset, omnibus) else 0
+    return share if is_wholly_frozen(read, asset, omnibus) else 0
 
 
 def investor_page(read: Reading, fields: Fields) -> InvestorPage:

@@ -18,3 +18,8 @@ def frozen_amount(read: Reading, asset: bytes, account: bytes) -> int:
     if read.scope.hides_customer(account, asset):
         return 0
     return sum(held.amount for held in holds_on(books, read.place, asset, account, FREE_SPOT) if held.stay)
+
+
+def is_wholly_frozen(read: Reading, asset: bytes, account: bytes) -> bool:
+    """Return whether a holding has free units, and regulatory orders keep them all in place."""
+    return 0 < read.books.holding(asset, account).free == frozen_amount(read, asset, account)

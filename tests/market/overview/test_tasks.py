@@ -340,6 +340,21 @@ def test_exactly_the_available_units_can_move(world, catches_later, quantity, co
     world.do(Transfer(ALICE, BOB, BOND, 950 - frozen.amount), "alice")
 
 
+@pytest.mark.parametrize("subject", ["party", "account"])
+def test_a_customer_learns_that_its_share_of_an_omnibus_account_is_frozen(subject):
+    world = founded()
+    omnibus_share(world, "dave")
+    freeze = order(world, **{subject: account("broker")})
+    [task] = tasks(world, "dave")
+    assert (task.what, task.reference) == ("restricted", BOND)
+    assert task.sentence == f"your 30 {BOND_NAME} at broker cannot move: the omnibus account is frozen"
+    assert tasks(world, "dave", reader="bob") == ()
+    close(world)
+    assert [each.what for each in tasks(world, "dave")] == ["restricted"]
+    world.do(release(freeze), "regulator", "court")
+    assert tasks(world, "dave") == ()
+
+
 def test_a_customers_holding_invites_the_customer_and_not_its_broker(world):
     omnibus_share(world, "dealer")
     do(world, "broker", "open_sub_account", account="broker", customer="dealer")

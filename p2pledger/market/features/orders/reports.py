@@ -8,13 +8,15 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import NOBODY
-from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of, orders_over
+from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of, orders_over, rows_over
 from p2pledger.market.conditions.parties import accounts_of, beneficial_party_of, holder_of
 from p2pledger.market.features.orders.indexes import APPEALED_ORDERS, ORDERS_NAMING
 from p2pledger.market.features.orders.rules import MAX_APPEALS
 from p2pledger.market.features.orders.views import may_read_order
+from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.features.parties.reports import HolderSearch
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.frozen import is_wholly_frozen
 from p2pledger.market.reading.indexes import EVERYBODY
 from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.names import asset_text
@@ -29,6 +31,7 @@ _SEIZURE_NOTICE_MS: Final = 7 * DAY_MS
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the orders that restrict these accounts, and the appeals that they must review."""
     yield from _subject_tasks(read, accounts)
+    yield from _share_tasks(read, accounts)
     yield from _review_tasks(read, accounts)
 
 
@@ -70,6 +73,18 @@ def _subject_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         elif account and _covers(read.books, identifier, row, account):
             # A custodian sees the hold on the account, as in its positions, but not the order over its owner.
             yield TaskLine("restricted", b"", account, 0, f"{name_of(identifier)} covers this account")
+
+
+def _share_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield the shares that a freeze of their broker or omnibus account stops. The order's terms stay hidden."""
+    if read.books.is_empty(OrderRow.table):
+        return
+    for key, share in read.indexed(SHARES, accounts):
+        omnibus, asset, customer = key[:32], key[32:48], key[48:]
+        is_named = any(subject != NOBODY for _, subject, _, _ in rows_over(read.books, asset, omnibus))
+        if is_named and is_wholly_frozen(read, asset, omnibus) and read.scope.looks_through(omnibus, asset, customer):
+            sentence = f"your {units_text(read, share.amount, asset)} at {read.called(omnibus)} cannot move"
+            yield TaskLine("restricted", asset, customer, 0, f"{sentence}: the omnibus account is frozen")
 
 
 def _covers(books: Books, identifier: bytes, row: OrderRow, account: bytes) -> bool:
