@@ -365,3 +365,10 @@ def test_a_customers_holding_invites_the_customer_and_not_its_broker(world):
 def test_the_largest_times_break_no_inbox(world):
     order(world, party=ALICE, expires_ms=2**64 - 1, appeal_until_ms=2**64 - 1)
     assert kinds(world, "alice") == [("appeal_order", 2**64 - 1)]
+
+
+def test_a_market_with_too_many_assets_keeps_its_other_tasks(world, monkeypatch):
+    monkeypatch.setattr("p2pledger.market.features.instruments.reports.MAX_SCANNED_ASSETS", 4)
+    order(world, party=ALICE)
+    notice, appeal = tasks(world, "alice")
+    assert (appeal.what, notice.sentence.endswith(f"{BOND_NAME} and all later codes")) == ("appeal_order", True)

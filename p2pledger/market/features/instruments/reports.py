@@ -21,6 +21,8 @@ _RESTRICTIONS: Final = {
     AssetFlag.CLOSED.value: "cannot move while its register is closed for a reorganisation",
 }
 _RESTRICTING_FLAGS: Final = sum(_RESTRICTIONS)
+MAX_SCANNED_ASSETS: Final = 100_000
+"""No index lists the restricted assets, and their search must leave the row budget to the other tasks."""
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -32,7 +34,11 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 def _asset_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     holders = HolderSearch(read, accounts)
-    for asset, row in read.books.rows(Asset):
+    for number, (asset, row) in enumerate(read.books.rows(Asset)):
+        if number == MAX_SCANNED_ASSETS:
+            sentence = f"this list omits the suspensions and quarantines of {asset_text(asset)} and all later codes"
+            yield TaskLine("wait", b"", min(accounts, key=lambda each: (not read.name(each), each)), 0, sentence)
+            return
         if not row.flags & _RESTRICTING_FLAGS or (row.flags & AssetFlag.MATURED and not row.circulating):
             continue
         if account := row.issuer if row.issuer in accounts else holders.find(asset):
