@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 _ORDERS: Final = frozenset({"Order", "StopMarket", "OrderRecovery", "FreezeNotes", "SeizeNote"})
 """They are listed by name, to avoid importing their modules."""
 _OWNERS_TABLE: Final = 17
+_MAX_TIERS: Final = 3
 _MAX_SHOWN_NODES: Final = 10
 
 
@@ -71,11 +72,13 @@ async def _find_disclosure(
     if not (await client.readers()).statement.is_closed:
         return "in this open network every member reads everything"
     accounts = (await client.signers(encode_operations(operations))).statement.accounts
-    signers = {await _fetch_owner(client, account) for account in accounts}
+    chains = [await _fetch_custody_chain(client, account) for account in accounts]
+    signers = {chain[0] for chain in chains}
+    custodians = {party for chain in chains for party in chain[1:]}
     for order in orders:
         if not (named := getattr(order, "party", b"") or getattr(order, "account", b"")):
             return "it names no party, so it may affect one that runs a node"
-        target = await _fetch_owner(client, named)
+        target, *_ = await _fetch_custody_chain(client, named)
         party = await client.party(target)
         if not party.name:
             return "the account has no registered owner, so it may belong to one that runs a node"
@@ -85,12 +88,19 @@ async def _find_disclosure(
             return f"{party.name} is a regulator or an auditor, and reads everything"
         if target in signers:
             return f"{party.name} must sign another operation of the draft"
+        if target in custodians:
+            return f"{party.name} is a custodian of a signer's account, and reads its drafts"
     return ""
 
 
-async def _fetch_owner(client: Client, account: bytes) -> bytes:
-    """Return an account's party, or the account itself if it has none."""
-    if (row := (await client.row(_OWNERS_TABLE, account)).value) is None:
-        return account
-    values = decode(row, limit_bytes=len(row), what="owner")
-    return Fields(values, what="owner", count=6, version=1).binary("owner", 32)
+async def _fetch_custody_chain(client: Client, account: bytes) -> list[bytes]:
+    """Return an account's party, or the account itself if it has none, and then its custodians."""
+    owners, custodians = [], []
+    for _ in range(_MAX_TIERS):
+        if not any(account) or (row := (await client.row(_OWNERS_TABLE, account)).value) is None:
+            break
+        fields = Fields(decode(row, limit_bytes=len(row), what="owner"), what="owner", count=6, version=1)
+        owners.append(fields.binary("owner", 32))
+        custodians.append(fields.binary("custodian", 32))
+        _, _, account = fields.integer("tier"), fields.integer("kind"), fields.binary("upper", 32)
+    return [owners[0] if owners else account, *custodians]

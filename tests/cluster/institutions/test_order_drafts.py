@@ -15,7 +15,7 @@ FREEZE = ("account", "orders", "issue", *REGULATORS, "--power", "freeze")
 
 def found(market: Market, *options: str) -> Market:
     market.init("A", *KEEPER, "--index")
-    roles = {"FSA": "regulator", "Court": "regulator", "Birch": "broker", "Audit": "auditor"}
+    roles = {"FSA": "regulator", "Court": "regulator", "Birch": "broker", "Audit": "auditor", "Elm": "bank"}
     for name, role in roles.items():
         market.at(name, "node", "init", name, "--kind", "client", "--role", role)
     market.found(["A", *roles], *options)
@@ -106,6 +106,21 @@ def test_the_library_refuses_a_draft_that_the_target_must_sign(closed: Market, c
             identifier = ledger.post(draft, by="FSA").id
         ledger.decline(identifier, by="FSA")
     assert "the target can read" in caplog.text
+
+
+def test_a_regulators_custodian_can_read_the_order_against_it(closed: Market) -> None:
+    with sync.connect(closed.home / "FSA") as ledger:
+        custody = {"account": "Court", "owner": "Court", "custodian": "Elm", "tier": "investor", "kind": "own"}
+        draft = ledger.draft("register_account", **custody)
+        for name in ("Court", "Elm"):
+            draft = draft.sign(KeyFile.load(closed.home / name / f"keys/{name}.json").keypair)
+        ledger.submit(draft).check()
+        freeze = ledger.draft("order", authority="FSA", approver="Court", power="freeze", party="Elm")
+        with pytest.raises(InvalidInput, match="Elm is a custodian"):
+            ledger.post(freeze, by="FSA")
+        with accept_risk():
+            ledger.post(freeze, by="FSA")
+    assert "party Elm" in " ".join(each["sentence"] for each in closed.at("Elm", "party", "tasks", "Court")["lines"])
 
 
 @pytest.mark.slow
