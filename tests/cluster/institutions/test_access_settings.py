@@ -8,6 +8,7 @@ from p2pledger.client.access.founding import FoundingFile
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import vote_refusal_reason
 from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.reading.guests import may_have_guests
 from p2pledger.market.reading.readers import is_closed
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration
@@ -70,6 +71,7 @@ def test_only_a_genesis_of_version_8_starts_closed(market: Market) -> None:
     market.draft(["A"], "--set", "starts_closed=1")
     genesis = FoundingFile.load(market.founding).genesis
     assert vote_refusal_reason(genesis.parameters, "starts_closed") == "starts_closed is fixed by the genesis"
+    assert not may_have_guests(Books(genesis_state(genesis))), "a development cluster still serves its parties"
     with pytest.raises(BadConfiguration, match="starts_closed needs rules version 8"):
         replace(genesis, rules=7).check()
 

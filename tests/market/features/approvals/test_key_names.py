@@ -1,5 +1,7 @@
 """A firm names the keys of its policy."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
@@ -10,6 +12,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.signing import KeyNames
 from p2pledger.primitives.responses.views import unpack
 from tests.market.closing import close
+from tests.market.features.drafts.drafts import posting
 from tests.market.market_world import account, founded
 from tests.market.small_market import key
 
@@ -63,3 +66,10 @@ def test_names_need_rules_version_8():
     world = founded(rules_version=7)
     assert set_policy(world, [ANN], (ANN, "Ann")) != "ok"
     assert (set_policy(world, [ANN]), names(world)) == ("ok", {})
+
+
+def test_a_draft_cannot_carry_names_into_rules_version_7():
+    world = founded(rules_version=7)
+    post = posting(world, SetPolicy(ALICE, Policy.of(OWN, version=2), (KeyName(OWN, "Al"),)))
+    malformed = replace(post, operations=(post.operations[0][:-1],))
+    assert world.judged(post, "alice") == world.judged(malformed, "alice") != ("ok", 0, "")
