@@ -178,6 +178,33 @@ def test_her_drafts_and_submissions_over_http_are_limited(network):
     assert web.post("transactions", signed, **token)["code"] == "ok"
 
 
+def test_her_statement_shows_frozen_units(network):
+    fay = network.register("Fay", 50)
+    network.do(
+        "order", authority="CSRC", approver="court", power="partial_freeze", party="Fay", asset=SHARE, quantity=7
+    )
+    printed = network.run("statement", "Fay", "--from", "2020-01-01", "-d", fay.directory).data
+    assert "closing free 50 of which frozen free 7" in " ".join(printed.split())
+    balances = network.web.get("parties/Fay/statement?first=2020-01-01", **network.token(fay))["balances"]
+    assert {each["asset"]: each["frozen"] for each in balances} == {SHARE: "7", CASH: "0.00"}
+
+
+@pytest.mark.slow
+def test_a_statement_hides_the_freeze_of_a_sub_account_from_outsiders(network):
+    gus, web = network.register("Gus"), network.web
+    network.do("register_account", account="broker-5", owner="broker-5", custodian=NODE, tier="broker", kind="omnibus")
+    kept = network.do("open_sub_account", account="broker-5", customer="Gus").made
+    network.do("issue", asset=SHARE, target=kept, amount=5)
+    network.do("order", authority="CSRC", approver="court", power="freeze", party="Gus")
+    path = f"parties/{kept}/statement?first=2020-01-01"
+    assert [each["frozen"] for each in web.get(path, **network.token(gus))["balances"]] == ["5"]
+    outsider = bearer(web, keypair(network.cluster, "broker-2"), "broker-2")
+    if web.get("status")["is_closed"]:
+        web.get(path, 403, **outsider)
+    else:
+        assert [each["frozen"] for each in web.get(path, **outsider)["balances"]] == ["0"]
+
+
 def test_members_keep_their_rights(network):
     status = network.web.get("status", **bearer(network.web, keypair(network.cluster, "broker-2"), "any name"))
     assert (status["is_guest"], bool(status["all_because"])) == (False, not status["is_closed"])

@@ -121,7 +121,11 @@ def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
                     _print_page(rows)
                     rows = []
             place, moved = next(lines, (None, iter(())))
-        _print_page([*rows, *_ends("closing", ((each.bucket, each.closing) for each in balances))])
+        for each in balances:
+            rows += _ends("closing", [(each.bucket, each.closing)])
+            if each.frozen:
+                rows += _ends("of which frozen", [(each.bucket, each.frozen)])
+        _print_page(rows)
         print()
     if found.obligations:
         print("open obligations at the close")

@@ -116,7 +116,10 @@ class BlockRange:
 
 @dataclass(frozen=True, slots=True)
 class Balance:
-    """One bucket of one holding. Amounts are in units of the asset."""
+    """One bucket of one holding. Amounts are in units of the asset.
+
+    ``frozen`` is the part of the free bucket's closing balance that regulatory orders hold; 0 for other buckets.
+    """
 
     account: bytes
     asset: str
@@ -124,6 +127,7 @@ class Balance:
     opening: Decimal
     moved: Decimal
     closing: Decimal
+    frozen: Decimal = Decimal(0)
 
     @property
     def is_reconciled(self) -> bool:
@@ -230,7 +234,7 @@ async def account_statement(
             openings = [(span.opening, span.registers) for span in spans]
             closings = [(span.closing, span.registers) for span in spans]
             if only:  # Such a reader learns the accounts of a party from its holdings.
-                seen = await _fetch_balances(past, accounts, asset, [*openings, *closings])
+                seen, _ = await _fetch_balances(past, accounts, asset, [*openings, *closings])
                 accounts = tuple(dict.fromkeys([subject, *(place[0] for place in seen)]))
             decimals = await all_decimals(client)  # An asset may have been created meanwhile.
             await parties.load_if_few(client)
@@ -241,10 +245,8 @@ async def account_statement(
                         await parties.look_up(client, accounts_and_assets_of(block, controllers=True)[0])
                     lines.add(account, block)
             await _name_encumbrances(past, file)
-            before, after = (
-                await _fetch_balances(past, accounts, asset, openings),
-                await _fetch_balances(past, accounts, asset, closings),
-            )
+            before, _ = await _fetch_balances(past, accounts, asset, openings)
+            after, frozen = await _fetch_balances(past, accounts, asset, closings)
             for span in spans:
                 async for share in _fetch_shares(past, subject, span):
                     lines.add_share(share, before, after)
@@ -253,7 +255,7 @@ async def account_statement(
         for place in sorted({*before, *lines.net_movements, *after}):
             nothing = amount_of(0, decimals[asset_id(place[1])])
             balances.append(
-                Balance(*place, *(each.get(place, nothing) for each in (before, lines.net_movements, after)))
+                Balance(*place, *(each.get(place, nothing) for each in (before, lines.net_movements, after, frozen)))
             )
         yield AccountStatement(file, spans, balances, owed, accounts)
 
@@ -425,8 +427,9 @@ def _describe_encumbrance(event: Moved, name_of: Callable[[bytes], str | None]) 
 
 async def _fetch_balances(
     past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
-) -> defaultdict[_BalanceKey, Decimal]:
-    """Return the accounts' balances. ``ends`` gives the block at which each group of registers is read."""
+) -> tuple[dict[_BalanceKey, Decimal], dict[_BalanceKey, Decimal]]:
+    """Return the accounts' balances and their frozen parts. ``ends`` gives the block for each group of registers."""
+    frozen: dict[_BalanceKey, Decimal] = {}
     held: defaultdict[_BalanceKey, Decimal] = defaultdict(Decimal)
     for moment, those in ends:
         past.of = moment
@@ -451,7 +454,9 @@ async def _fetch_balances(
                     amount = amount_of(part.amount, line.decimals)
                     key = line.account, asset_text(line.asset), part.bucket
                     held[key] = EXACT.add(held[key], amount)
-    return held
+                units = sum(each.amount for each in line.held if each.bucket == "free")
+                frozen[line.account, asset_text(line.asset), "free"] = amount_of(units, line.decimals)
+    return held, frozen
 
 
 async def _fetch_shares(past: Earlier, customer: bytes, span: BlockRange) -> AsyncIterator[ShareVersion]:

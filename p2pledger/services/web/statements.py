@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Annotated, Final
 
@@ -65,6 +65,10 @@ async def statement(
                 allowed |= await errand.look(lambda look: {x for x in pooled if look.scope.looks_through(x, None, who)})
             lines = tuple(islice((line for line in made.lines() if shows(line.account)), MOST_LINES + 1))
             balances = tuple([each for each in made.balances if shows(each.account)])
+            if frozen := {each.account for each in balances if each.frozen}:
+                # A freeze would link a sub-account to its customer.
+                hidden = await errand.look(lambda look: set(filter(look.scope.hides_customer, frozen)))
+                balances = tuple([replace(x, frozen=0 * x.frozen) if x.account in hidden else x for x in balances])
             if len(lines) + len(owed) <= MOST_LINES:
                 return StatementAnswer(all(each.is_reconciled for each in balances), balances, lines, owed)
     hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"

@@ -34,7 +34,11 @@ const statement = ({ adds_up, balances, lines, obligations }) => [
   table({
     caption: t("statement.balances"),
     rows: balances,
-    columns: [...place(balances), ...["opening", "moved", "closing"].map((name) => ({ head: t(`statement.${name}`), cell: (line) => amount(line[name]), number: true }))],
+    columns: [
+      ...place(balances),
+      ...["opening", "moved", "closing"].map((name) => ({ head: t(`statement.${name}`), cell: (line) => amount(line[name]), number: true })),
+      ...(balances.some((line) => Number(line.frozen)) ? [{ head: t("frozen"), cell: (line) => amount(line.frozen), number: true }] : []),
+    ],
   }),
   h("h2", {}, t("statement.moved")),
   lines.length ? table({
