@@ -161,7 +161,8 @@ class Layout:
             **dict.fromkeys(("counterparty", "currency"), ", or a default in a mapping"),
         }
         for name in self.missing:
-            yield name, f"{self.table} need this column{hints.get(name, '') * (self.table == 'trades')}"
+            hint = hints.get(name, "") if self.table == "trades" or name == "instrument" else ""
+            yield name, f"{self.table} need this column{hint}"
         for key in format.skip if self.table == (format.table or "trades") else ():
             if self.find(key) is None:
                 yield key[:60], "the mapping skips rows by this column, but the table lacks it"
@@ -208,7 +209,14 @@ class Layout:
 
     def _read(self, table: str) -> list[Heading]:
         names = self.names + [""] * (max(self._by_position, default=-1) + 1 - len(self.names)) * bool(self.names)
-        return _resolve_choices(table, names, [self._heading(table, at, name) for at, name in enumerate(names)])
+        headings = [self._heading(table, at, name) for at, name in enumerate(names)]
+        if table in ("holdings", "trades") and "instrument" in self._missing(table, headings):
+            # A ticker only describes, unless nothing else names the security.
+            descriptive = (at for at, each in enumerate(headings) if each.meaning == DESCRIBES)
+            codes = [at for at in descriptive if _known_heading("instruments", names[at]).meaning == LOCAL_CODE]
+            if len(codes) == 1:
+                headings[codes[0]] = Heading("instrument")
+        return _resolve_choices(table, names, headings)
 
     def _heading(self, table: str, at: int, name: str) -> Heading:
         meaning = self._by_position.get(at) or (self._by_name.get(key_of(name)) if name else None)

@@ -78,7 +78,7 @@ _PRICE: Final = (
 )
 _PRICE_CURRENCY: Final = "price currency, price ccy, px ccy, Kurswährung, Preiswährung, 价格币种, 报价币种"
 _INTEREST: Final = "accrued interest, accrued, Stückzinsen, 应计利息总额 | 应计利息"
-_CODES: Final = "ticker, symbol, SEDOL, CUSIP, WKN"
+_CODES: Final = "local code, ticker, symbol, SEDOL, CUSIP, WKN"
 _REMARKS: Final = (
     "#, no, nr, row, line, lfd Nr, Pos, 序号, comment, comments, remark, remarks, note, notes, narrative, description, "
     "Bemerkung, Bemerkungen, Kommentar, Notiz, Anmerkung, Beschreibung, 备注, 说明, 摘要"
@@ -111,7 +111,7 @@ HEADERS: Final = {
         face_value="face value, par value, 面值",
         quoted_in="quoted in, quotation, quantity type, Notierungsart, 报价方式",
         describes=f"{_REMARKS}, {_ABOUT_SECURITY}",
-        local_code=f"local code, Valor, {_CODES}",
+        local_code=f"Valor, {_CODES}",
     ),
     "holdings": _headers(
         party="party, holder, owner, account, firm, Inhaber, Depot, Konto, 持有人, 账户, 账户名称",

@@ -164,6 +164,19 @@ def test_a_face_amount_that_entered_as_units_does_not_reconcile(load):
     assert "different quantity" in problem.cause
 
 
+@pytest.mark.parametrize("header", ["WKN", "Ticker", "local_code"])
+def test_a_lone_column_of_local_codes_names_the_security(cluster, load, header):
+    isin = next(ISINS)
+    listing = f"ISIN,Register,Name,{header}\n{isin},CCDC,Paper {isin},A0B1C2"
+    trade = f"Ref,Seller,Buyer,{header},Qty,Amount\n{isin},broker-1,broker-2,A0B1C2,4,90"
+    load(listing, f"Account,{header},Qty\nbroker-1,A0B1C2,9", trade, defaults=DEFAULTS).check()
+    assert (held(cluster, isin), held(cluster, isin, "broker-2")) == (5, 4)
+    by_default = load(trade, defaults=DEFAULTS | {"instrument": isin})
+    assert by_default.check().tables["trades"].present == 1
+    [problem] = load(listing, f"Account,{header},SEDOL,Qty\nbroker-3,A0B1C2,X,9").problems
+    assert "A mapping can name it" in problem.cause
+
+
 def test_local_codes_come_from_the_instruments(cluster, load, tmp_path):
     first, second = next(ISINS), next(ISINS)
     listing = f"ISIN,Register,Name,证券代码,Ticker,WKN\n{first},CCDC,A,000017,osr,X1\n{second},CCDC,B,600017,CNY,X1"
