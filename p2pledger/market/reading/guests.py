@@ -33,7 +33,7 @@ GUEST_VIEWS: Final = frozenset(
 )
 GUEST_TABLES: Final = frozenset(
     {
-        *(Table.PARAMETERS, Table.RULES, Table.VALIDATORS, Table.FINALITY),
+        *(Table.PARAMETERS, Table.RULES, Table.VALIDATORS, Table.EVIDENCE, Table.FINALITY),
         *(Table.ASSETS, Table.REGISTERS, Table.INSTRUMENTS, Table.MONIES, Table.CALENDARS, Table.VENUES),
     }
 )
