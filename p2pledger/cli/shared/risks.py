@@ -11,7 +11,7 @@ from p2pledger.cli.output import say
 
 AcceptRiskOption = Annotated[
     bool,
-    typer.Option("--accept-risk", help="Proceed even if the network could become unable to produce blocks or vote."),
+    typer.Option("--accept-risk", help="Proceed despite the reported risk, such as a lost quorum or a leaked order."),
 ]
 
 
