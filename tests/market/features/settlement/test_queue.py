@@ -110,6 +110,31 @@ def test_a_trade_from_the_buyers_queue_does_not_pass_a_priority_whose_turn_is_la
     assert settled(world, old, *urgent) == [False] + [True] * len(urgent)
 
 
+@pytest.mark.parametrize(
+    ("units", "cash", "priorities", "expected"),
+    [
+        pytest.param(18, 100, {1: DAVE, 2: BOB}, [False, True, True], id="the buyer can pay both"),
+        pytest.param(15, 50_000, {2: DAVE, 1: BOB}, [False, False, True], id="the priorities contradict"),
+    ],
+)
+def test_a_buyers_priority_does_not_cost_an_urgent_sale_its_rank(units, cash, priorities, expected):
+    world = opened()
+    trades = [trade(world, "dave", buyer, size, cash) for buyer, size in (("carol", 15), ("bob", 8), ("bob", 10))]
+    urgent = [SetPriority(trades[number], setter, True) for number, setter in priorities.items()]
+    world.do([*urgent, Issue(BOND, DAVE, units)], "dave", "bob", "issuer")
+    assert settled(world, *trades) == expected
+
+
+def test_an_urgent_purchase_does_not_give_way_to_a_trade_that_cannot_settle():
+    world = opened()
+    older = trade(world, "dealer", "bob", 10, 49_999)
+    small, unpaid = trade(world, "dave", "bob", 1, 1), trade(world, "dave", "broker", 10)
+    urgent = trade(world, "dave", "bob", 10, 49_999)
+    issues = [Issue(BOND, account(each), 11) for each in ("dealer", "dave")]
+    world.do([SetPriority(urgent, BOB, True), *issues], "bob", "issuer")
+    assert settled(world, small, unpaid, older, urgent) == [True, False, False, True]
+
+
 @pytest.mark.parametrize("units", [1, 2])
 def test_contradictory_priorities_do_not_give_way_to_each_other_for_ever(units):
     world = opened()

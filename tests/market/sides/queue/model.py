@@ -215,9 +215,34 @@ class Model:
         while queues := self._covered_trades():
             holding = self._choose_holding({holding: queue[0] for holding, queue in queues.items()})
             first = queues[holding][0]
+            if not first.holders and (needed_by_others := self._holding_needed_by_others(first, [first])):
+                first.lacks, first.waits_for = (), {needed_by_others: 0}
+                continue
             rivals = [trade for queue in queues.values() for trade in queue if not self._shortfalls([trade])]
             self._attempt(first, "from the queue")
             self._count_order(first, rivals)
+
+    def _holding_needed_by_others(self, first, group):
+        """Return a holding in which the group, at the rank of ``first``, would take the units of covered trades."""
+        queues, debits = self._covered_trades(), Counter()
+        for leg in (leg for trade in group for leg in trade.legs):
+            debits[leg.source] += leg.amount
+
+        def contested(rival):
+            shared = [leg for leg in rival.legs if leg.source in debits]
+            return [leg.source for leg in shared if debits[leg.source] + leg.amount > self.balances[leg.source]]
+
+        def loses(rival):
+            verdicts = {first.rank(account) < rival.rank(account) for account, _ in contested(rival)}
+            return first.seniority() < rival.seniority() if len(verdicts) == 2 else verdicts == {True}
+
+        for holding, debit in debits.items():
+            ahead = [x for x in queues.get(holding, ()) if x.rank(holding[0]) < first.rank(holding[0]) and not loses(x)]
+            ahead = [x for x in ahead if not x.holders and not self._shortfalls([x])]  # The others block nobody.
+            owed = sum(leg.amount for x in ahead for leg in x.legs if leg.source == holding)
+            if ahead and (any(map(contested, ahead)) or debit + owed > self.balances[holding]):
+                return holding
+        return None
 
     def _choose_holding(self, firsts):
         """Choose the oldest first trade that overtakes nobody. If ranks contradict, scarce holdings count first."""
@@ -295,6 +320,9 @@ class Model:
         for _ in range(3):
             candidates = group, *([first, other] for other in group[1:])
             covered = next((each for each in map(self._drop_uncovered, candidates) if first in each), [])
+            if needed_by_others := self._holding_needed_by_others(first, covered):
+                first.waits_for[needed_by_others] = 0
+                return
             if not (stuck := self._stuck_legs(covered)):
                 for trade in covered:
                     self._settle(trade, "in a pair" if len(covered) == 2 else "in a larger group")

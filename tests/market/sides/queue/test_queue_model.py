@@ -119,6 +119,10 @@ def test_a_late_affirmation_waits_for_the_settlement_time(market):
 
 
 HARD_SEEDS = {
+    "a group and an urgent rival rank first in one holding each": 133,
+    "winning against the head passes no other trade": 280,
+    "an urgent sale does not wait for ample money": 352,
+    "an urgent purchase leaves the bonds that two better sales need together": 405,
     "a retry does not move a penalty": 324,
     "a group does not override a priority": 501,
     "an unrelated change does not retry a circle": 765,

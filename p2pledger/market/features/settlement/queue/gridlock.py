@@ -21,7 +21,7 @@ from p2pledger.market.features.settlement.credit.usage import committed_to, draw
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
 from p2pledger.market.features.settlement.fails.parts import has_parts_left
 from p2pledger.market.features.settlement.former_legs import outturn_assets
-from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, wait_for_rule, wait_on
+from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, deliveries_of, wait_for_rule, wait_on
 from p2pledger.market.features.settlement.queue.rows import (
     DeferredAttempt,
     ExpectedReceipt,
@@ -65,8 +65,8 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
         if not group:
             _wait_for_shortfalls(books, place, identifier, shortfalls)
             break
-        debited = dict.fromkeys(asset + account for step in group for account, asset in step.debits())
-        if gives_way(books, place, identifier, row, debited):
+        debits = deliveries_of(leg for step in group for leg in legs_of(books, step.id))
+        if gives_way(books, place, identifier, row, debits):
             break
         cost += sum(len(step.movements) for step in group)
         mark = books.savepoint()

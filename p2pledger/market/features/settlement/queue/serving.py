@@ -9,7 +9,7 @@ The retry is a task of its own. A fault or a closed register therefore holds up 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -17,8 +17,16 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.reorganisations import closed_before
+from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
-from p2pledger.market.features.settlement.queue.listing import clear_entries, deliveries_of, rank_in, wait_on
+from p2pledger.market.features.settlement.fails.parts import may_allow_parts
+from p2pledger.market.features.settlement.queue.listing import (
+    MAX_HOLDINGS,
+    clear_entries,
+    deliveries_of,
+    rank_in,
+    wait_on,
+)
 from p2pledger.market.features.settlement.queue.rows import (
     NEVER_MS,
     HoldingQueue,
@@ -30,6 +38,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     free_units,
     queue_of,
     queued_trade,
+    seniority,
 )
 from p2pledger.market.features.settlement.queue.turns import (
     TURN_MS,
@@ -94,35 +103,68 @@ def find_head(books: Books, place: BlockContext, holding: bytes) -> Search:
 
 
 def gives_way(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, holdings: Iterable[bytes]
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, debits: Mapping[bytes, int]
 ) -> bool:
-    """If one of these holdings has a head that goes first, list a queued trade behind it and return True.
+    """If better-ranked trades need the units of one of these debits, list a queued trade behind them and return True.
 
+    It then waits in that holding alone, and others may pass it elsewhere. So it never gives way if all are covered.
     Giving way comes to an end whatever the ranks: a trade joins a holding only behind its head, so no head gets better.
     """
     queued = queued_trade(books, identifier) or QueuedTrade()
-    for holding in holdings:
+    for holding in debits:
         head = find_head(books, place, holding).head if is_contended(books, holding, place.time_ms) else None
-        rank = rank_in(holding, identifier, row, queued)
-        if head is not None and head.rank < rank:
-            is_older = rank[1:] < head.rank[1:]
-            if (is_older or queued.urgent_for) and _wins_scarce_units(books, identifier, head.instruction, is_older):
-                continue
-            wait_on(books, replace(place, time_ms=place.as_of_ms), identifier, row, {holding: 0})
-            return True
+        if head is not None and head.rank < (rank := rank_in(holding, identifier, row, queued)):
+            rows = books.rows(WaitByRank, WaitByRank.prefix(holding), entry_key(WaitByRank, holding, head.rank))
+            ahead = [head, *(entry for _, entry in islice(rows, FEW_ENTRIES) if entry.rank < rank)]
+            if _displaces(books, place, identifier, debits, holding, ahead):
+                wait_on(books, replace(place, time_ms=place.as_of_ms), identifier, row, {holding: 0})
+                return True
     return False
 
 
-def _wins_scarce_units(books: Books, identifier: bytes, rival: bytes, is_older: bool) -> bool:
+def _displaces(
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    debits: Mapping[bytes, int],
+    holding: bytes,
+    ahead: Sequence[WaitByRank],
+) -> bool:
+    """Return whether a trade's debits may take units that are due to the entries ahead of it, from the head on."""
+    free, needed, now_ms = free_units(books, holding), debits[holding], place.as_of_ms
+    covered = (x for x in ahead[1:] if x.needed <= free and earliest_attempt_ms(books, x, now_ms) <= now_ms)
+    for rival in (ahead[0], *covered):
+        if (row := require_instruction(books, rival.instruction)).leg_count > MAX_HOLDINGS:
+            return True
+        theirs = deliveries_of(legs_of(books, rival.instruction))
+        scarce = [each for each in theirs if each in debits and free_units(books, each) < debits[each] + theirs[each]]
+        if scarce and _wins_scarce_units(books, identifier, rival.instruction, scarce):
+            continue
+        if len(ahead) > FEW_ENTRIES:
+            return True
+        if _may_settle(books, rival.instruction, row, theirs):
+            needed += theirs[holding]
+            if scarce or needed > free:
+                return True
+    return False
+
+
+def _may_settle(books: Books, identifier: bytes, row: InstructionRow, owed: Mapping[bytes, int]) -> bool:
+    """Return False if a trade is certain not to settle alone, even in part."""
+    if row.holds:
+        return False
+    short = [holding for holding, units in owed.items() if free_units(books, holding) < units]
+    return all(may_allow_parts(books, each[16:]) for each in short) or bool(committed_to(books, identifier, row))
+
+
+def _wins_scarce_units(books: Books, identifier: bytes, rival: bytes, scarce: Sequence[bytes]) -> bool:
     """Return whether a trade ranks before a rival in the holdings that cannot cover both. Age breaks a conflict."""
-    ours, theirs = deliveries_of(legs_of(books, identifier)), deliveries_of(legs_of(books, rival))
-    scarce = [each for each in ours if each in theirs and free_units(books, each) < ours[each] + theirs[each]]
     own, other = (
         (each, require_instruction(books, each), queued_trade(books, each) or QueuedTrade())
         for each in (identifier, rival)
     )
     is_first = [rank_in(each, *own) < rank_in(each, *other) for each in scarce]
-    return any(is_first) and (is_older or all(is_first))
+    return all(is_first) or (any(is_first) and seniority(*own[:2]) < seniority(*other[:2]))
 
 
 def serve_queue(books: Books, place: BlockContext, reference: bytes) -> int:
