@@ -2,6 +2,7 @@
  * books (exchange/uncrossing.c), in queue order. Execution stops at the first task that is left to the rules in Python. */
 
 #include "exchange/exchange.h"
+#include "market/floods.h"
 #include "market/queue.h"
 #include "market/trades.h"
 

@@ -7,7 +7,7 @@ that it lacks: it keeps its rank, and a credit brings its attempt forward.
 Only an attempt shows that a rule stops a funded trade. It then gives way too, and keeps its rank as a stopped trade.
 Guessing from earlier stops would be cheaper, but one barred firm would then delay the business of all its partners.
 
-The core does the same on the same rows, where it is certain of the obstacle (``native/market/queue.c``): keep both in
+The core does the same on the same rows, where it is certain of the obstacle (``native/market/floods.c``): keep both in
 sync.
 """
 

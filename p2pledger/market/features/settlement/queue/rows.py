@@ -1,6 +1,6 @@
 """The rows of the settlement queue. A *holding* here is its key in HOLDINGS: the asset and the account.
 
-The core reads and writes some of these rows (``native/market/queue.c``): keep both in sync.
+The core reads and writes some of these rows (``native/market/queue.c`` and ``floods.c``): keep both in sync.
 """
 
 from __future__ import annotations
