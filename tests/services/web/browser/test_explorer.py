@@ -19,6 +19,7 @@ PAGES = (
     "?attention=margin_call",
     "?members",
     "?board",
+    "?offerings",
     "?books",
     "?book=GOV/17",
     "?repos",
