@@ -120,4 +120,5 @@ def test_the_commands_answer_the_decisions(cluster: Cluster, web: Web) -> None:
             assert done.exit_code == 0, (commands[choice], done.output)
     web.reach(cluster.ledger("broker-5").transfer("broker-5", "broker-6", CNY, 1).check().height)
     left = {line["task"]["what"] for line in web.get("parties/broker-1/decisions")["lines"]}
-    assert left <= {"consent_to_drag", "exercise_first_refusal", "tag_along"}
+    assert "subscribe" in left, "it has withdrawn, and may subscribe again"
+    assert left <= {"consent_to_drag", "exercise_first_refusal", "subscribe", "tag_along"}
