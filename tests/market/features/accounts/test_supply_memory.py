@@ -9,6 +9,7 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table
 from p2pledger.market.reading.budget import Budgeted
+from p2pledger.market.reading.readers import Reader
 from p2pledger.market.reading.redaction import Redacted
 from p2pledger.market.serving.queries import _supply
 from p2pledger.primitives.names import asset_id
@@ -23,7 +24,7 @@ def peak_bytes(holders):
         state = branch.commit()
     tracemalloc.start()
     try:
-        [finding] = _supply(1, state, state.root()).findings
+        [finding] = _supply(1, state, state.root(), Reader(state, b"")).findings
         assert finding.endswith(f"unknown asset (expected 0, found {3 * holders})")
         return tracemalloc.get_traced_memory()[1]
     finally:
