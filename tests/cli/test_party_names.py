@@ -29,7 +29,7 @@ CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
 PARTY_PARAMETERS = {"who", "member", "reader", "party", "by", "sign", "source", "target", "seller", "buyer", "payer"}
 PARTY_PARAMETERS |= {"venue", "other", "guardians", "guardian", "publishers", "keepers"}
 NOT_PARTIES = {
-    *("amount", "kind", "name", "node", "scenario", "validator", "import: separate"),
+    *("amount", "kind", "name", "node", "scenario", "validator", "import: separate", "network genesis draft: access"),
     *("cluster fault delay: other", "audit acknowledge: by", "tune: by", "node init: roles", "node init: registers"),
     *("cluster add: roles", "cluster fault loss: other", "instruction list: only", "node init: member_token"),
     *("book orders: book", "book cancel-all: book", "market venue apply: venue", "market venue conformance: venue"),
