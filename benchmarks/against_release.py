@@ -138,10 +138,15 @@ def core_of(source: Path) -> str:
     return description
 
 
-def run_in(source: Path, plan: Mapping[str, Any], *program: str, kind: str = "settling") -> dict[str, Any]:
-    """One run in a fresh process. The plan has only the fields that differ from that side's defaults."""
+def run_in(
+    source: Path, plan: Mapping[str, Any], *program: str, kind: str = "settling", **options: Any
+) -> dict[str, Any]:
+    """One run in a fresh process. The plan has only the fields that differ from that side's defaults.
+
+    ``options`` are keywords of ``run_plan``.
+    """
     command = python_in(source, *(program or ("-m", "p2pledger.bench.worker")))
-    run = fresh_run(kind, plan, Silent(), _RUN_WITHIN_S + 3 * plan.get("seconds", 0), command)
+    run = fresh_run(kind, plan, Silent(), _RUN_WITHIN_S + 3 * plan.get("seconds", 0), command, options=options)
     if run["faults"]:
         raise P2PLedgerError("; ".join(run["faults"]))
     return run

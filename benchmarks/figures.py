@@ -1,11 +1,12 @@
 """Measures the main tables of docs/operating/performance.md and the README's figures, and writes them there.
 
     make figures                            # up to an hour and a half on two idle cores
+    make figures FIGURES_ARGS='--start-trades 8000 --start-market 1200'    # half of that, if they are within a tenth
     make figures FIGURES_ARGS=--quick       # one short round, which writes copies of the pages under --out
     make figures FIGURES_ARGS='--hold market 1200'    # only say whether this rate holds for five minutes
 
 Each round runs every step once, and every second round reverses their order. A figure is the median of the rounds.
-The sustained rates are single runs of five minutes.
+The sustained rates are single runs of five minutes. A run ends as soon as it has clearly failed.
 CometBFT takes part if peer_cometbft.py has built it, and PostgreSQL if it is installed.
 
 The results are saved after each step, so --resume repeats only the steps that failed or did not run. A figure without
@@ -22,9 +23,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from functools import cache, partial
 from itertools import takewhile
+from math import ceil
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -35,7 +38,9 @@ from against_release import FOUNDED, REPOSITORY, cometbft_run, core_of, latency,
 
 from p2pledger import core
 from p2pledger.cli.output import say
+from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.lab.bench.core import Amounts, measure
+from p2pledger.lab.bench.early_end import FELL_BEHIND
 from p2pledger.lab.bench.finality import why_not_sustained
 from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.interruption import run_script
@@ -144,9 +149,23 @@ def sustained_plans(size: Size) -> dict[str, Values]:
     return {"trades": founded, "market": {**founded, "workload": "market", "investors": size.investors}}
 
 
+@contextmanager
+def holding_runner(workload: str) -> Iterator[Runner]:
+    """A runner that ends a failing run early. It signs plain trades before the window, and once for all its runs."""
+    with TemporaryFolder("p2pledger-bench-") as signatures:
+        folder = str(signatures.path) if workload == "trades" else ""
+        yield partial(run_in, REPOSITORY, ends_early=True, signature_folder=folder)
+
+
 def hold(runner: Runner, plan: Values, seconds: float, rate: int) -> Values | None:
     """Offer one rate, and print the verdict. Return the settled rate and the latencies, or None if it did not hold."""
-    run = runner({**plan, "arrivals": f"fixed:{rate}", "seconds": plan["warmup_s"] + seconds})
+    try:
+        run = runner({**plan, "arrivals": f"fixed:{rate}", "seconds": plan["warmup_s"] + seconds})
+    except P2PLedgerError as error:
+        if error.code != FELL_BEHIND:
+            raise
+        say(f"        {rate:,} a second for {seconds:g} s: not held, {error.what} (ended early)")
+        return None
     p50, p99 = ((histogram_of(run).percentile_us(share) or 0) / 1000 for share in (0.5, 0.99))
     figures = f"{run['committed_per_s']:,.0f} settled a second, p50 {p50:,.0f} ms, p99 {p99:,.0f} ms"
     if lags := run["index_lags"]:
@@ -157,12 +176,17 @@ def hold(runner: Runner, plan: Values, seconds: float, rate: int) -> Values | No
     return None if why else {"rate": run["committed_per_s"], "p50": p50, "p99": p99}
 
 
-def search_rate(holds: Callable[[int], object], rate: int) -> int:
-    """Return the highest rate found to hold, or 0. It steps from ``rate`` until the verdict turns, and then bisects."""
+def search_rate(holds: Callable[[int], object], rate: int, *, is_near: bool = False) -> int:
+    """Return the highest rate found to hold, or 0. It steps from ``rate`` until the verdict turns, and then bisects.
+
+    If the rate ``is_near`` the limit, the first step is only as large as the resolution, so two runs may be enough.
+    """
     good = bad = 0
-    for _ in range(_MAX_RUNS):
+    for number in range(_MAX_RUNS):
         good, bad = (rate, bad) if holds(rate) else (good, rate)
-        if not good:
+        if is_near and number == 0:
+            rate = int(good * _RESOLUTION) if good else ceil(bad / _RESOLUTION)
+        elif not good:
             rate = round_rate(bad * 3 / 4)
         elif not bad:
             rate = round_rate(good * 4 / 3)
@@ -173,17 +197,22 @@ def search_rate(holds: Callable[[int], object], rate: int) -> int:
     return good
 
 
-def sustained(name: str, runner: Runner, rates: Sequence[int], size: Size, plan: Values) -> Values:
+def sustained(name: str, runner: Runner, rates: Sequence[int], size: Size, plan: Values, guess: int = 0) -> Values:
     """The highest rate found to hold for ``hold_s``, and its latency.
 
     Short runs rise until one falls behind, and long runs search from the last good one in either direction: one stall
-    can fail a short run, and a node slows down as its state grows.
+    can fail a short run, and a node slows down as its state grows. A ``guess`` replaces the short runs.
     """
-    start = max(takewhile(partial(hold, runner, plan, size.probe_s), rates), default=rates[0])
+    start = guess or max(takewhile(partial(hold, runner, plan, size.probe_s), rates), default=rates[0])
     long_run = cache(partial(hold, runner, plan, size.hold_s))
-    if not (rate := search_rate(long_run, start)):
-        raise P2PLedgerError(f"not even a third of {start:,} transactions a second was sustained")
+    if not (rate := search_rate(long_run, start, is_near=bool(guess))):
+        raise P2PLedgerError(f"not even half of {start:,} transactions a second was sustained")
     return {f"{name} {figure}": value for figure, value in long_run(rate).items()}
+
+
+def search_workload(name: str, rates: Sequence[int], size: Size, guess: int) -> Values:
+    with holding_runner(name) as runner:
+        return sustained(name, runner, rates, size, sustained_plans(size)[name], guess)
 
 
 def interfaces() -> Values:
@@ -209,7 +238,9 @@ def core_rates(size: Size) -> Values:
     return values
 
 
-def steps_of(size: Size, cometbft: Path | None, postgres: Path | None) -> Iterator[tuple[str, Callable[[], Values]]]:
+def steps_of(
+    size: Size, cometbft: Path | None, postgres: Path | None, guesses: Mapping[str, int]
+) -> Iterator[tuple[str, Callable[[], Values]]]:
     ours = partial(run_in, REPOSITORY)
     systems = [(OURS, ours, size.offers)]
     if cometbft:
@@ -234,9 +265,8 @@ def steps_of(size: Size, cometbft: Path | None, postgres: Path | None) -> Iterat
             yield f"round {number}, {title}", steps[title]
     yield "stages", partial(stages, first)
     yield "core", partial(core_rates, size)  # It alternates its own rounds.
-    plans = sustained_plans(size)
-    yield "sustained trades", partial(sustained, "trades", ours, size.trade_rates, size, plans["trades"])
-    yield "sustained market", partial(sustained, "market", ours, size.market_rates, size, plans["market"])
+    for name, rates in ("trades", size.trade_rates), ("market", size.market_rates):
+        yield f"sustained {name}", partial(search_workload, name, rates, size, guesses[name])
 
 
 def run_steps(results: Results, steps: Iterator[tuple[str, Callable[[], Values]]], file: Path) -> None:
@@ -359,7 +389,8 @@ def check_rate(size: Size, workload: str, rate: str, seconds: float | None) -> i
     plans, seconds = sustained_plans(size), size.hold_s if seconds is None else seconds
     if workload not in plans or not rate.isdecimal() or not int(rate) or not seconds > 0:
         raise P2PLedgerError(f"--hold takes {' or '.join(plans)}, and its rate and --seconds must be positive")
-    return 0 if hold(partial(run_in, REPOSITORY), plans[workload], seconds, int(rate)) else 1
+    with holding_runner(workload) as runner:
+        return 0 if hold(runner, plans[workload], seconds, int(rate)) else 1
 
 
 def produce(options: argparse.Namespace) -> int:
@@ -388,7 +419,8 @@ def produce(options: argparse.Namespace) -> int:
         if saved["setup"] != setup:
             raise P2PLedgerError(f"{file} is from another machine or other software", hint="Leave out --resume")
         results.steps = saved["steps"]
-    run_steps(results, steps_of(size, cometbft, postgres), file)
+    guesses = {"trades": options.start_trades, "market": options.start_market}
+    run_steps(results, steps_of(size, cometbft, postgres, guesses), file)
     write_pages(results, options.out if options.quick else REPOSITORY)
     if results.failed:
         say(f"--resume repeats the steps that failed: {'; '.join(results.failed)}")
@@ -409,7 +441,13 @@ def main() -> int:
         help="only try one rate of market or trades; exit code 1 if it fails",
     )
     add("--seconds", type=float, help="the length of the run of --hold")
+    for name in "trades", "market":
+        add(
+            f"--start-{name}", type=int, default=0, metavar="RATE", help="start the search for this sustained rate here"
+        )
     options = parser.parse_args()
+    if min(options.start_trades, options.start_market) < 0:
+        parser.error("a search cannot start at a negative rate")
     if options.seconds is not None and not options.hold:
         parser.error("--seconds needs --hold")
     try:

@@ -8,21 +8,18 @@ from __future__ import annotations
 
 import marshal
 from collections.abc import Iterator
-from dataclasses import fields
 from hashlib import sha256
 from itertools import islice
-from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.lab.load.orders import Order, OrderDesk
-from p2pledger.lab.load.trades import Trade
+from p2pledger.lab.load.trades import Trade, trade_values
 
 _GROUP_TRADES: Final = 500
-_MAX_FILES: Final = 4_000
-"""The limit of the folder, about a gigabyte."""
-_values: Final = attrgetter(*(field.name for field in fields(Trade)))
+_MAX_FILES: Final = 8_000
+"""The limit of the folder, about two gigabytes."""
 
 
 def sign_cached(
@@ -32,7 +29,7 @@ def sign_cached(
     desk = OrderDesk(consortium, seed)
     files = sum(1 for _ in folder.iterdir())
     while group := list(islice(trades, _GROUP_TRADES)):
-        inputs = consortium.genesis.network_id, seed, valid_until, list(map(_values, group))
+        inputs = consortium.genesis.network_id, seed, valid_until, list(map(trade_values, group))
         path = folder / sha256(repr(inputs).encode()).hexdigest()
         if path.exists():
             for trade, (identifier, data) in zip(group, marshal.loads(path.read_bytes()), strict=True):

@@ -13,9 +13,7 @@ import tempfile
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import fields
 from itertools import islice
-from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,14 +21,13 @@ import trio
 
 from p2pledger.engine import system
 from p2pledger.lab.load.orders import Order
-from p2pledger.lab.load.trades import Trade
+from p2pledger.lab.load.trades import Trade, trade_values
 
 PREPARATION_S: Final = 40.0
 _MAX_SIGNING_SHARE: Final = 0.25
 """The largest share of the generator's time that signing may take while the window is open."""
 _BLOCK_ORDERS: Final = 64
 _LENGTH_BYTES: Final = 8
-_values: Final = attrgetter(*(field.name for field in fields(Trade)))
 
 
 class Spool(Iterator[Order]):
@@ -92,7 +89,7 @@ class Spool(Iterator[Order]):
     def extend(self, orders: Iterable[Order]) -> None:
         """Add orders that are signed already."""
         for order in orders:
-            trade, more = _values(order.trade), [*map(_values, order.more)]
+            trade, more = trade_values(order.trade), [*map(trade_values, order.more)]
             self._back.append((trade, order.id, order.valid_until, order.data, more, order.kind, order.expected))
         if len(self._back) >= _BLOCK_ORDERS:
             data, self._back = marshal.dumps(self._back), []

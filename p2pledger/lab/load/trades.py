@@ -11,9 +11,20 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
+from operator import attrgetter
+from typing import Final
 
-__all__ = ["Instrument", "Trade", "TradeSource", "World", "generated_trades", "generated_world", "isin_of"]
+__all__ = [
+    "Instrument",
+    "Trade",
+    "TradeSource",
+    "World",
+    "generated_trades",
+    "generated_world",
+    "isin_of",
+    "trade_values",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +62,10 @@ class Trade:
     @property
     def is_cross(self) -> bool:
         return self.source != self.target
+
+
+trade_values: Final = attrgetter(*(each.name for each in fields(Trade)))
+"""Returns the arguments that rebuild a trade, much faster than ``astuple``."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.lab.bench.early_end import FELL_BEHIND
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.errors import P2PLedgerError
@@ -71,6 +72,8 @@ def test_a_sustained_rate_comes_from_a_long_run_that_kept_up(figures):
         rate, seconds = int(plan["arrivals"].removeprefix("fixed:")), plan["seconds"]
         tried.append((rate, seconds))
         settled = min(rate, capacity[seconds])
+        if settled < 0.75 * rate:
+            raise P2PLedgerError("the backlog grows", code=FELL_BEHIND)
         return {
             "plan": plan,
             "rejected": {},
@@ -87,6 +90,10 @@ def test_a_sustained_rate_comes_from_a_long_run_that_kept_up(figures):
     assert figures.sustained(*arguments) == pytest.approx({"a rate": 1_500, "a p50": 150, "a p99": 150}, rel=0.01)
     assert tried[:3] == [(800, 15), (1_600, 15), (3_200, 15)]
     assert tried[3:] == [(1_600, 300), (1_200, 300), (1_400, 300), (1_500, 300)]
+    for guess, neighbour in (1_400, 1_540), (1_600, 1_455):
+        tried.clear()
+        assert figures.sustained(*arguments, guess)["a rate"] == min(guess, neighbour)
+        assert tried == [(guess, 300), (neighbour, 300)]
     capacity[300] = 100
     with pytest.raises(P2PLedgerError, match="not even"):
         figures.sustained(*arguments)
