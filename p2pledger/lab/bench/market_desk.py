@@ -20,6 +20,7 @@ import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.names import fetch_rows
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import carry_out, issuers_of
 from p2pledger.lab.bench.netting import NettingDesk
@@ -27,7 +28,7 @@ from p2pledger.lab.bench.order_desk import NO_TRADE, OrderFlowDesk, Send
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.venue import CALENDAR, VENUE, VENUE_ACCOUNT, WITHIN_S
 from p2pledger.lab.load.books import Books
-from p2pledger.lab.load.cluster_queries import all_rows, final_row
+from p2pledger.lab.load.cluster_queries import all_rows
 from p2pledger.lab.load.generator import Ended
 from p2pledger.lab.load.market_flow import (
     COLLATERAL_PRICE,
@@ -45,7 +46,7 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import World
 from p2pledger.market.features.repo.rows import RepoRow, RepoStatus
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement
-from p2pledger.primitives.chain.transactions import Issue, Operation, SignedTransaction, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Operation, Transfer, decode_scanned
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market import orders as regulatory
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
@@ -67,7 +68,6 @@ _INVESTORS_AT_ONCE: Final = 500
 _MAX_OPERATIONS: Final = 128
 _MAX_OPERATION_BYTES: Final = 200
 _SETTLED_AT_ONCE: Final = 16
-_ASKED_AT_ONCE: Final = 16
 _LOOK_EVERY_S: Final = 0.25
 _Group = tuple[Sequence[str], list[Operation]]
 """The names of some signers, and the operations that they sign."""
@@ -229,7 +229,7 @@ class MarketDesk(OrderFlowDesk):
         """Take note of finished orders, and queue an instruction for settlement once both its sides are final."""
         for flight, code in zip(ended.flights, ended.codes, strict=True):
             if not code and (matched := self._matched.get(flight.order.kind)) is not None:
-                [side] = SignedTransaction.decode(flight.order.data).transaction.operations
+                [side] = decode_scanned(flight.order.data, flight.order.id).transaction.operations
                 assert isinstance(side, Instruct)
                 if (first := self._unmatched.pop(side.reference, None)) is None:
                     self._unmatched[side.reference] = side
@@ -345,21 +345,16 @@ class MarketDesk(OrderFlowDesk):
 
 async def _statuses(client: Client, sides: Sequence[Instruct]) -> list[Settlement]:
     """Return the settlement status of each matched instruction, read from the principal row of the pair."""
-    statuses = [Settlement.PENDING] * len(sides)
 
-    async def ask(first: int) -> None:
-        for at in range(first, len(sides), _ASKED_AT_ONCE):
-            identifier = sides[at].id
-            while stored := await final_row(client, InstructionRow.table, identifier):
-                if (row := InstructionRow.decode(stored)).is_principal:
-                    statuses[at] = row.settlement
-                    break
-                identifier = row.pair
+    async def fetch(identifiers: list[bytes]) -> dict[bytes, InstructionRow]:
+        stored = await fetch_rows(client, int(InstructionRow.table), identifiers)
+        return {identifier: InstructionRow.decode(data) for identifier, data in stored.items()}
 
-    async with trio.open_nursery() as nursery:
-        for first in range(min(len(sides), _ASKED_AT_ONCE)):
-            nursery.start_soon(ask, first)
-    return statuses
+    identifiers = [side.id for side in sides]
+    rows = await fetch(identifiers)
+    principals = await fetch([row.pair for row in rows.values() if not row.is_principal])
+    statuses = {key: principals.get(row.pair, row).settlement for key, row in rows.items()}
+    return [statuses.get(identifier, Settlement.PENDING) for identifier in identifiers]
 
 
 def _grouped(signed: Iterable[tuple[tuple[str, ...], Operation]]) -> list[_Group]:

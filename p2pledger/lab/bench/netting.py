@@ -12,10 +12,15 @@ from typing import Final
 
 import trio
 
+from p2pledger.client.api.client import Client
 from p2pledger.cluster.opening import carry_out
 from p2pledger.lab.bench.venue import CALENDAR, VENUE, VENUE_ACCOUNT, WITHIN_S, VenueDesk
+from p2pledger.lab.load.cluster_queries import final_row
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade
+from p2pledger.market.conditions.calendars import calendar_key
+from p2pledger.market.conditions.markets import MarketRow
+from p2pledger.market.features.netting.cycles import CycleRow, cycle_id
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.netting import CloseCycle, NettingMode, SetNetting
 
@@ -50,11 +55,13 @@ class NettingDesk(VenueDesk):
                 _, data = self._signed([CloseCycle(CALENDAR, number)], VENUE.name)
                 await carry_out(client, [data], failure, timeout_s=WITHIN_S)
                 deadline_s = trio.current_time() + WITHIN_S
-                while (cycles := (await client.netting(CALENDAR)).statement.cycles)[0].number == number:
+                while (market := await _read_market(client)).cycle == number:
                     if trio.current_time() > deadline_s:
                         raise P2PLedgerError(failure, code="run_failed")
                     await trio.sleep(_POLL_S)
-                self._settled += cycles[1].settled
+                key = CycleRow.key(cycle_id(market, number))
+                cycle = CycleRow.decode(await final_row(client, CycleRow.table, key) or b"")
+                self._settled += cycle.entered - cycle.removed
                 if is_last:
                     return
 
@@ -66,3 +73,8 @@ class NettingDesk(VenueDesk):
         """Return a message unless the netting cycles have settled exactly the trades that were entered."""
         wanted = self._entered + sum(1 for _ in entered)
         return (f"cycles settled {self._settled:,} of {wanted:,} trades",) if self._settled != wanted else ()
+
+
+async def _read_market(client: Client) -> MarketRow:
+    """Read one row. The view ``netting`` lists up to 200 cycles, so polling it would cost more as a run goes on."""
+    return MarketRow.decode(await final_row(client, MarketRow.table, MarketRow.key(calendar_key(CALENDAR))) or b"")
