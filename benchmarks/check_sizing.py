@@ -4,7 +4,8 @@ For each network, ``bench size`` runs with its defaults. ``bench finality`` then
 and another seed. Its median must be within 25 % of the stated one, and it must sustain 80 % of the stated rate for
 ``--seconds``. The bottleneck of the narrow links must be bandwidth. The exit code is 1 if a check fails.
 
-It takes about 45 minutes on an idle machine. Finished results in ``--out`` are used again.
+It takes about 13 minutes for each network on an idle machine. Finished results in ``--out`` are used again, so
+``--networks loopback --out DIR`` checks the sizing that ``bench size --out DIR/loopback`` has saved.
 """
 
 from __future__ import annotations

@@ -161,6 +161,25 @@ def test_one_stall_is_not_the_peak(size, network, committed_per_s):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("peak", "floor_ms", "rates"),
+    [
+        (11_000, 50, [200, 4_000, 16_000]),
+        (5_000, 50, [200, 4_000, 16_000, 8_000]),
+        (1_000, 50, [200, 4_000, 890, 1_800]),
+        (500, 400, [200, 800]),
+    ],
+)
+def test_the_load_rises_in_large_steps_while_trades_are_quick(size, network, peak, floor_ms, rates):
+    network.peak, network.floor_ms = peak, floor_ms
+    found = size("--json").values
+    assert [row["offered_per_s"] for row in found["rows"] if row["phase"] == "load"] == rates
+    assert found["peak_per_s"] == peak
+    assert found["stages"]
+    assert all(plan.trace for plan in network.plans if plan.stages)  # They need no run of their own.
+
+
+@pytest.mark.slow
 def test_poor_parameters_are_improved_unless_they_are_fixed(size, network):
     poor = {"block_bytes": 70_000, "max_batch_bytes": 70_000, "block_interval_ms": 200}
     Path("genesis.bin").write_bytes(Consortium.make(list("ABCD"), seed=1, overrides=poor).genesis.encode())
@@ -360,7 +379,8 @@ def test_a_workload_that_runs_out_leads_to_the_findings_so_far(size, network):
 @pytest.mark.parametrize("topic", ["Sustained rate", "Largest useful block"])
 def test_an_interrupted_search_states_no_result(size, network, monkeypatch, topic):
     def interrupt(plan):
-        if rate_of(plan) == 4_000 and (topic == "Sustained rate" or plan.parameters["block_bytes"] == 2**18):
+        is_at_held_rate = rate_of(plan) == 4_000 and not plan.trace
+        if is_at_held_rate and (topic == "Sustained rate" or plan.parameters["block_bytes"] == 2**18):
             raise KeyboardInterrupt
         return {}
 
@@ -435,7 +455,7 @@ def test_a_slow_machine_keeps_the_budget_and_names_rough_figures(size, network, 
     assert network.now_s <= (300 if lasting == 7_000 else 360)  # After failed holds, one more must judge the goal.
     assert found["objective"] == "met"
     assert (found["sustained"]["seconds"] < 60) == ("Sustained rate" in found["rough"])
-    assert bool(found["rough"]) == (overhead_s > 2)
+    assert bool(found["rough"]) == (overhead_s > (7 if lasting == 7_000 else 2))
     assert all(topic in found["findings"]["Rough figures"] for topic in found["rough"])
 
 

@@ -72,6 +72,10 @@ def main(execute: Callable[[dict[str, Any], Progress], object] | None = None) ->
 
 
 def _run(task: dict[str, Any], progress: Progress) -> object:
+    # A collection in the middle of the window would be a stall of the generator, not of the ledger. Imports gain too.
+    if task["plan"].get("through") != "library":  # There it is part of what a user's script costs.
+        gc.disable()
+
     import trio
 
     from p2pledger.lab.bench.gossip_run import SpreadPlan, run_spread
@@ -79,9 +83,6 @@ def _run(task: dict[str, Any], progress: Progress) -> object:
     from p2pledger.lab.bench.settlement_run import Plan, run_plan
     from p2pledger.lab.bench.storage import StoragePlan, run_storage
 
-    # A collection in the middle of the window would be a stall of the generator, not of the ledger.
-    if task["plan"].get("through") != "library":  # There it is part of what a user's script costs.
-        gc.disable()
     # Elsewhere than at a checkpoint, Ctrl-C can hit Trio while it starts a task.
     run = partial(trio.run, restrict_keyboard_interrupt_to_checkpoints=True)
     if task["kind"] == "settling":

@@ -39,6 +39,10 @@ _PROBE_S: Final = 4.0
 _LATENCY_S: Final = 6.0
 _MIN_TRADES: Final = 50
 _FIRST_RATE: Final = 200
+_LEAP_RATE: Final = 4_000
+"""The rate of plain trades that follows a light load, if the network carried that with ease."""
+_EASY_MS: Final = 250
+_EASY_FILL: Final = 0.1
 _PACES_MS: Final = ((5, 10), (20, 30), (80, 100))
 """The candidates for (block_interval_ms, batch_delay_ms)."""
 _CLEAR_GAIN: Final = 1.25
@@ -97,6 +101,7 @@ class Measurement:
         self._machine = machine
         self._runner = run
         self._budget = budget or Budget(question.budget_s)
+        self._with_stages: dict[tuple[Point, int], _Run] = {}
 
     def steps(self) -> Iterator[str]:
         """Yield the title of each step, and then take it."""
@@ -127,9 +132,6 @@ class Measurement:
         elif held and question.is_in_time(latency):
             yield "rate within the goal"
             self._hold_within_goal(held.row, rate)
-        if held and not question.is_elastic:
-            yield "block size"
-            self._shrink_blocks(held)
         yield "stages of a trade"
         self.measure_stages(rate)
         if answer.latency and answer.latency.phase != "hold":
@@ -139,6 +141,9 @@ class Measurement:
                 answer.rough["Latency"] = f"from {count} of {_LATENCY_RUNS} runs"
         if answer.point != question.first_point:
             self._measure_before(rate)
+        if held and not question.is_elastic:
+            yield "block size"
+            self._shrink_blocks(held)
 
     def _fits(self, plan: Plan, rate: int, later_share: float = 0.0, runs: int = 1) -> bool:
         """Return whether there is time for such runs, beside the share of the budget that later steps need."""
@@ -191,10 +196,21 @@ class Measurement:
 
     def measure_stages(self, rate: int) -> None:
         plan = replace(self._plan(self._answer.point, rate), stages=True)
-        if self._fits(plan, rate):
+        if earlier := self._with_stages.get((self._answer.point, rate)):
+            self._answer.rows.append(replace(earlier.row, phase="stages"))
+            self._answer.stages = earlier.values["stages"]
+        elif self._fits(plan, rate):
             self._answer.stages = self._run("stages", plan, rate).values["stages"]
         else:
             self._answer.rough["Stages of a trade"] = "not measured"
+
+    def _run_traced(self, phase: str, point: Point, rate: int) -> _Run:
+        """Make a short run that shows its bottleneck. A light load has room to record the stages as well."""
+        has_stages = rate == self._question.rate and rate <= _FIRST_RATE
+        run = self._run(phase, replace(self._plan(point, rate), trace=True, stages=has_stages), rate)
+        if has_stages and not run.row.why:
+            self._with_stages[point, rate] = run
+        return run
 
     def _probe(self, rate: int) -> _Run:
         """Make a short run at a rate. If the block size holds it back, repeat it with larger blocks.
@@ -203,7 +219,7 @@ class Measurement:
         """
         answer, usual, is_repeated = self._answer, Parameters().block_bytes, False
         while True:
-            run = self._run("load", replace(self._plan(answer.point, rate), trace=True), rate)
+            run = self._run_traced("load", answer.point, rate)
             size = answer.point.block_bytes
             larger = self._question.change(answer.point, block_bytes=max(usual, 4 * size))
             is_full = run.bottleneck == "block size" or (size < usual and run.evidence["fill"] >= _FULL)
@@ -221,8 +237,9 @@ class Measurement:
             over = min((run.row for run in runs if run.row.why), key=lambda row: row.offered_per_s, default=None)
             low = best.row.offered_per_s if best else 0
             if over is not None:
-                has_collapsed = (over.committed_per_s or 0) < low
-                if over.offered_per_s <= max(low + 1, (1.5 if has_collapsed else 2) * low):
+                # A network that is overloaded at most twofold settles at its peak, unless it has collapsed.
+                settled = (over.committed_per_s or 0) if best else 0
+                if over.offered_per_s <= max(low + 1, 1.5 * low if settled < low else 2 * settled):
                     break
                 rate = sqrt(low * over.offered_per_s) or over.offered_per_s / 4
             else:
@@ -230,7 +247,7 @@ class Measurement:
                 room = _LINK_SHARE / max(best.evidence["bandwidth_share"], 0.01)
                 if low >= until or room < 1.1:
                     break
-                rate = low * min(room, 4 if low < 2_000 else 2)
+                rate = low * min(room, self._step_factor(best))
             rate = int(until) if rate >= until else max(low + 1, round_rate(rate))
             if until == inf and not self._fits(self._plan(self._answer.point, rate), rate, _AFTER_PEAK):
                 self._answer.rough["Peak rate"] = "the search ended early, so both rates may be higher"
@@ -238,12 +255,23 @@ class Measurement:
             runs = [*runs, self._probe(rate)]
         return runs
 
+    def _step_factor(self, run: _Run) -> float:
+        """Return the factor from a run that kept up to the next rate.
+
+        The use of the processors does not tell: under a light load, validators spend their spare time on more blocks.
+        """
+        rate = run.row.offered_per_s
+        is_easy = run.median_ms <= _EASY_MS and run.evidence["fill"] <= _EASY_FILL
+        if self._question.workload == "dvp" and is_easy and rate <= _LEAP_RATE:
+            return max(4, _LEAP_RATE / max(rate, _FIRST_RATE))
+        return 4 if rate < 2_000 else 2
+
     def _choose_pace(self, first: _Run) -> _Run:
         """Adopt another block interval and batch delay if they clearly win twice. Return a run with the choice."""
         question, start, rate = self._question, self._answer.point, first.row.offered_per_s
 
         def run_at(point: Point) -> _Run:
-            return self._run("settings", replace(self._plan(point, rate), trace=True), rate)
+            return self._run_traced("settings", point, rate)
 
         def has_time(runs: int) -> bool:
             fits = self._fits(self._plan(start, rate), rate, _AFTER_SETTINGS, runs)
