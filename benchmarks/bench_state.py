@@ -22,7 +22,7 @@ import os
 import random
 import shutil
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -32,7 +32,7 @@ from statistics import quantiles
 from tempfile import TemporaryDirectory
 
 import trio
-from large_market import BOND, BROKERS, CASH, identifier, instructions, new_chain, write_market
+from large_market import BOND, BROKERS, CASH, identifier, instructions, new_chain, own_sides, write_market
 
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.nodes import NodeProcess
@@ -52,6 +52,7 @@ from p2pledger.market.application import MARKET
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.open_trades import OpenTrades
 
 ROWS = ("cache", "restart", "join", "index", "latency")
 GROUP, GROUPS_IN_FLIGHT, MIB = 100, 20, 2**20
@@ -95,6 +96,15 @@ class Run:
 
     def connect(self):
         return Client.connect("127.0.0.1", self.node.port, CHAIN.genesis, KEYS[0], name=BROKERS[0])
+
+    async def wait_no_open_trades(self, accounts: Iterable[bytes]) -> None:
+        """Matched sides settle in later blocks, whose cost belongs to the trade."""
+        async with self.connect() as client:
+            with trio.fail_after(600):
+                for account in accounts:
+                    query = OpenTrades, "open_trades", account, "", b"", 1
+                    while (await client.view(*query)).statement.lines:  # noqa: ASYNC110
+                        await trio.sleep(0.1)
 
     async def saturate(self, groups: Iterable[Group]) -> None:
         async def send(waiting: Iterator[Group]) -> None:
@@ -141,20 +151,28 @@ async def running(directory: Path, cache_mib: int, *, index: bool = False) -> As
 class Market:
     def __init__(self, directory: Path, investors: int, options: argparse.Namespace) -> None:
         self.directory, self.investors, self.options = directory, investors, options
+        self.last_sellers: deque[bytes] = deque(maxlen=GROUP)
 
     def report(self, label: str, text: str) -> None:
         print(f"  {label:22}{text}", flush=True)
 
     def sign(self, height: int) -> Group:
         group = []
+        today = int(time.time()) // 86_400
         for _ in range(GROUP):
             seller, buyer = (identifier(random.randrange(odd, self.investors, 2), self.investors) for odd in (0, 1))
             salt, legs = (
                 random.randbytes(16),
                 (Transfer(seller, buyer, BOND, 100), Transfer(buyer, seller, CASH, 9_999)),
             )
+            if self.options.own_sides:
+                self.last_sellers.append(seller)
+                for side, key in zip(own_sides(seller, buyer, today, salt[:8].hex()), KEYS, strict=True):
+                    body = Transaction(CHAIN.genesis.network_id, height + 9_000, salt, side.by, (side,))
+                    group.append((body.id, body.sign([key])))
+                continue
             if self.options.two_sided:
-                legs = tuple(instructions(seller, buyer, int(time.time()) // 86_400, salt))
+                legs = tuple(instructions(seller, buyer, today, salt))
             body = Transaction(CHAIN.genesis.network_id, height + 9_000, salt, seller, legs)
             group.append((body.id, body.sign(KEYS)))
         return group
@@ -172,6 +190,8 @@ class Market:
             (cpu_s, written), began_s = cpu_s_and_written_bytes(run.pid), time.monotonic()
             run.drops_file_cache = is_cold
             await run.saturate(groups)
+            if self.options.own_sides:
+                await run.wait_no_open_trades(self.last_sellers)
             rate = count / (time.monotonic() - began_s)
             await run.node.close()
             cpu_after_s, written_after = cpu_s_and_written_bytes(run.pid)
@@ -260,7 +280,9 @@ async def main() -> None:
     parser.add_argument("--cache-mib", type=int, default=512)
     parser.add_argument("--trades", type=int, default=200_000, help="in each measurement of a trade's cost")
     parser.add_argument("--warm-up", type=int, default=0, help="trades before the row 'restart', to reach compaction")
-    parser.add_argument("--two-sided", action="store_true", help="trade by instructions instead of transfers")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--own-sides", action="store_true", help="each party sends its side, with an own reference")
+    kind.add_argument("--two-sided", action="store_true", help="trade by instructions instead of transfers")
     parser.add_argument("--minutes", type=float, default=10, help="of the row 'latency'")
     parser.add_argument("--directory", type=Path, help="default: a temporary one")
     options = parser.parse_args()

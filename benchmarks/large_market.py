@@ -24,7 +24,8 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord
 from p2pledger.primitives.chain.transactions import Issue, Open, Operation
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, own_reference_salt
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import account_opened, asset_id
 from p2pledger.primitives.policies import Policy
@@ -48,6 +49,13 @@ def identifier(number: int, count: int) -> bytes:
 
 def instructions(seller: bytes, buyer: bytes, day: int, salt: bytes) -> list[Operation]:
     terms = salt[:8].hex(), day, day, "", 0, 2, (Leg(seller, buyer, BOND, 100), Leg(buyer, seller, CASH, 100_000))
+    return [Instruct(by, salt, Origin.PARTY, other, *terms) for by, other in ((seller, buyer), (buyer, seller))]
+
+
+def own_sides(seller: bytes, buyer: bytes, day: int, reference: str) -> list[Instruct]:
+    """Return two sides that have no common reference, and so match by their terms. They settle in real time."""
+    terms = "", day, day, "RT", 0, 2, (Leg(seller, buyer, BOND, 100), Leg(buyer, seller, CASH, 100_000)), reference
+    salt = own_reference_salt(reference)
     return [Instruct(by, salt, Origin.PARTY, other, *terms) for by, other in ((seller, buyer), (buyer, seller))]
 
 
@@ -94,6 +102,7 @@ def write_market(directory: Path, investors: int, trades: int) -> None:
         for operation in Open(issuer, bytes(16), policy), party, *(Issue(one, account, _UNITS) for one in (CASH, BOND)):
             rows += _new_rows(chain, [operation])
     trade_rows = _new_rows(chain, instructions(*accounts, chain.time_ms // DAY_MS, bytes(16)))
+    _new_rows(chain, [SetCalendar(issuer, "RT", NO_OFFSET, (), (), 0, 1_440, 0, Lateness.MOVE, real_time=True)])
     chain.execute(last := chain.build())
     with StateStore().adopt(chain.state).branch() as branch:
         for asset in CASH, BOND:
