@@ -38,7 +38,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.notation.fast_parser import try_parse_operation
+from p2pledger.primitives.notation.parser import try_parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer

@@ -47,8 +47,8 @@ from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.notation.fast_parser import try_parse_operation
 from p2pledger.primitives.notation.operations import parse_operation
+from p2pledger.primitives.notation.parser import try_parse_operation
 from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account

@@ -1,14 +1,18 @@
-"""The fast parser gives the bytes and notes of ``parse_operation``, and declines whatever that refuses."""
+"""A node can decode whatever the parser accepts, and the parser's shortcuts agree with ``parse_scalar``."""
 
 import random
 from dataclasses import replace
 
 import pytest
 
-from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.transactions import OPERATIONS, decode_operation
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.notation.fast_parser import try_parse_operation
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation import parser
 from p2pledger.primitives.notation.operations import Names, parse_operation
+from p2pledger.primitives.notation.parser import try_parse_operation
+from p2pledger.primitives.notation.values import parse_scalar
+from p2pledger.primitives.schema import forms
 from p2pledger.primitives.schema.forms import operation_name
 from tests.primitives.samples import ALICE, BOB, BOND, CASH
 from tests.primitives.written_fields import ODD_VALUES, mutate, written_fields
@@ -19,12 +23,13 @@ SALT = b"s" * 16
 
 
 def parse_both_ways(name, fields, names=NAMES):
-    fast_notes, notes = [], []
-    if fast := try_parse_operation(name, fields, names, fast_notes.append, SALT):
-        general = parse_operation(name, fields, replace(names, say=notes.append), SALT)
-        assert (repr(fast), encode(fast.values())) == (repr(general), encode(general.values())), fields
-    assert fast_notes == notes
-    return fast
+    first_notes, notes = [], []
+    if first := try_parse_operation(name, fields, names, first_notes.append, SALT):
+        second = parse_operation(name, fields, replace(names, say=notes.append), SALT)
+        assert (repr(first), encode(first.values())) == (repr(second), encode(second.values())), fields
+        assert decode_operation(encode(second.values())) == second, fields
+    assert first_notes == notes
+    return first
 
 
 @pytest.mark.quick_cases("activate_rules", "end_repo", "send_quote", "set_permission", "set_policy")
@@ -44,6 +49,31 @@ def test_amounts_parse_alike(asset):
     for amount in ODD_VALUES:
         parse_both_ways("transfer", {"source": "alice", "target": "bob", "asset": asset, "amount": amount})
         parse_both_ways("instruct", {**terms, "tolerance": amount, "legs": [["alice", "bob", asset, "1 units"]]})
+
+
+def result_and_notes(parse, field, plain, names, asset):
+    notes = []
+    try:
+        return repr(parse(field, plain, replace(names, say=notes.append), asset)), notes
+    except InvalidInput as error:
+        return error.code, str(error)
+
+
+def parse_compiled(field, plain, names, asset):
+    return parser._value_parser(field)(plain, parser._Context(names, names.say), asset)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("whole_units", [False, True])
+def test_shortcuts_agree_with_parse_scalar(whole_units):
+    names = replace(NAMES, whole_units=whole_units)
+    for field in {field for kind in OPERATIONS.values() for field, _ in forms.walk_fields(kind.form)}:
+        if isinstance(field, forms.ListOf | forms.Record | forms.Row):
+            continue
+        for asset in (BOND, CASH, b"") if isinstance(field, forms.Amount) else (b"",):
+            for plain in ODD_VALUES:
+                case = field, plain, names, asset
+                assert result_and_notes(parse_compiled, *case) == result_and_notes(parse_scalar, *case), case
 
 
 def test_accounts_decimals_and_salts_are_not_cached():

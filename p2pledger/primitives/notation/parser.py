@@ -1,0 +1,427 @@
+"""Parses operations and their fields, in the notation that ``operations.py`` describes.
+
+Each schema is compiled once into a parser for each field. Values that recur, such as assets, dates and choices, are
+cached. The caches are bounded, and hold only functions of the text: accounts and decimals come from the caller's
+``Names`` every time. ``parse_scalar`` defines all single values; the shortcuts here cover their usual spellings.
+
+A node must be able to decode the result. Decoding costs as much as parsing, so values and records are checked as they
+are parsed, and the whole operation is decoded only to explain a fault.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from functools import lru_cache, partial
+from typing import Any, Final, TypeAlias
+
+from p2pledger.primitives.chain.transactions import Stake
+from p2pledger.primitives.codec import U64_MAX, Fields
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.frozen_records import generate_constructor, replace
+from p2pledger.primitives.names import is_valid_isin
+from p2pledger.primitives.notation.descriptions import (
+    PlainValue,
+    defaults_of,
+    describe_expected,
+    is_time_record,
+    suggest_closest,
+)
+from p2pledger.primitives.notation.quoting import quote_names
+from p2pledger.primitives.notation.splitting import split_items, split_record, split_time_record
+from p2pledger.primitives.notation.values import Names, default_salt, operation_kind, parse_scalar
+from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema.forms import Field, Operation, SchemaFields, operation_name
+from p2pledger.primitives.text.typed_text import NoteCallback
+
+_MAX_LAYOUTS: Final = 64
+"""The number of sets of given fields that are cached for one schema."""
+_MAX_VALUES: Final = 256
+"""The number of texts that are cached for one field."""
+_MAX_CACHED_LENGTH: Final = 64
+_RECURRING: Final = (
+    forms.AssetName,
+    forms.Choice,
+    forms.Day,
+    forms.Instrument,
+    forms.Number,
+    forms.RegisterCode,
+    forms.Switch,
+    forms.TimeMs,
+)
+_NO_NAMES: Final = Names()
+_COMPOUND: Final = (forms.ListOf, forms.Record, forms.Row)
+_ACCOUNT_PREFIX: Final = re.compile(r"\s*[0-9a-fA-F]{4,63}\s*")
+_DECIMAL: Final = re.compile(r"([0-9]{1,20})(?:\.([0-9]{1,18}))?")
+
+
+class _Abbreviated(Exception):
+    """An account may be a prefix or a sub-account, and the caller has not looked those up."""
+
+
+class _Context:
+    """The state of one call."""
+
+    __slots__ = ("allows_abbreviations", "is_decodable", "names", "salt", "say")
+
+    def __init__(self, names: Names, say: NoteCallback, allows_abbreviations: bool = True) -> None:
+        self.names = names
+        self.say = say
+        self.allows_abbreviations = allows_abbreviations
+        self.salt = b""
+        self.is_decodable = True
+        """Whether a node would accept everything that was parsed so far."""
+
+
+_Parser: TypeAlias = Callable[[PlainValue, _Context, bytes], Any]
+"""Its last argument is the asset of an amount."""
+_AssetFinder: TypeAlias = Callable[[dict[str, Any], Names], bytes]
+
+
+def parse_operation(name: str, fields: Mapping[str, PlainValue], names: Names, salt: bytes = b"") -> Operation:
+    """Build the named operation from these fields. ``salt`` (16 bytes) fills any salt field that is not given."""
+    return _parse_operation(name, fields, _Context(names, names.say), salt)
+
+
+def try_parse_operation(
+    name: str, fields: Mapping[str, PlainValue], names: Names, say: NoteCallback, salt: bytes
+) -> Operation | None:
+    """Like ``parse_operation``, before abbreviations are looked up: return None for one, and for invalid input.
+
+    ``say`` gets the notes only after a success, so that a second attempt does not repeat them.
+    """
+    notes: list[str] = []
+    try:
+        operation = _parse_operation(name, fields, _Context(names, notes.append, allows_abbreviations=False), salt)
+    except (_Abbreviated, InvalidInput):
+        return None
+    for note in notes:
+        say(note)
+    return operation
+
+
+def parse_field(field: Field, plain: PlainValue, names: Names, *, asset: bytes = b"") -> Any:
+    """Parse one field. An amount is in units of ``asset`` or, without one, in smallest units."""
+    if not isinstance(field, _COMPOUND):
+        return parse_scalar(field, plain, names, asset)
+    return _compound_parser(field)(plain, _Context(names, names.say), asset)
+
+
+def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Context, salt: bytes) -> Operation:
+    kind, parse = _operation_parser(name)
+    try:
+        if kind is Stake and isinstance(key := fields.get("key"), str) and (node := context.names.find_node(key)):
+            fields = {**fields, "key": node}
+        context.salt = default_salt(fields, salt)
+        operation: Operation = parse(fields, context, b"")
+    except InvalidInput as error:
+        _add_location(error, operation_name(kind))
+        raise
+    if not context.is_decodable or len(salt) not in (0, forms.Salt.width):
+        _require_decodable(operation)
+    return operation
+
+
+def _add_location(error: InvalidInput, outer: str) -> None:
+    error.where = f"{outer}, {error.where}" if error.where else outer
+
+
+def _require_decodable(operation: Operation) -> None:
+    kind = type(operation)
+    name = operation_name(kind)
+    try:
+        values = kind.complete(operation.values())
+        kind.read(Fields(values, what=name, count=len(values), version=kind.code))
+    except PeerFault as fault:
+        raise InvalidInput(f"the arguments of {name} are not valid", why=str(fault), code="bad_field") from None
+
+
+def _is_decodable(field: Field, value: Any) -> bool:
+    try:
+        field.read(Fields((field.encode(value),), what=field.name, count=1))
+    except PeerFault:
+        return False
+    return True
+
+
+@lru_cache(1_024)
+def _operation_parser(name: str) -> tuple[type[Operation], _Parser]:
+    kind = operation_kind(name)
+    return kind, _table_parser(kind.form, kind)
+
+
+def _table_parser(form: SchemaFields, kind: type[Any] | None) -> _Parser:
+    """Return a parser that turns a table of fields into a record of ``kind``, or without one, into a tuple."""
+    order = [field.name for field in form]
+    defaults = defaults_of(kind) if kind else {}
+    construct = kind and generate_constructor(kind, ["values"], [f"values[{name!r}]" for name in order], {})
+    check = getattr(kind, "check", None)
+    all_steps = [(field.name, _field_parser(field), _asset_finder(form, field)) for field in _parsing_order(form)]
+
+    @lru_cache(_MAX_LAYOUTS)
+    def layout(given: tuple[str, ...], has_salt: bool) -> tuple[dict[str, Any], bool, list[str], list[Any]]:
+        """Return the omitted fields' values, whether they are decodable, the salts to fill, and the steps to take."""
+        _require_known_fields(given, order)
+        omitted = {}
+        salts = []
+        for field in form:
+            if field.name in given:
+                continue
+            if has_salt and isinstance(field, forms.Salt):
+                salts.append(field.name)
+            else:
+                omitted[field.name] = defaults[field.name] if field.name in defaults else _value_if_omitted(field)
+        is_decodable = all(_is_decodable(field, omitted[field.name]) for field in form if field.name in omitted)
+        return omitted, is_decodable, salts, [step for step in all_steps if step[0] in given]
+
+    def parse(table: PlainValue, context: _Context, outer_asset: bytes) -> Any:
+        omitted, is_decodable, salts, steps = layout(tuple(table), context.salt != b"")
+        if not is_decodable:
+            context.is_decodable = False
+        values = omitted.copy()
+        for name in salts:
+            values[name] = context.salt
+        for name, parse_value, find_asset in steps:
+            asset = find_asset and find_asset(values, context.names)
+            values[name] = parse_value(table[name], context, asset or outer_asset)
+        record = construct(values) if construct else tuple([values[name] for name in order])
+        if check and context.is_decodable:
+            try:
+                check(record)
+            except PeerFault:
+                context.is_decodable = False
+        return record
+
+    return parse
+
+
+def _require_known_fields(given: tuple[str, ...], known: list[str]) -> None:
+    for name in given:
+        if name not in known:
+            hint = suggest_closest(name, known) or f"The fields are {', '.join(known)}"
+            raise InvalidInput(f"there is no field {name!r}", hint=hint, code="unknown_field")
+
+
+def _asset_finder(form: SchemaFields, field: Field) -> _AssetFinder | None:
+    """Return a function that finds the asset of a field's amounts among the record's values, if it can have one."""
+    if not any(isinstance(part, forms.Amount) for part, _ in forms.walk_fields((field,))):
+        return None
+    assets = [part.name for part in form if isinstance(part, forms.AssetName)]
+    if len(assets) > 1 or (isinstance(field, forms.Amount) and field.of):
+        return partial(_find_asset, form, field)
+    if assets:
+        return lambda values, names: values[assets[0]]
+    return None
+
+
+def _find_asset(form: SchemaFields, field: Field, values: dict[str, Any], names: Names) -> bytes:
+    if names.whole_units and len({names.decimals.get(each) for each in _cash_leg_assets(field, values)}) > 1:
+        return b""  # One count of smallest units applies to all of them.
+    return asset_of_amount(form, field, values)
+
+
+def _field_parser(field: Field) -> _Parser:
+    return _compound_parser(field) if isinstance(field, _COMPOUND) else _value_parser(field)
+
+
+@lru_cache(1_024)
+def _compound_parser(field: Field) -> _Parser:
+    """Return the parser of a list or record field. If it fails, it puts known party names in quotes and tries again.
+
+    The order matters: nobody can change the meaning of a valid text by registering a name with separators.
+    """
+    parse_value = _value_parser(field)
+
+    def parse(plain: PlainValue, context: _Context, asset: bytes) -> Any:
+        try:
+            return parse_value(plain, context, asset)
+        except InvalidInput:
+            quoted = _quote_party_names(field, plain, context.names)
+            if quoted == plain:
+                raise
+        return parse_value(quoted, context, asset)
+
+    return parse
+
+
+def _quote_party_names(field: Field, plain: PlainValue, names: Names) -> PlainValue:
+    if isinstance(plain, str):
+        return quote_names(plain, names.names_within(plain))
+    if isinstance(plain, list) and isinstance(field, forms.ListOf) and isinstance(field.item, forms.Record | forms.Row):
+        return [_quote_party_names(field.item, item, names) for item in plain]
+    return plain
+
+
+def _value_parser(field: Field) -> _Parser:
+    match field:
+        case forms.Record() | forms.Row():
+            return _record_parser(field)
+        case forms.ListOf():
+            return partial(_parse_list, field, _value_parser(field.item))
+        case forms.Account():
+            return partial(_parse_account, field)
+        case forms.Amount():
+            return partial(_parse_amount, field)
+        case forms.Reference() | forms.Digest() | forms.Salt() | forms.PublicKey():
+            return partial(_parse_bytes, field)
+    if isinstance(field, _RECURRING):
+        return _caching_parser(field)
+    return partial(_parse_text, field) if type(field) is forms.Text else partial(_parse_any, field)
+
+
+def _record_parser(field: forms.Record | forms.Row) -> _Parser:
+    parse_table = _table_parser(field.form, field.kind if isinstance(field, forms.Record) else None)
+    order = [part.name for part in field.form]
+    has_only_times = is_time_record(field)
+
+    def parse(plain: PlainValue, context: _Context, asset: bytes) -> Any:
+        if has_only_times:
+            plain = split_time_record(field, plain)
+        if type(plain) is list and len(plain) == len(order) and "" not in plain:
+            plain = dict(zip(order, plain, strict=True))
+        elif type(plain) is not dict:
+            plain = split_record(field, plain)
+        return parse_table(plain, context, asset)
+
+    return parse
+
+
+def _parse_any(field: Field, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+    names = context.names
+    if names.say is not context.say:
+        names = replace(names, say=context.say)
+    value = parse_scalar(field, plain, names, asset)
+    is_checked = type(value) in (int, bytes) and not isinstance(field, forms.OperationCode)
+    if not (is_checked or _is_decodable(field, value)):
+        context.is_decodable = False
+    return value
+
+
+def _caching_parser(field: Field) -> _Parser:
+    @lru_cache(_MAX_VALUES)
+    def parse_text(text: str) -> tuple[Any, list[str], bool]:
+        notes: list[str] = []
+        context = _Context(_NO_NAMES, notes.append)
+        value = _parse_any(field, text, context, b"")
+        return value, notes, context.is_decodable
+
+    def parse(plain: PlainValue, context: _Context, asset: bytes) -> Any:
+        if type(plain) is not str or len(plain) > _MAX_CACHED_LENGTH:
+            return _parse_any(field, plain, context, asset)
+        value, notes, is_decodable = parse_text(plain)
+        for note in notes:
+            context.say(note)
+        if not is_decodable:
+            context.is_decodable = False
+        return value
+
+    return parse
+
+
+def _parse_list(field: forms.ListOf, parse_item: _Parser, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+    written = plain if type(plain) is list else split_items(field, plain)
+    items = []
+    for item in written:
+        try:
+            items.append(parse_item(item, context, asset))
+        except InvalidInput as error:
+            _add_location(error, f"{field.name} {len(items) + 1}")
+            raise
+    return _check_list(field, items)
+
+
+def _parse_account(field: forms.Account, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+    if not (isinstance(plain, str) and plain):
+        return _parse_bytes(field, plain, context, asset)
+    if not context.allows_abbreviations and ("/" in plain or _ACCOUNT_PREFIX.fullmatch(plain)):
+        raise _Abbreviated
+    return context.names.find_account(plain) or _parse_any(field, plain, context, asset)
+
+
+def _parse_bytes(field: Any, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+    return plain if type(plain) is bytes and len(plain) == field.width else _parse_any(field, plain, context, asset)
+
+
+def _parse_amount(field: forms.Amount, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+    decimals = context.names.decimals.get(asset)
+    if decimals is not None and type(plain) is str and (found := _DECIMAL.fullmatch(plain)):
+        whole, fraction = found.groups("")
+        units = int(whole + fraction.ljust(decimals, "0"))
+        has_other_meaning = (field.counted and decimals and not fraction) if units else field.zero
+        if len(fraction) <= decimals and units <= U64_MAX and not has_other_meaning:
+            return units
+    return _parse_any(field, plain, context, asset)
+
+
+def _parse_text(field: forms.Text, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+    if type(plain) is str and plain.isprintable() and field.least <= len(plain.encode()) <= field.most:
+        return plain
+    return _parse_any(field, plain, context, asset)
+
+
+def _check_list(field: forms.ListOf, items: list[Any]) -> tuple[Any, ...]:
+    """Return a list's parsed items, sorted if it must ascend. Raises InvalidInput for a wrong count or a repeat."""
+    if not field.least <= len(items) <= field.most:
+        raise InvalidInput(
+            f"field {field.name} has {len(items):,} items, not {field.least} to {field.most:,}", code="bad_field"
+        )
+    if field.ascending:
+        items.sort(key=lambda item: _sort_key(field.item.encode(item)))
+        keys = [_sort_key(field.item.encode(item)) for item in items]
+        if len(set(keys)) != len(keys):
+            raise InvalidInput(f"field {field.name} contains a duplicate", code="bad_field")
+    return tuple(items)
+
+
+def _sort_key(value: Any) -> Any:
+    while isinstance(value, tuple):
+        value = value[0]
+    return value
+
+
+def _parsing_order(form: SchemaFields) -> list[Field]:
+    """Return the assets first and the amounts last, because an amount is written with its asset's decimals."""
+    return sorted(form, key=lambda field: isinstance(field, forms.Amount) - isinstance(field, forms.AssetName))
+
+
+def asset_of_amount(form: SchemaFields, field: Field, values: Mapping[str, Any]) -> bytes:
+    """Return the asset that an amount field is counted in.
+
+    It comes from the field named by ``field.of``, else from the nearest asset field before the amount, else from the
+    first one after it.
+    """
+    if isinstance(field, forms.Amount) and field.of:
+        match next(part for part in form if part.name == field.of):
+            case forms.ListOf():
+                return min(_cash_leg_assets(field, values), default=b"")
+            case forms.Instrument():
+                register = next(part.name for part in form if isinstance(part, forms.RegisterCode))
+                return bytes(values[field.of] + values[register])
+            case _:
+                return bytes(values[field.of])
+    at = form.index(field)
+    before = [part.name for part in form[:at] if isinstance(part, forms.AssetName) and values.get(part.name)]
+    after = [part.name for part in form[at:] if isinstance(part, forms.AssetName) and values.get(part.name)]
+    return bytes(values[before[-1] if before else after[0]]) if before or after else b""
+
+
+def _cash_leg_assets(field: Field, values: Mapping[str, Any]) -> set[bytes]:
+    """Return the assets of the cash legs, for an amount that refers to legs."""
+    legs = values[field.of] if isinstance(field, forms.Amount) and field.of else None
+    assets = {leg.asset for leg in legs} if isinstance(legs, tuple) else set()
+    return {asset for asset in assets if not _has_isin(asset)}
+
+
+@lru_cache(1_024)
+def _has_isin(asset: bytes) -> bool:
+    return is_valid_isin(asset[:12].decode("latin-1"))
+
+
+def _value_if_omitted(field: Field) -> Any:
+    if getattr(field, "optional", False):
+        return b""
+    if isinstance(field, forms.Text | forms.ListOf | forms.Blob) and field.least == 0:
+        return "" if isinstance(field, forms.Text) else b"" if isinstance(field, forms.Blob) else ()
+    raise InvalidInput(
+        f"field {field.name} is missing", hint=f"Expected {describe_expected(field)}", code="missing_field"
+    )
