@@ -13,14 +13,14 @@ from typing import Final
 from p2pledger.engine.consensus.simplex import Simplex
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
+from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
 from p2pledger.engine.network.routes import COLLECTING_WIRE_VERSION
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.codec import Fields
 
 DETOUR_QUERY: Final = "detour"
-_REQUEST_ID: Final = 2**62 - 16
-"""The query's request number, between those of ``gaps.py`` and of ``peer_reports.py``."""
+_REQUEST_ID: Final = REQUEST_NUMBERS[DETOUR_QUERY].start
 _HELPERS: Final = 2
 _MAX_SOURCES: Final = 64
 

@@ -32,6 +32,7 @@ from typing import Final
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
+from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import read_if_intact
 from p2pledger.primitives.chain.blocks import Block
@@ -50,7 +51,7 @@ _MIN_RETRY_MS: Final = 100
 _MAX_RETRY_MS: Final = 1_000
 _MAX_HOPS: Final = 16
 _RECENT_BLOCKS: Final = 64
-_STATUS_REQUEST_OFFSET: Final = 2**62
+_STATUS_REQUEST_OFFSET: Final = REQUEST_NUMBERS["status"].start
 """The offset added to a probe's time to form the request number of the ``status`` query that replaces the probe."""
 
 _Claim = tuple[int, dict[bytes, int]]
@@ -232,7 +233,7 @@ class Freshness(PeerProtocol):
 
         If so, count it as a confirmation.
         """
-        if answer.request < _STATUS_REQUEST_OFFSET:
+        if answer.request not in REQUEST_NUMBERS["status"]:
             return False
         match answer.code, answer.result:
             case "", (_, int(height), *_) if height >= 0:

@@ -19,6 +19,7 @@ from p2pledger.engine.ledger.finality import ValidatorSetProof, decode_header, i
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.network.block_exchange import BlockExchange, Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
+from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.sync import credible_height
 from p2pledger.engine.node.archive import read_if_intact
@@ -38,8 +39,7 @@ _POLLS_BEFORE_STOP: Final = 8
 """Consecutive checks that must find the next block pruned everywhere. An archive has that long to connect."""
 _POLLS_BETWEEN_WARNINGS: Final = 60
 """The checks after which a node that keeps running repeats the warning."""
-_STORAGE_REQUEST_ID: Final = 1
-"""The request number of ``storage`` queries. A ``turns`` query uses its epoch as the number, which is at least 2."""
+_STORAGE_REQUEST_ID: Final = REQUEST_NUMBERS["storage"].start
 
 
 class HistoryGaps(PeerProtocol):

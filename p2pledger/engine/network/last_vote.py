@@ -15,6 +15,7 @@ from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
+from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.node.effects import Log
@@ -27,8 +28,7 @@ from p2pledger.primitives.keys import verify
 
 LAST_VOTE: Final = "last_vote"
 """The name of the query for a validator's last vote. It has no arguments: a node may ask only for its own votes."""
-REQUEST_ID: Final = 0
-"""The query's request number, which ``gaps.py`` does not use."""
+REQUEST_ID: Final = REQUEST_NUMBERS[LAST_VOTE].start
 LATER_VOTE_KNOWN: Final = "later_vote_known"
 _WAIT_AFTER_QUORUM_MS: Final = 300
 _WAIT_AFTER_ANY_MS: Final = 3_000

@@ -13,12 +13,12 @@ from typing import Final
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
+from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.responses.releases import RELEASE_QUERY, NodeRelease
 
-REQUEST_ID: Final = 2**62 - 1
-"""The query's request number, between those of ``gaps.py`` and of ``freshness.py``."""
+REQUEST_ID: Final = REQUEST_NUMBERS[RELEASE_QUERY].start
 _OVERDUE_MS: Final = 4_000
 _RECOVERY_MS: Final = 5_000
 _CATCHING_UP_BLOCKS: Final = 32

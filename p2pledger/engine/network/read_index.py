@@ -36,6 +36,7 @@ from typing import Final
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.reads import WAIT_MS
+from p2pledger.engine.network.request_numbers import REQUEST_NUMBERS
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query
 from p2pledger.primitives.codec import U64_MAX
@@ -44,8 +45,7 @@ from p2pledger.primitives.responses.freshness import NOT_LINEARIZABLE
 
 CLAIM_QUERY: Final = "height_claim"
 MAX_WAITING: Final = 8_192
-_REQUESTS: Final = range(2**60, 2**61)
-"""The request numbers of probes, by sequence number. No other protocol uses them."""
+_REQUESTS: Final = REQUEST_NUMBERS[CLAIM_QUERY]
 _RESEND_MS: Final = 500
 """How long a peer that owes an answer gets no further probe."""
 _REFRESH_MS: Final = 50
