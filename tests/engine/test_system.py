@@ -198,7 +198,7 @@ def test_no_other_module_uses_linux_calls():
     found = {name: uses for name, source in sources.items() if (uses := linux_uses(source))}
     assert found == {"lab/sim/system_calls.py": {"CDLL"}}  # It loads SQLite, not libc.
     durable = {name for name, source in sources.items() if re.search(r"synchronous = (NORMAL|FULL|EXTRA)", source)}
-    assert {name for name in durable if "fullfsync = ON" not in sources[name]} == set()
+    assert {name for name in durable if not re.search(r"fullfsync = ON|= open_service_store", sources[name])} == set()
 
 
 @pytest.fixture

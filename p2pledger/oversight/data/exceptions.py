@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.service_stores import StoreSchema, open_service_store
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["EXCEPTIONS_FILE", "Acknowledgement", "ExceptionsList", "Finding"]
@@ -25,15 +26,18 @@ _FORMAT: Final = 1
 _APPLICATION_ID: Final = int.from_bytes(b"p2lx", "big")
 _LEAST_DIGITS: Final = 6
 _TABLES: Final = """
-CREATE TABLE network (id BLOB NOT NULL);
-CREATE TABLE checks (number INTEGER PRIMARY KEY, rule TEXT NOT NULL, sql TEXT NOT NULL, height INTEGER NOT NULL);
-CREATE TABLE exceptions (
+CREATE TABLE IF NOT EXISTS network (id BLOB NOT NULL);
+CREATE TABLE IF NOT EXISTS checks (
+    number INTEGER PRIMARY KEY, rule TEXT NOT NULL, sql TEXT NOT NULL, height INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS exceptions (
     id TEXT PRIMARY KEY, rule TEXT NOT NULL, status TEXT NOT NULL, row TEXT NOT NULL,
     first_height INTEGER NOT NULL, last_height INTEGER NOT NULL, last_check INTEGER NOT NULL);
-CREATE INDEX exceptions_by_rule ON exceptions (rule);
-CREATE TABLE acknowledgements (id TEXT NOT NULL, who TEXT NOT NULL, note TEXT NOT NULL, time TEXT NOT NULL);
-CREATE INDEX acknowledgements_by_id ON acknowledgements (id)
+CREATE INDEX IF NOT EXISTS exceptions_by_rule ON exceptions (rule);
+CREATE TABLE IF NOT EXISTS acknowledgements (
+    id TEXT NOT NULL, who TEXT NOT NULL, note TEXT NOT NULL, time TEXT NOT NULL);
+CREATE INDEX IF NOT EXISTS acknowledgements_by_id ON acknowledgements (id);
 """
+_SCHEMA: Final = StoreSchema(_FORMAT, _TABLES, is_shared=True, application_id=_APPLICATION_ID)
 _FOUND: Final = """
 INSERT INTO exceptions VALUES (?, ?, 'open', ?, ?, ?, ?) ON CONFLICT (id) DO UPDATE SET
     status = iif(status = 'cleared', 'open', status), row = excluded.row,
@@ -74,30 +78,24 @@ class ExceptionsList:
         if network_id is None and not path.exists():
             hint = "Run the rules first: p2pledger audit check"
             raise InvalidInput("there is no exceptions list", where=str(path), hint=hint, code="no_list")
-        with self._told():
-            self._file = sqlite3.connect(path, isolation_level=None, timeout=60)
+        foreign = self._bad_list_error(f"this is not an exceptions list of format {_FORMAT}")
+        with self._translate_errors():
+            self._file = open_service_store(path, _SCHEMA, lambda _: foreign, create=network_id is not None)
         try:
-            self._file.execute("PRAGMA fullfsync = ON")
-            self._open(network_id)
+            if network_id is not None:
+                self._bind_to_network(network_id)
         except BaseException:
             self.close()
             raise
 
-    def _open(self, network_id: bytes | None) -> None:
-        with self._told() if network_id is None else self._writing():
-            if network_id is not None and not self._one("SELECT count(*) FROM sqlite_master"):
-                for table in _TABLES.split(";"):
-                    self._file.execute(table)
-                self._file.execute("INSERT INTO network VALUES (?)", (network_id,))
-                self._file.execute(f"PRAGMA application_id = {_APPLICATION_ID}")
-                self._file.execute(f"PRAGMA user_version = {_FORMAT}")
-            if (self._one("PRAGMA application_id"), self._one("PRAGMA user_version")) != (_APPLICATION_ID, _FORMAT):
-                what = f"this is not an exceptions list of format {_FORMAT}"
-            elif network_id not in (None, self._one("SELECT id FROM network")):
-                what = "this exceptions list belongs to another network"
-            else:
-                return
-            raise InvalidInput(what, where=str(self._path), hint="Name another file with --list", code="bad_list")
+    def _bind_to_network(self, network_id: bytes) -> None:
+        with self._writing():
+            self._file.execute("INSERT INTO network SELECT ? WHERE NOT EXISTS (SELECT 1 FROM network)", (network_id,))
+            if self._file.execute("SELECT id FROM network").fetchall() != [(network_id,)]:
+                raise self._bad_list_error("this exceptions list belongs to another network")
+
+    def _bad_list_error(self, what: str) -> InvalidInput:
+        return InvalidInput(what, where=str(self._path), hint="Name another file with --list", code="bad_list")
 
     def close(self) -> None:
         self._file.close()
@@ -116,7 +114,7 @@ class ExceptionsList:
 
     def rules(self) -> list[str]:
         """Return the names of all audit rules that were ever run."""
-        with self._told():
+        with self._translate_errors():
             return [rule for (rule,) in self._file.execute("SELECT DISTINCT rule FROM checks ORDER BY rule")]
 
     def findings(self, rule: str = "", *, only_open: bool = True) -> Iterator[Finding]:
@@ -124,7 +122,7 @@ class ExceptionsList:
         listed = """SELECT id, rule, status, row, first_height, last_height FROM exceptions
             WHERE ? IN ('', rule) AND (status = 'open' OR NOT ?) ORDER BY rule, rowid"""
         said = "SELECT who, note, time FROM acknowledgements WHERE id = ? ORDER BY rowid"
-        with self._told():
+        with self._translate_errors():
             for name, of, status, row, first, last in self._file.execute(listed, (rule, only_open)):
                 notes = tuple(Acknowledgement(*each) for each in self._file.execute(said, (name,)))
                 yield Finding(name, of, status, json.loads(row), first, last, notes)
@@ -155,17 +153,14 @@ class ExceptionsList:
         what = f"{text!r} is too short to name one exception" if found else f"there is no exception {text!r}"
         raise InvalidInput(what, hint="'p2pledger audit exceptions' lists them", code="unknown_exception")
 
-    def _one(self, sql: str) -> Any:
-        return self._file.execute(sql).fetchall()[0][0]
-
     @contextmanager
     def _writing(self) -> Iterator[None]:
-        with self._told(), self._file:
+        with self._translate_errors(), self._file:
             self._file.execute("BEGIN IMMEDIATE")
             yield
 
     @contextmanager
-    def _told(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except sqlite3.Error as error:

@@ -30,6 +30,7 @@ from p2pledger.engine import system
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.engine.storage.service_stores import StoreSchema, open_service_store
 
 FILE: Final = "fix.sqlite"
 _FORMAT: Final = 3
@@ -43,8 +44,7 @@ _LOG_BYTES: Final = 4_300_000
 _INLINE_S: Final = 0.001
 """The flush duration below which the next flush runs in the event loop, since a thread would save almost nothing."""
 _JOINED: Final = nullcontext()
-_TABLES: Final = f"""
-BEGIN IMMEDIATE;
+_TABLES: Final = """
 CREATE TABLE IF NOT EXISTS fix_sessions (
     id INTEGER PRIMARY KEY, name TEXT NOT NULL UNIQUE, resets INTEGER NOT NULL DEFAULT 0,
     next_in INTEGER NOT NULL DEFAULT 1, next_out INTEGER NOT NULL DEFAULT 1,
@@ -53,16 +53,12 @@ CREATE TABLE IF NOT EXISTS fix_sessions (
 CREATE TABLE IF NOT EXISTS fix_messages (
     session INTEGER NOT NULL, resets INTEGER NOT NULL, number INTEGER NOT NULL, type TEXT NOT NULL,
     time_ms INTEGER NOT NULL, frame BLOB NOT NULL, PRIMARY KEY (session, resets, number)) WITHOUT ROWID;
-PRAGMA user_version = {_FORMAT};
-COMMIT;
 """
 _FROM_FORMAT_1: Final = """
-BEGIN IMMEDIATE;
 ALTER TABLE fix_sessions ADD COLUMN stored_bytes INTEGER NOT NULL DEFAULT 0;
 UPDATE fix_sessions SET stored_bytes = (SELECT coalesce(sum(length(frame)), 0) FROM fix_messages WHERE session = id);
-PRAGMA user_version = 2;
-COMMIT;
 """
+_SCHEMA: Final = StoreSchema(_FORMAT, _TABLES, migrations={1: _FROM_FORMAT_1})
 
 
 class Numbers(NamedTuple):
@@ -131,14 +127,11 @@ class Store:
         if directory is not None:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             resources.callback(DirectoryLock(directory, "a FIX gateway").release)
-        db = sqlite3.connect(directory / FILE if directory else ":memory:", isolation_level=None)
+        too_new = StorageFailed("the FIX store was written by a newer version", where=self._where)
+        db = open_service_store(directory / FILE if directory else ":memory:", _SCHEMA, lambda _: too_new)
         resources.callback(db.close)
-        if (found := db.execute("PRAGMA user_version").fetchone()[0]) > _FORMAT:
-            raise StorageFailed("the FIX store was written by a newer version", where=self._where)
-        db.execute("PRAGMA fullfsync = ON")
         # With NORMAL a commit does not flush the write-ahead log. ``sync`` does.
-        db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = FAST;")
-        db.executescript(_FROM_FORMAT_1 + _TABLES if found == 1 else _TABLES)
+        db.executescript("PRAGMA synchronous = NORMAL; PRAGMA secure_delete = FAST;")
         if directory is not None:
             self._write_ahead_log = os.open(directory / f"{FILE}-wal", os.O_RDWR | os.O_CLOEXEC)
             resources.callback(os.close, self._write_ahead_log)

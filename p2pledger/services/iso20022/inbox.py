@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.files import sync_directory
+from p2pledger.engine.storage.service_stores import StoreSchema, open_service_store
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.errors import InvalidInput
 
@@ -32,8 +33,7 @@ MOST_OPEN: Final = 10_000
 _FORMAT: Final = 1
 _CORRECTION: Final = "corrects a rejected instruction"
 _MOST_REASON: Final = 2_000
-_TABLES: Final = f"""
-BEGIN IMMEDIATE;
+_TABLES: Final = """
 CREATE TABLE IF NOT EXISTS messages (
     number INTEGER PRIMARY KEY, received_ms INTEGER NOT NULL, source TEXT NOT NULL, sender TEXT NOT NULL,
     account BLOB NOT NULL, tx_id TEXT NOT NULL DEFAULT '', status TEXT NOT NULL DEFAULT 'open',
@@ -43,9 +43,8 @@ CREATE TABLE IF NOT EXISTS messages (
 CREATE INDEX IF NOT EXISTS by_status ON messages (status);
 CREATE INDEX IF NOT EXISTS by_tx_id ON messages (tx_id);
 CREATE INDEX IF NOT EXISTS by_instruction ON messages (instruction);
-PRAGMA user_version = {_FORMAT};
-COMMIT;
 """
+_SCHEMA: Final = StoreSchema(_FORMAT, _TABLES, is_shared=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,23 +98,14 @@ class Inbox:
     def __init__(self, directory: Path, network_id: bytes) -> None:
         self.path = inbox_path(directory, network_id)
         with self._errors():
-            self.path.parent.mkdir(mode=0o700, exist_ok=True)
-            self._file = sqlite3.connect(self.path, timeout=30, isolation_level=None)
-            try:
-                self._file.execute("PRAGMA synchronous = EXTRA")
-                self._file.execute("PRAGMA fullfsync = ON")
-                [(found,)] = self._run("PRAGMA user_version")
-                if not found:
-                    self._file.executescript(_TABLES)
-                    sync_directory(directory)
-                elif found != _FORMAT:
-                    hint = "Use the version of p2pledger that wrote it"
-                    raise StorageFailed(
-                        f"the inbox has the unsupported format {found}", where=str(self.path), hint=hint
-                    )
-            except BaseException:
-                self.close()
-                raise
+            if not self.path.exists():
+                self.path.parent.mkdir(mode=0o700, exist_ok=True)
+                sync_directory(directory)
+            self._file = open_service_store(self.path, _SCHEMA, self._format_error)
+
+    def _format_error(self, version: int) -> StorageFailed:
+        hint = "Use the version of p2pledger that wrote it"
+        return StorageFailed(f"the inbox has the unsupported format {version}", where=str(self.path), hint=hint)
 
     def close(self) -> None:
         self._file.close()

@@ -28,6 +28,7 @@ from p2pledger.client.confidential.messages import REFERENCE_BYTES
 from p2pledger.client.confidential.notes import NoteContents, read_as_viewer
 from p2pledger.client.confidential.reading import all_pools, note_pages
 from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.engine.storage.service_stores import StoreSchema, open_service_store
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.market.confidential import (
@@ -54,8 +55,7 @@ _REFRESH_MS: Final = 30_000
 """The age at which a pool's frozen notes are listed again, since freezes expire and a posted draft may lift one."""
 _PAUSE_MS: Final = 2_000
 """The minimum time before a pool's notes are listed again because of a refused transaction."""
-_TABLES: Final = f"""
-BEGIN IMMEDIATE;
+_TABLES: Final = """
 CREATE TABLE IF NOT EXISTS progress (owner BLOB, height INTEGER, time_ms INTEGER);
 CREATE TABLE IF NOT EXISTS notes (
     id BLOB PRIMARY KEY, asset BLOB, account BLOB, reference BLOB, ticket BLOB, amount BLOB, contents BLOB,
@@ -75,9 +75,8 @@ CREATE INDEX IF NOT EXISTS by_account ON tickets (account);
 CREATE TABLE IF NOT EXISTS attempts (
     id BLOB, asset BLOB, account BLOB, reference BLOB, ticket BLOB, amount BLOB, inputs BLOB, expires_ms INTEGER);
 CREATE TABLE IF NOT EXISTS outbox (id BLOB PRIMARY KEY, signed BLOB);
-PRAGMA user_version = {_FORMAT};
-COMMIT;
 """
+_SCHEMA: Final = StoreSchema(_FORMAT, _TABLES)
 IN_NOTES: Final = b"p2pl.inn"
 IN_PUBLIC: Final = b"p2pl.inp"
 """The salt prefixes of a transaction that collects income. They say whether holders are paid in notes or in public.
@@ -107,11 +106,10 @@ def open_store(directory: Path, owner: bytes) -> Iterator[sqlite3.Connection]:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             resources.callback(DirectoryLock(directory, "a keeper's service").release)
             (directory / FILE).touch(0o600)
-            db = sqlite3.connect(directory / FILE)
+            too_new = BadConfiguration("the keeper's store was written by a newer version", where=str(directory))
+            db = open_service_store(directory / FILE, _SCHEMA, lambda _: too_new)
             resources.callback(db.close)
-            if db.execute("PRAGMA user_version").fetchone()[0] > _FORMAT:
-                raise BadConfiguration("the keeper's store was written by a newer version", where=str(directory))
-            db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;" + _TABLES)
+            db.isolation_level = "DEFERRED"  # The writes in a block ``with db`` form one transaction.
             with db:
                 db.execute("INSERT INTO progress SELECT ?, 0, 0 WHERE NOT EXISTS (SELECT 1 FROM progress)", [owner])
             if db.execute("SELECT owner FROM progress").fetchone()[0] != owner:
