@@ -49,8 +49,8 @@ from p2pledger.primitives.market.approvals import (
     DecideApproval,
     ExecuteApproved,
     RequestApproval,
+    StepSet,
     step_digest,
-    to_bitmap,
 )
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.escrow import FulfilEscrow
@@ -354,7 +354,7 @@ def _chain(steps: Sequence[tuple[bytes, tuple[bytes, ...]]]) -> list[bytes]:
 
 
 def _bitmap(numbers: Iterable[int]) -> bytes:
-    return to_bitmap(sum(1 << number - 1 for number in set(numbers)))
+    return StepSet.of(*numbers).encode()
 
 
 def unsigned_operations(draft: Draft, client: Client) -> Sequence[Operation]:

@@ -33,7 +33,6 @@ from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.approvals import from_bitmap
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
 from p2pledger.primitives.responses.open_trades import QUEUES, OpenTrade, OpenTrades, OwnReferences, TradeAction
 
@@ -166,9 +165,10 @@ def _requests_by_instruction(read: Reading, accounts: set[bytes]) -> dict[bytes,
     found: dict[bytes, set[bytes]] = {}
     for request in requests_of(read, accounts):
         if request.pending_count and (row := read.books.row(ApprovalRow, ApprovalRow.key(request.id))):
-            pending = from_bitmap(row.pending)
-            for index, (_, step) in enumerate(read.books.rows(ApprovalStep, ApprovalStep.prefix(request.id))):
-                operations = step.operations if pending >> index & 1 else ()
+            pending = row.pending_steps
+            for key, step in read.books.rows(ApprovalStep, ApprovalStep.prefix(request.id)):
+                _, number = ApprovalStep.split_key(key)
+                operations = step.operations if number in pending else ()
                 for each in with_drafts_expanded(map(decode_operation, operations)):
                     if instruction := getattr(each, "instruction", b""):
                         found.setdefault(instruction, set()).add(request.id)

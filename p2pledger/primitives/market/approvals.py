@@ -36,6 +36,39 @@ def from_bitmap(bitmap: bytes) -> int:
     return int.from_bytes(bitmap, "little")
 
 
+@dataclass(frozen=True, slots=True)
+class StepSet:
+    """A set of step numbers, which count from 1. Operations and rows store it as a bitmap."""
+
+    bits: int
+
+    @classmethod
+    def of(cls, *numbers: int) -> StepSet:
+        bits = 0
+        for number in numbers:
+            bits |= 1 << (number - 1)
+        return cls(bits)
+
+    @classmethod
+    def decode(cls, bitmap: bytes) -> StepSet:
+        return cls(from_bitmap(bitmap))
+
+    def encode(self) -> bytes:
+        return to_bitmap(self.bits)
+
+    def __contains__(self, number: int) -> bool:
+        return bool(self.bits & (1 << (number - 1)))
+
+    def __len__(self) -> int:
+        return self.bits.bit_count()
+
+    def __or__(self, other: StepSet) -> StepSet:
+        return StepSet(self.bits | other.bits)
+
+    def __sub__(self, other: StepSet) -> StepSet:
+        return StepSet(self.bits & ~other.bits)
+
+
 _ARTICLE: Final = ArticleTerms(61, "an account's keys prepare and approve its business", fixed=True)
 
 

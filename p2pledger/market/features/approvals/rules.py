@@ -13,8 +13,9 @@ The compiled core accepts an approved step as the authority for instructions, af
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
+from struct import Struct
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
@@ -43,9 +44,8 @@ from p2pledger.primitives.market.approvals import (
     DecideApproval,
     ExecuteApproved,
     RequestApproval,
-    from_bitmap,
+    StepSet,
     step_digest,
-    to_bitmap,
 )
 from p2pledger.primitives.market.bookings import PairBooking
 from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, PostDraft, SignDraft, encode_operations
@@ -54,13 +54,17 @@ from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.schema.forms import Instrument, Operation, since
 
 MAX_QUEUE_BYTES: Final = MOST_OPEN * MAX_DRAFT_BYTES
 """The limit on a party's open requests: as much state as its open drafts may take."""
 _REQUEST_BYTES: Final = 4_096
 _STEP_BYTES: Final = 256
 _DELETED_PER_TASK: Final = 64
+_STEP_KEY: Final = Struct(">x32sH")
+"""The row's kind, the request and the step's number."""
+_EXECUTED_STEP_KEY: Final = Struct(">x32s16s")
+"""The row's kind, the request and the step's salt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +93,14 @@ class ApprovalRow(PartRow):
     def is_complete(self) -> bool:
         return self.posted_count == self.terms.step_count
 
+    @property
+    def pending_steps(self) -> StepSet:
+        return StepSet.decode(self.pending)
+
+    @property
+    def executed_steps(self) -> StepSet:
+        return StepSet.decode(self.executed)
+
 
 @dataclass(frozen=True, slots=True)
 class ApprovalStep(PartRow):
@@ -99,6 +111,19 @@ class ApprovalStep(PartRow):
 
     salt: bytes
     operations: tuple[bytes, ...]
+
+    @classmethod
+    def key_of(cls, request: bytes, number: int) -> bytes:
+        return cls.key(request, number.to_bytes(2))
+
+    @staticmethod
+    def split_key(key: bytes) -> tuple[bytes, int]:
+        """Return the request and the step's number."""
+        return _STEP_KEY.unpack_from(key)
+
+    def decode_operations(self) -> Iterable[Operation]:
+        """Return the step's operations, and those of the drafts among them."""
+        return with_drafts_expanded(map(decode_stored_operation, self.operations))
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +164,11 @@ class ExecutedUniqueStep(PartRow):
     table: ClassVar[Table] = Table.DRAFTS
     kind: ClassVar[int] = 8
 
+    @staticmethod
+    def salt_in(key: bytes) -> bytes:
+        _, salt = _EXECUTED_STEP_KEY.unpack_from(key)
+        return bytes(salt)
+
 
 def clerk_account(books: Books, signed: SignedTransaction) -> tuple[bytes, ...]:
     """Return the account, if any, for which one key suffices in this transaction.
@@ -173,7 +203,9 @@ class RequestApprovalRule(_SignedByOneKey):
     """
 
     def execute(self, books: Books, operation: RequestApproval, place: BlockContext) -> None:
-        by, identifier, index = operation.by, operation.id, AccountApproval.key(operation.by, operation.salt)
+        by = operation.by
+        identifier = operation.id
+        index = AccountApproval.key(operation.by, operation.salt)
         if not place.spec.parameters.least_fee:
             require_party(books, by)
         if books.row(AccountApproval, index) or books.row(ApprovalRow, ApprovalRow.key(identifier)):
@@ -202,7 +234,8 @@ class AddApprovalStepRule(_SignedByOneKey):
 
     def execute(self, books: Books, operation: AddApprovalStep, place: BlockContext) -> None:
         row = _require_open(books, operation, place.time_ms)
-        step, number = ApprovalStep(operation.salt, operation.operations), row.posted_count + 1
+        step = ApprovalStep(operation.salt, operation.operations)
+        number = row.posted_count + 1
         is_last = number == row.terms.step_count
         if step_digest(step.salt, step.operations, operation.rest) != row.rest or is_last == any(operation.rest):
             raise Refused(Reason.BAD_APPROVAL, "this is not the request's next step")
@@ -215,11 +248,12 @@ class AddApprovalStepRule(_SignedByOneKey):
                 raise register_closed(books, place, converting)
         if operation.unique:
             _claim_salt(books, operation, number)
-        size, pending = _STEP_BYTES + sum(map(len, step.operations)), from_bitmap(row.pending) | 1 << number - 1
+        size = _STEP_BYTES + sum(map(len, step.operations))
+        pending = row.pending_steps | StepSet.of(number)
         _charge(books, row.party, size)
         row = replace(row, rest=operation.rest, posted_count=number, size_bytes=row.size_bytes + size)
-        books.put(ApprovalStep, ApprovalStep.key(operation.approval, number.to_bytes(2)), step)
-        books.put(ApprovalRow, ApprovalRow.key(operation.approval), replace(row, pending=to_bitmap(pending)))
+        books.put(ApprovalStep, ApprovalStep.key_of(operation.approval, number), step)
+        books.put(ApprovalRow, ApprovalRow.key(operation.approval), replace(row, pending=pending.encode()))
 
 
 class DecideApprovalRule(_SignedByOneKey):
@@ -233,14 +267,17 @@ class DecideApprovalRule(_SignedByOneKey):
     """
 
     def execute(self, books: Books, operation: DecideApproval, place: BlockContext) -> None:
-        row, keys = _require_open(books, operation, place.time_ms), _signing_keys(books, operation.by)
-        steps, pending = from_bitmap(operation.steps), from_bitmap(row.pending)
+        row = _require_open(books, operation, place.time_ms)
+        keys = _signing_keys(books, operation.by)
+        steps = StepSet.decode(operation.steps)
+        pending = row.pending_steps
         if not row.is_complete and (operation.approve or steps):
             raise Refused(Reason.BAD_APPROVAL, "the request is incomplete")
-        if steps & ~pending or (operation.approve and steps != pending):
+        if steps - pending or (operation.approve and steps != pending):
             raise Refused(Reason.BAD_APPROVAL, "these are not the pending steps")
         if not operation.approve:
-            _finish(books, place, replace(row, rejected_by=keys[0], reason=operation.reason), steps, "rejected")
+            row = replace(row, rejected_by=keys[0], reason=operation.reason)
+            _finish_steps(books, place, row, steps or pending, "rejected")
         elif operation.reason:
             raise Refused(Reason.BAD_APPROVAL, "only a rejection has a reason")
         else:
@@ -260,10 +297,12 @@ class ExecuteApprovedRule(_SignedByOneKey):
     """
 
     def execute(self, books: Books, operation: ExecuteApproved, place: BlockContext) -> None:
-        row, step = _require_open(books, operation, place.time_ms), 1 << operation.step - 1
+        row = _require_open(books, operation, place.time_ms)
+        step = StepSet.of(operation.step)
         if books.signed:  # A view that tries operations has no transaction.
             _require_approved(books, operation, books.signed.transaction.operations)
-        _finish(books, place, replace(row, executed=to_bitmap(from_bitmap(row.executed) | step)), step, "executed")
+        executed = row.executed_steps | step
+        _finish_steps(books, place, replace(row, executed=executed.encode()), step, "executed")
 
 
 def expire_approval(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -272,9 +311,9 @@ def expire_approval(books: Books, place: BlockContext, reference: bytes) -> int:
     assert row is not None, "a request outlives its task"
     steps = list(islice(books.rows(ApprovalStep, ApprovalStep.prefix(reference)), _DELETED_PER_TASK))
     kept = islice(books.rows(ExecutedUniqueStep, ExecutedUniqueStep.prefix(reference)), _DELETED_PER_TASK)
-    salts = [] if row.size_bytes else [key[33:49] for key, _ in kept]
+    salts = [] if row.size_bytes else [ExecutedUniqueStep.salt_in(key) for key, _ in kept]
     if not row.ending:
-        _finish(books, place, row, 0, "expired")
+        _finish_steps(books, place, row, row.pending_steps, "expired")
     elif steps or salts:
         for key, step in steps:
             _delete_step(books, row, key, step)
@@ -295,19 +334,21 @@ def expire_approval(books: Books, place: BlockContext, reference: bytes) -> int:
 
 def _claim_salt(books: Books, operation: AddApprovalStep, number: int) -> None:
     key = UniqueStep.key(operation.by, operation.salt)
-    if (other := books.row(UniqueStep, key)) and (row := books.row(ApprovalRow, ApprovalRow.key(other.approval))):
-        for status, steps in (("pending", row.pending), ("executed", row.executed)):
-            if from_bitmap(steps) >> other.number - 1 & 1:
+    other = books.row(UniqueStep, key)
+    if other and (row := books.row(ApprovalRow, ApprovalRow.key(other.approval))):
+        for status, steps in (("pending", row.pending_steps), ("executed", row.executed_steps)):
+            if other.number in steps:
                 raise Refused(Reason.BAD_APPROVAL, f"step {number} is already {status} in {other.approval.hex()[:16]}")
     books.put(UniqueStep, key, UniqueStep(operation.approval, number))
 
 
 def _delete_step(books: Books, row: ApprovalRow, key: bytes, step: ApprovalStep) -> None:
     """Delete a step of an ended request. An executed unique step keeps its salt."""
-    request, number, salt_key = key[1:33], int.from_bytes(key[33:35]), UniqueStep.key(row.terms.by, step.salt)
+    request, number = ApprovalStep.split_key(key)
+    salt_key = UniqueStep.key(row.terms.by, step.salt)
     books.put(ApprovalStep, key, None)
     if books.row(UniqueStep, salt_key) == UniqueStep(request, number):
-        if from_bitmap(row.executed) >> number - 1 & 1:
+        if number in row.executed_steps:
             books.put(ExecutedUniqueStep, ExecutedUniqueStep.key(request, step.salt), ExecutedUniqueStep())
         else:
             books.put(UniqueStep, salt_key, None)
@@ -315,15 +356,17 @@ def _delete_step(books: Books, row: ApprovalRow, key: bytes, step: ApprovalStep)
 
 def void_step(books: Books, place: BlockContext, change: Change, key: bytes, step: ApprovalStep) -> None:
     """Reject a pending step that names a reorganised asset: it was prepared for the old units."""
-    row, bit = books.row(ApprovalRow, ApprovalRow.key(key[1:33])), 1 << int.from_bytes(key[33:35]) - 1
-    if row and from_bitmap(row.pending) & bit and _names_asset(books, step, change.asset):
+    request, number = ApprovalStep.split_key(key)
+    row = books.row(ApprovalRow, ApprovalRow.key(request))
+    if row and number in row.pending_steps and _names_asset(books, step, change.asset):
         row = replace(row, rejected_by=b"", reason=f"void after the {change.title}")
-        _finish(books, place, row, bit if row.is_complete else 0, "rejected")
+        voided = StepSet.of(number) if row.is_complete else row.pending_steps
+        _finish_steps(books, place, row, voided, "rejected")
 
 
 def assets_of(books: Books, key: bytes, step: ApprovalStep) -> Iterator[bytes]:
     """Yield the assets under which a step is indexed, so that a reorganisation does not read whole imports."""
-    for each in with_drafts_expanded(map(decode_stored_operation, step.operations)):
+    for each in step.decode_operations():
         if isinstance(each, Instruct):
             yield from (leg.asset for leg in each.legs)
         elif not isinstance(each, PostDraft | SignDraft | Affirm | PairBooking):
@@ -331,13 +374,29 @@ def assets_of(books: Books, key: bytes, step: ApprovalStep) -> Iterator[bytes]:
 
 
 def _names_asset(books: Books, step: ApprovalStep, asset: bytes) -> bool:
-    for each in with_drafts_expanded(map(decode_stored_operation, step.operations)):
-        data = encode(each.values())
-        book = books.row(BookRow, BookRow.key(each.book)) if isinstance(each, EnterTradingOrder) else None
-        is_linked = isinstance(each, AgreeLink) and asset[:12] in data and asset[12:] in data
-        if asset in data or asset_text(asset).encode() in data or is_linked or (book and book.security == asset):
-            return True
-    return False
+    return any(_trades_asset(books, each, asset) or _mentions_asset(each, asset) for each in step.decode_operations())
+
+
+def _trades_asset(books: Books, operation: Operation, asset: bytes) -> bool:
+    if not isinstance(operation, EnterTradingOrder):
+        return False
+    book = books.row(BookRow, BookRow.key(operation.book))
+    return book is not None and book.security == asset
+
+
+def _mentions_asset(operation: Operation, asset: bytes) -> bool:
+    """Return whether the asset's identifier or name occurs anywhere in the operation.
+
+    The schema's asset fields would miss one inside a text or a program's call data. Block results depend on every
+    match, even an accidental one.
+    """
+    data = encode(operation.values())
+    if asset in data or asset_text(asset).encode() in data:
+        return True
+    # A link has the two parts of an asset in separate fields.
+    instrument = asset[: Instrument.width]
+    register = asset[Instrument.width :]
+    return isinstance(operation, AgreeLink) and instrument in data and register in data
 
 
 def _policy_keys(books: Books, account: bytes, keys: Sequence[bytes]) -> tuple[bytes, ...]:
@@ -362,20 +421,22 @@ def _require_open(
 
 
 def _require_approved(books: Books, operation: ExecuteApproved, transaction: Sequence[Operation]) -> None:
-    row, policy = _require_open(books, operation), require_account(books, operation.by).policy
+    row = _require_open(books, operation)
+    policy = require_account(books, operation.by).policy
     if not (row.is_complete and {*operation.keys} <= {*row.keys} and policy.satisfied_by(operation.keys)):
         raise Refused(Reason.NOT_APPROVED)
-    step = books.row(ApprovalStep, ApprovalStep.key(operation.approval, operation.step.to_bytes(2)))
+    step = books.row(ApprovalStep, ApprovalStep.key_of(operation.approval, operation.step))
     if step is None or transaction[0] != operation or encode_operations(transaction[1:]) != step.operations:
         raise Refused(Reason.BAD_APPROVAL, "execute_approved comes first, then exactly the step's operations")
-    if not from_bitmap(row.pending) >> operation.step - 1 & 1:
+    if operation.step not in row.pending_steps:
         raise Refused(Reason.APPROVAL_ENDED, "the step is not pending")
 
 
-def _finish(books: Books, place: BlockContext, row: ApprovalRow, steps: int, ending: str) -> None:
-    """Remove steps from the pending ones; 0 means all. The request ends with its last pending step."""
-    terms, pending = row.terms, from_bitmap(row.pending) & ~steps if steps else 0
-    row = replace(row, pending=to_bitmap(pending), ending="" if pending else ending)
+def _finish_steps(books: Books, place: BlockContext, row: ApprovalRow, steps: StepSet, ending: str) -> None:
+    """Remove steps from the pending ones. The request ends with its last pending step."""
+    terms = row.terms
+    pending = row.pending_steps - steps
+    row = replace(row, pending=pending.encode(), ending="" if pending else ending)
     books.put(ApprovalRow, ApprovalRow.key(terms.id), row)
     if not pending:
         unschedule(books, terms.expires_ms + 1, DueKind.APPROVAL_EXPIRY, terms.id)

@@ -11,7 +11,6 @@ from p2pledger.market.features.drafts.views import NOTICE_MS
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.market.approvals import from_bitmap
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.display import escape_invisible
@@ -23,13 +22,14 @@ def approval(read: Reading, fields: Fields) -> ApprovalSteps:
     row = read.books.row(ApprovalRow, ApprovalRow.key(identifier))
     if row is None or not read.scope.may_read(row.terms.by):
         raise NoView("unknown_approval", f"there is no approval request {identifier.hex()} that this key may read")
-    pending, executed = from_bitmap(row.pending), from_bitmap(row.executed)
+    pending = row.pending_steps
+    executed = row.executed_steps
 
     def steps() -> Iterator[ApprovalStepLine]:
         start = ApprovalStep.key(identifier, after[:2])
         for key, step in read.books.rows(ApprovalStep, ApprovalStep.prefix(identifier), start):
-            bit = 1 << (number := int.from_bytes(key[33:35])) - 1
-            status = "pending" if pending & bit else "executed" if executed & bit else "rejected"
+            _, number = ApprovalStep.split_key(key)
+            status = "pending" if number in pending else "executed" if number in executed else "rejected"
             yield ApprovalStepLine(number, status, step.salt.hex(), tuple(map(bytes.hex, step.operations)))
 
     shown = steps() if pending and row.is_complete else ()
@@ -94,5 +94,5 @@ def request_line(read: Reading, row: ApprovalRow) -> ApprovalLine:
     return ApprovalLine(
         *(terms.id, row.ending or status, terms.by, terms.salt.hex(), terms.digest, terms.step_count, terms.expires_ms),
         *(terms.note, row.prepared_by, keys, unsigned, weight, policy.threshold),
-        *(from_bitmap(row.pending).bit_count(), from_bitmap(row.executed).bit_count(), row.rejected_by, row.reason),
+        *(len(row.pending_steps), len(row.executed_steps), row.rejected_by, row.reason),
     )
