@@ -72,6 +72,9 @@ class Lookups:
     """The answers that a group has read. None marks a text or an account that needs the general path."""
 
     def __init__(self) -> None:
+        self.clear()
+
+    def clear(self) -> None:
         self.accounts: dict[str, bytes | None] = {}
         self.books: dict[str, BookLine | None] = {}
         self.sides = SideDefaults()
@@ -107,12 +110,14 @@ def _is_eligible(name: str) -> bool:
 
 class FastPath:
     def __init__(self, client: Client, resolver: Resolver) -> None:
-        self._client, self._resolver = client, resolver
+        self._client = client
+        self._resolver = resolver
         self._batcher = Batcher(client, self._prepare_concurrent, max_items=MAX_CALLS, max_in_flight=1)
 
     async def prepare(self, call: PlainCall) -> PreparedCall | None:
         """Prepare an eligible call together with concurrent ones, and read the fee. Return None to decline."""
-        if prepared := (await self._batcher.run([call], 0))[0]:
+        [prepared] = await self._batcher.run([call], 0)
+        if prepared:
             prepared.fee_age_s = READ_AHEAD_TTL_S
         return prepared
 
@@ -126,13 +131,18 @@ class FastPath:
         is_sound = False
         try:
             with allow_stale() as marks, ReadAhead(self._client) as guesses:
-                guesses += [FEE_QUERY] * reads_fee
-                prepared = await self._build_all(calls, lookups, guesses)
-                await self._find_signers([*filter(None, prepared)])
-                await self._find_keys([*filter(None, prepared)], lookups)
-                if reads_fee and any(prepared):
+                if reads_fee:
+                    guesses.append(FEE_QUERY)
+                base = await self._resolver.base_names()
+                await self._read_names(calls, lookups, guesses)
+                prepared = await self._build_all(calls, lookups, base)
+                await self._complete_sides(calls, prepared, lookups.sides)
+                built = [call for call in prepared if call]
+                await self._find_signers(built)
+                await self._find_keys(built, lookups)
+                if reads_fee and built:
                     await self._client.least_fee()
-                await warn_of_rivals(self._client, [x for each in prepared if each for x in each.operations])
+                await warn_of_rivals(self._client, [operation for call in built for operation in call.operations])
             is_sound = not marks
         except ConnectionLost:
             raise
@@ -140,48 +150,60 @@ class FastPath:
             pass
         finally:
             if not is_sound:
-                lookups.accounts, lookups.books, lookups.keys, lookups.sides = {}, {}, {}, SideDefaults()
-        return [each if each and each.keypairs else None for each in prepared] if is_sound else [None] * len(calls)
+                lookups.clear()
+        if not is_sound:
+            return [None] * len(calls)
+        return [call if call and call.keypairs else None for call in prepared]
 
-    async def _build_all(
-        self, calls: Sequence[PlainCall], lookups: Lookups, guesses: list[ReadRequest]
-    ) -> list[PreparedCall | None]:
-        resolver, base = self._resolver, await self._resolver.base_names()
+    async def _read_names(self, calls: Sequence[PlainCall], lookups: Lookups, guesses: list[ReadRequest]) -> None:
+        """Read the accounts outside lists and records, and the books. The first request takes the guesses along."""
+        resolver = self._resolver
         texts, signers, books = _texts_in(calls)
         books -= lookups.books.keys()
-        guesses += [query for query in resolver.predict_key_queries(signers) if query[1][0] not in lookups.keys]
+        new_signers = [text for text in signers if resolver.guess_account(text) not in lookups.keys]
+        guesses += resolver.predict_key_queries(new_signers)
         guesses += _book_queries(books, resolver.guess_account).values()
         lookups.accounts |= await resolver.find_accounts([text for text in texts if text not in lookups.accounts])
         if books:
             lookups.books |= await self._read_books(books, lookups)
+
+    async def _build_all(self, calls: Sequence[PlainCall], lookups: Lookups, base: Names) -> list[PreparedCall | None]:
+        """Build the calls. Those whose lists or records name further parties are built again after one more read."""
         names = _GroupNames({}, base.decimals, keys=base.keys, found=lookups.accounts)
-        prepared, incomplete = [], []
+        prepared = []
+        incomplete = []
         for at, call in enumerate(calls):
             misses = len(names.missed)
             prepared.append(_build(call, names, lookups))
             if len(names.missed) > misses:
                 incomplete.append(at)
-        if incomplete:  # Their lists or records name further parties.
-            lookups.accounts |= await resolver.find_accounts(set(names.missed))
+        if incomplete:
+            lookups.accounts |= await self._resolver.find_accounts(set(names.missed))
         for at in incomplete:
             names.missed.clear()
             built = _build(calls[at], names, lookups)
             prepared[at] = None if names.missed else built
+        return prepared
+
+    async def _complete_sides(
+        self, calls: Sequence[PlainCall], prepared: list[PreparedCall | None], defaults: SideDefaults
+    ) -> None:
         for call, built in zip(calls, prepared, strict=True):
             for at, (name, fields) in enumerate(call):
                 if name == "instruct" and built:
-                    built.operations[at] = await lookups.sides.apply(self._client, built.operations[at], fields)
-        return prepared
+                    built.operations[at] = await defaults.apply(self._client, built.operations[at], fields)
 
     async def _read_books(self, books: set[str], lookups: Lookups) -> dict[str, BookLine | None]:
         from p2pledger.primitives.responses.trading import BookLine
 
         found: dict[str, BookLine | None] = dict.fromkeys(books)
         queries = _book_queries(books, lookups.accounts.get)
-        for book, answer in zip(queries, await self._client.read_shared(ViewAnswer, [*queries.values()]), strict=True):
+        answers = await self._client.read_shared(ViewAnswer, list(queries.values()))
+        for book, answer in zip(queries, answers, strict=True):
             if isinstance(answer, ViewAnswer):
                 line = unpack(BookLine, answer.statement)
-                if is_full_id(book) or (line.symbol == book.partition("@")[0] and line.phase != "delisted"):
+                symbol, _, _ = book.partition("@")
+                if is_full_id(book) or (line.symbol == symbol and line.phase != "delisted"):
                     found[book] = line
         return found
 
@@ -190,12 +212,13 @@ class FastPath:
         resolver = self._resolver
         for call in calls:
             call.signers = named_signers(call.operations, resolver.understood_rules)
-        if not (asked := [call for call in calls if not call.signers]):
+        asked = [call for call in calls if not call.signers]
+        if not asked:
             return
         from p2pledger.primitives.responses.directory import Signers
 
-        queries = [("view", ("signers", (tuple([encode(one.values()) for one in x.operations]),))) for x in asked]
-        for call, answer in zip(asked, await self._client.read_shared(ViewAnswer, queries), strict=True):
+        answers = await self._client.read_shared(ViewAnswer, [_signers_query(call) for call in asked])
+        for call, answer in zip(asked, answers, strict=True):
             if isinstance(answer, ViewAnswer):
                 call.signers = unpack(Signers, answer.statement).accounts
                 for operation in call.operations:
@@ -203,27 +226,50 @@ class FastPath:
                         resolver.understood_rules = max(resolver.understood_rules, operation.min_rules_version())
 
     async def _find_keys(self, calls: list[PreparedCall], lookups: Lookups) -> None:
-        known = lookups.keys
-        known |= await self._resolver.find_keys({one for call in calls for one in call.signers if one not in known})
+        unknown = {account for call in calls for account in call.signers if account not in lookups.keys}
+        lookups.keys |= await self._resolver.find_keys(unknown)
         for call in calls:
-            keypairs = [found for account in call.signers if (found := known[account])]
-            if len(keypairs) == len(call.signers):
-                call.keypairs = [*{keypair.public_key: keypair for found in keypairs for keypair in found}.values()]
+            call.keypairs = _keypairs_for(call.signers, lookups)
+
+
+def _signers_query(call: PreparedCall) -> ReadRequest:
+    operations = tuple([encode(operation.values()) for operation in call.operations])
+    return "view", ("signers", (operations,))
+
+
+def _keypairs_for(signers: Sequence[bytes], lookups: Lookups) -> list[Keypair]:
+    """Return the signers' keys without repeats, or none if any signer lacks its keys."""
+    by_public_key = {}
+    for account in signers:
+        keypairs = lookups.keys[account]
+        if not keypairs:
+            return []
+        for keypair in keypairs:
+            by_public_key[keypair.public_key] = keypair
+    return list(by_public_key.values())
 
 
 def _texts_in(calls: Sequence[PlainCall]) -> tuple[set[str], set[str], set[str]]:
     """Return the accounts outside lists and records, the likely signers among them, and the books."""
-    accounts, signers, books = set(), set(), set()
+    accounts = set()
+    signers = set()
+    books = set()
     for call in calls:
         for name, fields in call:
             for key, signs in account_fields(name):
-                if type(text := fields.get(key)) is str and text:
+                text = fields.get(key)
+                if type(text) is str and text:
                     accounts.add(text)
                     if signs:
                         signers.add(text)
-            if name == _ORDER and type(book := fields.get("book")) is str and book == book.strip():
+            book = fields.get("book")
+            if name == _ORDER and type(book) is str and book == book.strip():
                 books.add(book)
-    return accounts | {book.partition("@")[2] for book in books} - {""}, signers, books
+    for book in books:
+        _, _, venue = book.partition("@")
+        if venue:
+            accounts.add(venue)
+    return accounts, signers, books
 
 
 @lru_cache(1_024)
@@ -254,11 +300,13 @@ def _build(call: PlainCall, names: Names, lookups: Lookups) -> PreparedCall | No
         for name, given in call:
             fields = {**PLAIN_TRADE, **given} if name == "instruct" else given
             if name == _ORDER:
-                if not (book := lookups.books.get(fields["book"])):
+                book = lookups.books.get(fields["book"])
+                if book is None:
                     return None
                 units = parse_amount(str(fields["quantity"]), book.security_decimals, "")
                 fields = {**fields, "book": book.book, "quantity": str(units)}
-            if not (operation := try_parse_operation(name, fields, names, prepared.notes.append, os.urandom(16))):
+            operation = try_parse_operation(name, fields, names, prepared.notes.append, os.urandom(16))
+            if operation is None:
                 return None
             prepared.operations.append(with_leg_count(operation, given) if name == "instruct" else operation)
     except Exception:  # The general path raises it again, for this caller alone.
