@@ -52,7 +52,7 @@ _BACKLOG_PAUSE_MS: Final = 15_000
 class Counters:
     """A node's counts since it started: ``published``, ``received``, and one for each way to lose a message.
 
-    docs/start/gossip.md explains them.
+    docs/reference/gossip-nodes.md explains them.
     """
 
     published: int = 0
