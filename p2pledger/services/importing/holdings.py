@@ -39,9 +39,11 @@ class Holdings:
         await self._staging.check("holdings", self._check)
 
     async def _check(self, row: Row) -> None:
-        market, (party, code, quantity, amounts, is_template) = self._market, row.data
+        market, (party, code, quantity, amounts, is_template, money_fault) = self._market, row.data
         account, line = await market.account("party", party), market.asset("instrument", code)
         asset, doubt = line.asset, None
+        if line.kind == AssetKind.MONEY and money_fault:
+            raise BadCell("quantity", money_fault)
         if line.kind == AssetKind.SECURITY and not quantity.startswith("-"):
             stated, quotation = StatedAmounts(*amounts), await market.quotation(asset)
             quantity, _, doubt, _ = resolve_holding(stated, self._format, quotation, is_template=is_template)

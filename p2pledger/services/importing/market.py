@@ -38,7 +38,7 @@ from p2pledger.primitives.responses.netting import NetLine
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.services.face_values import face_value_of, fetch_face_values, load_face_values
-from p2pledger.services.importing.quantities import Quotation
+from p2pledger.services.importing.quantities import PENCE_MARKETS, Quotation
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.importing.vocabulary import UNITS
 
@@ -170,10 +170,15 @@ class Market:
         """Return how an asset is quoted, by its row among the instruments or else by its CFI code."""
         if asset not in self._quotations:
             row = None if asset in self.absent else (await self.client.row(InstrumentRow.table, asset)).value
-            category = InstrumentRow.decode(row).cfi[:1] if row else ""
+            described = InstrumentRow.decode(row) if row else None
+            category = described.cfi[:1] if described else ""
             quantity_type = self._quoted_in.get(asset) or UNITS * (category in _COUNTED_CLASSES)
             self._quotations[asset] = Quotation(
-                face_value_of(self.face_values, asset), quantity_type, category == "D", self.assets[asset].decimals
+                face_value_of(self.face_values, asset),
+                quantity_type,
+                category == "D",
+                self.assets[asset].decimals,
+                described.currency if described else PENCE_MARKETS.get(asset_text(asset)[:2], ""),
             )
         return self._quotations[asset]
 

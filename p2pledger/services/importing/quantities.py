@@ -29,8 +29,13 @@ from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.vocabulary import FACE, FACE_OR_UNITS, NET, PERCENT, UNITS
 from p2pledger.services.trade_amounts import Mismatch, TradeAmounts, UnknownFaceValue
 
-_QUOTED_IN_HUNDREDTHS: Final = ("GBP", "ILS", "ZAR")
-"""The currencies whose exchanges quote shares in the minor unit."""
+PENCE_MARKETS: Final = {"GB": "GBP", "GG": "GBP", "IM": "GBP", "JE": "GBP", "IL": "ILS", "ZA": "ZAR"}
+"""The countries, as in an ISIN, whose shares are quoted in the minor unit, with their currencies."""
+_QUOTED_IN_HUNDREDTHS: Final = frozenset(PENCE_MARKETS.values())
+_MAX_UNLISTED_INTEREST: Final = Decimal("0.1")
+"""The share of a bond's clean value by which accrued interest may raise its market value."""
+_MAX_UNSTATED_RATE: Final = 10
+"""Beyond this factor, a price in percent explains a market value better than an exchange rate does."""
 _MIN_DISTINCT_FACE_VALUE: Final = 10
 """From this face value on, a price of about 1 is likelier a fraction of par than the price of a unit."""
 _MIN_DENOMINATION: Final = 100
@@ -51,6 +56,8 @@ class Quotation(NamedTuple):
     quantity_type: str = ""
     is_debt: bool = False
     decimals: int = 0
+    currency: str = ""
+    """The likely currency of a price that states none."""
 
     def may_be_face_amount(self, quantity: Decimal) -> bool:
         """Return whether a quantity is the face amount of a number of units that can be held, and of at least one."""
@@ -86,7 +93,10 @@ def resolve_holding(
     ``is_template``: the table has the template's header, under which a quantity counts units by default.
     """
     row, conflict = _apply_quotation(row, format, quotation)
-    doubt, legs = row.doubt, None
+    doubt, legs = None, None
+    if row.quantity_type != UNITS and quotation.face_value is None and row.amount and Decimal(row.quantity):
+        # An unreadable price matters only if it could have shown an unexpected face amount.
+        doubt = row.doubt if _is_near_par(_fraction_of_par(row)) else None
     if _has_price_and_value(row):
         try:
             legs = _decide_by_numbers(row, format, quotation)
@@ -96,7 +106,10 @@ def resolve_holding(
             how = "A bond needs its face value" if mismatch.is_far else "Set tolerance in a mapping"
             how = f"A price in pence or in another currency needs a price_currency. {how}"
             doubt = value_column, f"the row does not add up: {mismatch}. {how}, or leave this column out with --ignore"
-    legs = legs or _decide_by_header(row, format, quotation, is_template=is_template)
+    if legs is None:
+        legs = _decide_by_header(row, format, quotation, is_template=is_template)
+        if value_column == "market_value" and not legs.doubt and _omits_term(row, quotation, legs):
+            doubt = None
     doubt = doubt if format.check_amounts else None
     return legs._replace(doubt=doubt or legs.doubt or conflict or _find_lookalike(row, format, quotation, legs))
 
@@ -183,13 +196,36 @@ def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, 
     return _count_units(in_units, is_open=may_be_face_amount and not (is_worth_units or is_template))
 
 
+def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
+    """Return whether a face value, exchange rate or interest that is not stated explains a holding's market value."""
+    if not (row.price and row.amount):
+        return False
+    clean, value = Decimal(row.quantity) * Decimal(row.price[0]), Decimal(row.amount[0])
+    if clean <= 0 or value <= 0:
+        return False
+    is_debt = _is_debt(row, quotation)
+    if legs.is_face_amount:
+        clean /= 100
+    elif is_debt and quotation.face_value is None:
+        return row.quantity_type == UNITS
+    elif quotation.face_value and is_debt:
+        clean *= quotation.face_value / 100
+    if bool(row.price[1]) != bool(row.amount[1]):
+        return clean < value * _MAX_UNSTATED_RATE and value < clean * _MAX_UNSTATED_RATE
+    may_accrue = (legs.is_face_amount or is_debt) and not row.accrued_interest
+    return may_accrue and clean < value <= clean * (1 + _MAX_UNLISTED_INTEREST)
+
+
 def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, legs: Legs) -> Doubt | None:
     """Return a doubt if the opposite notation gives the same numbers, with a price that is written in another way.
 
     A share's price in pence looks like a percentage, and a bond's price of 1.015 times par like that of a unit.
     """
     face_value = quotation.face_value
-    if not face_value or row.amount is None or format.quantity_type or format.price_per or row.price_type:
+    is_pence_market = (row.currency or quotation.currency) in _QUOTED_IN_HUNDREDTHS
+    if row.amount is None and not (row.price and legs.is_face_amount and is_pence_market):
+        return None
+    if not face_value or format.quantity_type or format.price_per or row.price_type:
         return None
     if quotation.quantity_type == (FACE if legs.is_face_amount else UNITS):
         return None
@@ -203,7 +239,8 @@ def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, le
         return None
     if not row.price:
         return UNITS_OR_FACE if face_value < 1 else None
-    return _PENCE_OR_PERCENT if face_value < _MIN_DENOMINATION or of_par > MAX_PRICE_OF_PAR else None
+    may_be_share = quotation.quantity_type == UNITS or face_value < _MIN_DENOMINATION or of_par > MAX_PRICE_OF_PAR
+    return _PENCE_OR_PERCENT if is_pence_market or may_be_share else None
 
 
 def _is_debt(row: StatedAmounts, quotation: Quotation) -> bool:
@@ -213,7 +250,9 @@ def _is_debt(row: StatedAmounts, quotation: Quotation) -> bool:
 def _may_be_priced_in_pence(row: StatedAmounts, quotation: Quotation) -> bool:
     """Return whether a row that is known to count shares may leave the minor unit of its price unlabelled."""
     is_counted = row.quantity_type == UNITS and (quotation.quantity_type == UNITS or quotation.face_value is None)
-    return is_counted and row.currency in _QUOTED_IN_HUNDREDTHS and not (row.price_type or _is_debt(row, quotation))
+    # Without a face value the units are the same, even if the price is a percentage.
+    is_plausible = quotation.face_value is None or (row.currency or quotation.currency) in _QUOTED_IN_HUNDREDTHS
+    return is_counted and is_plausible and not (row.price_type or _is_debt(row, quotation))
 
 
 def _fraction_of_par(row: StatedAmounts) -> Decimal:

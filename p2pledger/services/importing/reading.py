@@ -66,7 +66,7 @@ def read_rows(
             for row in staging.rows(table, State.NEW):
                 cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
                 if table == "trades":
-                    action, replaces, _, _, amounts, common, _ = row.data[len(columns) :]
+                    action, replaces, _, _, amounts, common, *_ = row.data[len(columns) :]
                     try:
                         cells |= _show_legs(StatedAmounts(*amounts), format or Format()) if amounts else {}
                     except BadCell as bad:

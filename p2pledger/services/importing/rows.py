@@ -4,7 +4,8 @@ A staged row has the cells of ``TABLES``. An instrument then has its face value,
 A holding has its ``StatedAmounts``, and whether its header is the template's.
 A trade has its action, the reference that it replaces, its currency as written if that was translated, its party, and
 its ``StatedAmounts`` if it has more numbers than units and a payment. These are resolved once the face value is known.
-The common reference and the type of its quantity come last.
+The common reference and the type of its quantity follow. Holdings and trades end with the cause for which the row is
+refused if its instrument is money: only the ledger tells a currency from a ticker of three letters.
 """
 
 from __future__ import annotations
@@ -86,13 +87,14 @@ class RowReader:
         if (table := self._layout.table) == "trades":
             return self._trade(line, values, further)
         if table == "holdings":
-            code, quantity, power = self._quantity(values)
+            code, quantity, power, money_fault = self._quantity(values)
             if MINOR_UNITS.get(_currency_code(values["currency"])) == values["instrument"].partition("@")[0]:
                 if "currency" in self._layout.places:
                     raise BadCell("currency", "the balance may be in this minor unit. Write it as the instrument too")
             written = values["quantity"][0]
             self._add((code, power, "", False, written[0] == "-"), written)
-            return [values["party"], code, quantity, tuple(self._state_valuation(values, quantity)), self._is_template]
+            valuation = tuple(self._state_valuation(values, quantity))
+            return [values["party"], code, quantity, valuation, self._is_template, money_fault]
         if table == "parties":
             return [values[each.name] for each in TABLES[table]]
         if values["instrument"] in MINOR_UNITS:
@@ -114,18 +116,23 @@ class RowReader:
                 for line in self._sign_lines[column, side, is_negative]:
                     yield line, column, f"{cause}. Give the row an action, or skip it in a mapping"
 
-    def _quantity(self, values: dict[str, Any]) -> tuple[str, str, int]:
-        """Return the instrument, the quantity in its whole units, and the power of ten that has been applied."""
+    def _quantity(self, values: dict[str, Any]) -> tuple[str, str, int, str]:
+        """Return the instrument, the quantity in whole units, the power of ten applied, and its fault as money."""
         (number, unit), code, register = values["quantity"], values["instrument"], values["register"]
         if not number:
             raise BadCell("quantity", "it is empty")
-        power = self._power("quantity", unit)
-        if len(code.partition("@")[0]) == 3:
-            code, minor = _currency("quantity", code, self._headings["quantity"].unit, unit)
-            power += minor
+        power, money_fault = self._power("quantity", unit), ""
+        if len(name := code.partition("@")[0]) == 3:
+            try:
+                code, minor = _currency("quantity", code, self._headings["quantity"].unit, unit)
+                power += minor
+            except BadCell as bad:
+                if name in MINOR_UNITS or name in CURRENCY_NAMES.values():
+                    raise
+                money_fault = bad.cause
         if register and code.partition("@")[2] not in ("", register):
             raise BadCell("register", f"it is {register}, but the instrument is {code}")
-        return f"{code.partition('@')[0]}@{register}" if register else code, _shifted(number, power), power
+        return f"{code.partition('@')[0]}@{register}" if register else code, _shifted(number, power), power, money_fault
 
     def _power(self, name: str, unit: Unit, heading: Heading | None = None) -> int:
         header, scale = (heading or self._headings[name]).unit.power, self._format.scale.get(name)
@@ -142,7 +149,7 @@ class RowReader:
         is_cancelled = action in (CANCEL, VOID)
         if not values["kind"] and "kind" in self._layout.places:
             raise BadCell("kind", "it is empty")
-        code, quantity, _ = self._quantity(values)
+        code, quantity, _, money_fault = self._quantity(values)
         written, currency, power = self._amount(values)
         amount, side = _shifted(written, power), values["side"]
         seller, buyer, party, other = values["seller"], values["buyer"], values["party"], values["counterparty"]
@@ -181,6 +188,7 @@ class RowReader:
             deferred,
             values["common_reference"],
             self._quantity_type,
+            money_fault,
         ]
 
     def _amount(self, values: dict[str, Any]) -> tuple[str, str, int]:
@@ -275,8 +283,8 @@ class RowReader:
             price, dirty_price = (None if _are_zero(each) else each for each in (price, dirty_price))
         elif amount and _are_zero(amount, gross):  # Zeros agree in every notation, so they confirm none.
             price = dirty_price = None
-        if amount and _are_zero(amount, gross):
-            gross = None
+        if amount and _are_zero(gross) and (_are_zero(amount) or not _are_zero(price, dirty_price)):
+            gross = None  # The column is not filled in, and the price checks the amount.
         if _currency_code(values["price_currency"] or own) in MINOR_UNITS:
             price_type = price_type or PER_UNIT
         quoted = (price or dirty_price or ("", ""))[1] or currency
@@ -305,6 +313,8 @@ class RowReader:
                 places.append(at)
                 header = header or name
         possible_totals, total_header = self._find_totals(charges, places)
+        if amount_type == NET and self._format.charges:  # Whatever the setting, a total may explain a net amount.
+            ignored += [charges[at] for at in possible_totals]
         lot_size = values["lot_size"][0] and _shifted(
             values["lot_size"][0], self._power("lot_size", values["lot_size"][1])
         )

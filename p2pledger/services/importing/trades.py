@@ -205,6 +205,8 @@ class Trades:
             raise BadCell(
                 "currency", f"{currency} is {'also the instrument' if money is asset else 'not a money asset'}"
             )
+        if asset.kind == AssetKind.MONEY and (money_fault := row.data[17]):
+            raise BadCell("quantity", money_fault)
         doubt, quotation = None, await market.quotation(asset.asset)
         if not amounts and quotation.quantity_type == FACE:
             amounts = StatedAmounts(quantity, quantity_type=row.data[16], amount=(amount, "", 2))

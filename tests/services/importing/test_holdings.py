@@ -64,7 +64,7 @@ def expect(report, units, expected):
         (",", "Quantity,Price,Market Value", "300,41.20,12630", {}, "300 x 41.2 = 12,360, not 12,630"),
         (",", "Quantity,Price,Market Value", "300,41.20,12630", {"tolerance": "3%"}, 300),
         (",", "Quantity,Price,Market Value", "300,41.20,12630", {"ignore": ["Market Value"]}, 300),
-        (",", "Quantity,Price,Market Value", "300,#N/A,12630", {}, "cannot be checked"),
+        (",", "Quantity,Price,Market Value", "40000,98-08,39300", {}, "cannot be checked"),
         (",", "Quantity,Price,Ccy,Market Value (CHF)", "300,41.20,USD,11000", {}, 300),
         (",", "Quantity,Price,Market Price,Market Value %,Market Value", "300,30,41.20,7,12360", {}, 300),
         (",", "Quantity,Price,Market Value", "40000,98.25,39300", {}, "needs the face value"),
@@ -73,6 +73,19 @@ def expect(report, units, expected):
         (",", "Quantity,Price,Market Value", "300,0,0", {}, 300),
         (",", "Quantity,Price", "300,suspended", {}, 300),
         (",", "Quantity,Price,Market Value", "300,#N/A,", {}, 300),
+        # The file lacks a term of the check, and the header is clear. Release 0.5.0 read these correctly.
+        (",", "Quantity,Price,Market Value", "300,#N/A,12630", {}, 300),
+        (",", "Quantity,Price,Market Value", "300,41.20,#REF!", {}, 300),
+        ("500,", "Nominal,Price,Market Value", "40000,98-08,39300", {}, 80),
+        (",", "Units,Price,Market Value", "80,98.25%,39300", {}, 80),
+        (",", "Shares,Price,Market Value", "1000,120,1200", {}, 1000),
+        (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", {}, 300),
+        ("500,", "Nominal,Price,Market Value (HKD)", "40000,98.25%,36000", {}, 80),
+        ("500,", "Nominal,Price,Market Value", "40000,98.25,39510", {}, 80),
+        # No missing term explains these.
+        (",", "Quantity,Price,Market Value (HKD)", "40000,98.25,306540", {}, "not 306,540"),
+        ("500,", "Quantity,Price,Market Value", "40000,98.25,39510", {}, "not 39,510"),
+        ("500,", "Nominal,Price,Market Value", "40000,98.25,49300", {}, "not 49,300"),
         # Numbers that fit both notations.
         ("500,", "Quantity,Price,Market Value", "40000,0,0", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0.9825,39300", {}, OPEN),
@@ -84,7 +97,11 @@ def expect(report, units, expected):
         ("5,", "Quantity,Price,Market Value", "1000,120,1200", {"defaults": {"price_currency": "GBp"}}, 1000),
         ("5,", "Quantity,Price,Market Value (EUR)", "1000,120,1200", {}, 200),
         ("1,", "Quantity,Price,Market Value (GBP)", "1000,120,1200", {}, 1000),
-        ("100,", "Quantity,Price,Market Value (GBP)", "1000,120,1200", {}, 10),
+        ("100,", "Quantity,Price,Market Value (GBP)", "1000,120,1200", {}, "in pence"),
+        ("100,", "Nominal,Price (GBP)", "1000,120", {}, "in pence"),
+        ("100,units", "Nominal,Price,Market Value", "1000,120,1200", {}, "in pence"),
+        ("100,units", "Nominal,Price (GBp),Market Value", "1000,120,1200", {}, 1000),
+        ("100,face", "Quantity,Price,Market Value (GBP)", "1000,120,1200", {}, 10),
         ("0.01,", "Nominal,Price,Accrued,Market Value (GBP)", "1000,120,7,1200", {}, 100_000),
         ("0.01,", "Nominal,Price,Market Value (GBP)", "0,120,0", {}, 0),
         ("5,units", "Quantity,Price,Market Value (GBP)", "1000,120,1200", {}, 1000),
@@ -197,7 +214,8 @@ def test_local_codes_come_from_the_instruments(cluster, load, tmp_path):
     [
         ("5,", "Qty,Price,Net Amount", "1000,120,1200", "in pence"),
         ("5,", "Qty,Price,Price Ccy,Net Amount", "1000,120,GBp,1200", 1000),
-        ("100,", "Qty,Price,Net Amount", "1000,120,1200", 10),
+        ("100,", "Qty,Price,Net Amount", "1000,120,1200", "in pence"),
+        ("100,", "Qty,Price,Net Amount", "1000,120%,1200", 10),
         ("0.01,", "Nominal,Price,Accrued,Net Amount", "10,120,0.07,12.07", 1000),
     ],
 )
@@ -206,6 +224,26 @@ def test_a_trade_in_pounds_tells_pence_from_percent(cluster, load, terms, header
     load(f"{listing}\nGBP,ICBC,Pound,,", f"party,ISIN,Units\nbroker-1,{isin},5000\nbroker-2,GBP,9000")
     trade = f"Ref,Seller,Buyer,ISIN,Ccy,{headers}\n{isin},broker-1,broker-2,{isin},GBP,{cells}"
     expect(load(trade, defaults=DEFAULTS), held(cluster, isin, "broker-2"), expected)
+
+
+def test_a_british_isin_may_be_priced_in_pence_without_a_currency(cluster, load):
+    isin = "GB0002634946"
+    listing = f"ISIN,Register,Name,Face Value,Quoted In\n{isin},CCDC,Share,100,"
+    holding = f"party,ISIN,Qty,Price,Market Value\nbroker-1,{isin},1000,120,1200"
+    expect(load(listing, holding), held(cluster, isin), "in pence")
+    expect(load(f"{listing}units", holding), held(cluster, isin), 1000)
+
+
+def test_a_ticker_of_three_letters_is_no_currency(cluster, load):
+    isin = next(ISINS)
+    listing = f"ISIN,Register,Name,Face Value,Ticker\n{isin},CCDC,Bund,500,DBR\nNOK,ICBC,Krone,,"
+    holding = "party,Security,Nominal (EUR)\nbroker-1,{},40000"
+    trade = "Ref,Seller,Buyer,Security,Nominal (EUR),Amount\nD1,broker-1,broker-2,{},1000,990"
+    for text in holding, trade:
+        [problem] = load(listing, text.format("NOK"), defaults=DEFAULTS).problems
+        assert problem.cause == "it is shown in EUR, but the currency is NOK"
+    load(listing, holding.format("DBR"), trade.format("DBR"), defaults=DEFAULTS).check()
+    assert (held(cluster, isin), held(cluster, isin, "broker-2")) == (78, 2)
 
 
 def test_a_balance_in_pence_is_not_issued_as_pounds(tmp_path):
