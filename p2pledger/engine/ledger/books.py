@@ -197,6 +197,7 @@ class Books:
         "_journal",
         "_row_cache",
         "_state",
+        "draft_poster",
         "is_closing_cycle",
         "is_deferred",
         "is_reorganising",
@@ -230,6 +231,8 @@ class Books:
         """
         self.signed: SignedTransaction | None = None
         """The transaction that these books serve; None for scheduled tasks and views."""
+        self.draft_poster = b""
+        """The account that posted the draft which the transaction executes; empty if there is none."""
         self.notes_made = 0
         """The number of confidential notes that the transaction has created so far."""
 

@@ -80,7 +80,7 @@ from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import REPEAT_REFUSALS, Surcharges
 from p2pledger.market.features.approvals.rules import clerk_account
 from p2pledger.market.features.confidential.legs import verify_ahead
-from p2pledger.market.features.drafts.rules import signed_before
+from p2pledger.market.features.drafts.rules import require_concerned, signed_before
 from p2pledger.market.features.escrow.claims import claim_deferred, fulfilments_in, only_claims
 from p2pledger.market.features.exchange.order_rules import forget_finished_orders
 from p2pledger.market.features.governance.seats import voters_of
@@ -501,6 +501,8 @@ def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContex
                 if _require_authority(books, account, signed.signers, by_draft) != account:
                     require_customer_business(books, place, account, operation, signed.transaction.operations)
             if type(operation) is ExecuteDraft:
+                if place.has(Gate.PRIVATE_OPENING_HOLDINGS):
+                    require_concerned(books, operation.draft, operation.by)
                 by_draft += signed_before(books, signed.transaction.operations, index, operation.draft)
         except Refused as refusal:
             return _refusal_at(index, refusal, place)

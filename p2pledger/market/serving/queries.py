@@ -19,6 +19,7 @@ from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
+from p2pledger.market.features.accounts.markers import sees_marker
 from p2pledger.market.features.programs import trials
 from p2pledger.market.features.settlement.credit.views import check_trades
 from p2pledger.market.features.settlement.rows import InstructionRow
@@ -36,6 +37,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.responses import queries as answers
 
 _PAGE: Final = 1_000
@@ -197,6 +199,8 @@ def _party(state: State, fields: Fields, reader: Reader) -> answers.PartyAnswer:
     signer = signer_of(Books(state.final_version), account) if reader.may_read(account) else account
     row, party = ledger.account_of(state.final_version, signer), ledger.party_of(state.final_version, account)
     if row is None:
+        if sees_marker(Books(state.final_version), reader, account):
+            return answers.PartyAnswer(state.final_height, "", (), SUSPENDED_POLICY.values())
         raise NoAnswer("unknown_account", f"there is no account {account.hex()}")
     name, roles = ("", ()) if party is None else (party.name, party.roles)
     return answers.PartyAnswer(state.final_height, name, tuple(roles), row.policy.values())

@@ -48,6 +48,7 @@ RISKS: Final = {
     Gate.UNMATCHED_WAIT_IS_LIMITED: "Unmatched instructions with distant dates stay in the state for years.",
     Gate.FIRMS_MATCH: "A trade can settle twice if a side names another account, or repeats a venue's trade.",
     Gate.DEALS_BOOKED_ONCE: "A trade, repo or contract that both firms draft can be booked twice.",
+    Gate.PRIVATE_OPENING_HOLDINGS: "Any client can confirm a guess of an opening holding that is imported now.",
     Gate.KEYS_EXPIRE: "A retry in another spelling can pay twice if over eight calls share its idempotency key.",
     Gate.FIRMS_ARE_RESPONSIBLE: "A broker's trades in sub-accounts escape its limits and its mandate for penalties.",
     Gate.PRICES_KEEP_THEIR_DATE: "A bid from before an ex-date can pay the full price and lose the dividend.",

@@ -183,6 +183,7 @@ class Gate(Enum):
     PARTY_ACCESS = 8, "A genesis or a vote can set `party_access`, under which registered parties connect."
     LATE_SIDES = 8, "An unmatched instruction can still match after a reorganisation, or after the duplicate window."
     REPO_CHANGES_SHARE_VALUATION = 8, "Changes under a large master agreement are valued together, minutes later."
+    PRIVATE_OPENING_HOLDINGS = 8, "A stranger cannot confirm a guess of an imported opening holding or a posted draft."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -1,27 +1,30 @@
 """Checks and enters opening holdings, which their issuer issues.
 
-An issue has no identifier, so the ledger would repeat it. Its transaction therefore also opens two *marker* accounts,
-for which no key can sign. The identifier of the first follows from holder and asset: the ledger refuses to open it
-again, and with it the second issue, whatever its retention. The second also depends on the quantity, and so shows
-whether the row has changed.
+Their markers (``primitives/market/opening_holdings.py``) show whether a row was imported, and with which quantity.
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
+from typing import Final
 
 from p2pledger.client.api.client import Outcome, RequestFailed
-from p2pledger.primitives.chain.transactions import Issue, Open
+from p2pledger.primitives.chain.transactions import Open, Transaction
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.opening_holdings import opening_operations
 from p2pledger.primitives.names import AssetKind, asset_text, opened_account_id
-from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.importing.arithmetic import StatedAmounts
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.quantities import resolve_holding
-from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
+from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
+
+_CHANGED: Final = (
+    "this holding was already imported with a different quantity. An import never changes existing entries"
+)
 
 
 class Holdings:
@@ -30,6 +33,7 @@ class Holdings:
     def __init__(self, market: Market, staging: Staging, format: Format) -> None:
         self._market, self._staging, self._format = market, staging, format
         self._issued = {asset: line.issued for asset, line in market.assets.items()}
+        self._repeats: list[Row] = []
 
     def stated(self, *states: State) -> dict[Position, int]:
         """Return the opening units that the rows in these states give, by account and asset."""
@@ -54,16 +58,14 @@ class Holdings:
         self._staging.claim("holdings", account + asset, row, "party and instrument")
         row = row._replace(data=(account, asset, amount))
         await market.read_policy(line.issuer)
-        first, second = self._markers(row)
-        if not market.absent.intersection((account, asset)) and await self._exists(first):
-            if not await self._exists(second):
-                cause = "this holding was already imported with a different quantity"
-                raise BadCell(*doubt or ("quantity", f"{cause}. An import never changes existing entries"))
+        if await self._is_imported(account, asset):
+            if not await self._is_imported(account, asset, amount):
+                raise BadCell(*doubt or ("quantity", _CHANGED))
             return self._staging.rewrite(row, row.data, State.PRESENT)
         if doubt:
             raise BadCell(*doubt)
-        for other in () if account in market.absent else market.namesakes(code):
-            if other != asset and await self._exists(self._markers(row._replace(data=(account, other, amount)))[0]):
+        for other in market.namesakes(code):
+            if other != asset and await self._is_imported(account, other):
                 cause = f"this party's {code} was imported as {asset_text(other)}"
                 raise BadCell("instrument", f"{cause}. For a further holding, write {asset_text(asset)}")
         self._issued[asset] = self._issued.get(asset, 0) + amount
@@ -80,43 +82,68 @@ class Holdings:
             account, asset, _ = row.data
             if not opening.get((account, asset)):
                 continue
-            if await self._exists(self._markers(row)[1]):  # A run that was killed has sent it just before.
+            if await self._is_imported(*row.data):  # A run that was killed has sent it just before.
                 self._staging.mark(row, State.PRESENT)
             else:
                 holds = f"{self._market.name(account)} already has {asset_text(asset)} from outside the files"
                 self._staging.fail(row, "quantity", f"{holds}, so this cannot be an opening holding")
 
     async def enter(self, sender: Sender) -> None:
-        await sender.enter(
-            (list(map(self._job, page)) for page in self._staging.pages("holdings", State.NEW)), self._done
-        )
+        pages = (list(map(self._job, page)) for page in self._staging.pages("holdings", State.NEW))
+        await sender.enter(pages, self._done, self._compare_repeats)
+
+    async def _compare_repeats(self) -> None:
+        """Check the quantities of the holdings that another import has entered since ``check``."""
+        while self._repeats:
+            row = self._repeats.pop()
+            if await self._is_imported(*row.data):
+                self._staging.mark(row, State.PRESENT)
+            else:
+                self._staging.fail(row, "quantity", _CHANGED)
 
     def _job(self, row: Row) -> Job:
-        (account, asset, amount), markers = row.data, self._markers(row)
-        operations = (*markers, Issue(asset, account, amount))
-        return Job(row, markers[0].salt, operations, (markers[0].opener,), (account, asset))
+        account, asset, amount = row.data
+        issuer = self._market.assets[asset].issuer
+        operations = opening_operations(issuer, account, asset, amount)
+        return Job(row, operations[0].salt, operations, (issuer,), (account, asset))
 
     def _done(self, job: Job, outcome: Outcome) -> None:
-        if outcome.code in (Reason.OK, Reason.ACCOUNT_EXISTS):
-            self._staging.mark(job.row, State.ENTERED if outcome.ok else State.PRESENT)
+        if outcome.ok:
+            self._staging.mark(job.row, State.ENTERED)
+        elif outcome.code == Reason.ACCOUNT_EXISTS:
+            self._repeats.append(job.row)
         elif outcome.code == Reason.NOT_ACCREDITED:
             how = "Its depository runs 'p2pledger party accredit', 'asset describe' and 'asset set-status'"
             self._staging.fail(job.row, "", f"{refusal(outcome).rstrip('.')}. {how}. Then import again")
         else:
             self._staging.fail(job.row, "", refusal(outcome))
 
-    def _markers(self, row: Row) -> tuple[Open, Open]:
-        issuer = self._market.assets[row.data[1]].issuer
-        return (
-            Open(issuer, salt_of("holding", *row.data[:2]), SUSPENDED_POLICY),
-            Open(issuer, salt_of("holding", *row.data), SUSPENDED_POLICY),
-        )
-
-    async def _exists(self, marker: Open) -> bool:
+    async def _is_imported(self, account: bytes, asset: bytes, amount: int | None = None) -> bool:
+        """Return whether a holding is known to be imported: with this amount, or with any if that is None."""
+        market = self._market
+        if account in market.absent or asset in market.absent:
+            return False
+        issuer = await market.read_policy(market.assets[asset].issuer)
+        for_any, for_amount, _ = opening_operations(issuer, account, asset, amount or 0)
+        marker = for_any if amount is None else for_amount
         try:
-            await self._market.client.party(opened_account_id(marker.opener, marker.salt, marker.policy.values()))
+            await market.client.party(opened_account_id(issuer, marker.salt, marker.policy.values()))
         except RequestFailed as error:
             if error.code != "unknown_account":
                 raise
-            return False
+            if not market.keys_of(issuer) or await market.sees_holding(account, asset):
+                return False
+            return await self._simulate_marker(marker)
         return True
+
+    async def _simulate_marker(self, marker: Open) -> bool:
+        """Return whether a marker exists that is hidden from this session, by a simulation that the issuer signs.
+
+        The transaction repeats the marker, so it fails even if a node submits it.
+        """
+        market, client = self._market, self._market.client
+        payer, until = market.own[0], client.seen_height + client.genesis.parameters.replay_window // 2
+        trial = Transaction(client.genesis.network_id, until, os.urandom(16), payer, (marker, marker), 2 * market.fee)
+        keys = [key for account in {payer, marker.opener} for key in market.keys_of(account)]
+        answer = await client.simulate(trial.sign(keys))
+        return (answer.code, answer.operation) == (Reason.ACCOUNT_EXISTS, 0)

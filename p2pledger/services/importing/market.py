@@ -348,6 +348,20 @@ class Market:
             self.assets[asset].issuer,
         )
 
+    async def sees_holding(self, account: bytes, asset: bytes) -> bool:
+        """Return whether this session can see a holding. Unlike ``may_read``, this asks the node if in doubt."""
+        if self.may_read(account, asset):
+            return True
+        if asset not in self._is_readable:
+            try:
+                await self.client.holders(asset, limit=1)
+                self._is_readable[asset] = True
+            except RequestFailed as error:
+                if error.code != "not_entitled":
+                    raise
+                self._is_readable[asset] = False
+        return self._is_readable[asset] or await self.sees_trades(account, asset)
+
     async def sees_trades(self, account: bytes, asset: bytes) -> bool:
         """Return whether this session can see all of an account's trades in an asset.
 

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
-from hashlib import sha256
 from typing import Final, NamedTuple
 
 import trio
@@ -21,9 +20,9 @@ from p2pledger.client.api.client import Outcome, Refused, RequestFailed
 from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
-from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.opening_holdings import salt_of as salt_of
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.text.dates import DAY_MS
@@ -37,11 +36,6 @@ _WITHDRAWN: Final = "replaced by a later import"
 _CORRECTED: Final = "the trade has been cancelled or corrected"
 _ATTEMPTS: Final = 3
 """How often a transaction is sent if it keeps expiring before a block includes it."""
-
-
-def salt_of(*key: Value) -> bytes:
-    """Return the salt of a row. It must never change: rows that were imported earlier would enter again."""
-    return sha256(b"p2pledger import\0" + encode(key)).digest()[:16]
 
 
 def refusal(outcome: Outcome) -> str:

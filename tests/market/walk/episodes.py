@@ -32,6 +32,7 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.offers import PlaceOffer
+from p2pledger.primitives.market.opening_holdings import opening_operations
 from p2pledger.primitives.market.orders import Appeal, Order, Power, StopMarket
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
@@ -209,7 +210,8 @@ def circle(episode: Episode) -> None:
 def forward(episode: Episode) -> None:
     """A forward whose seller has exactly the units. The issuer calls the bond before delivery, or pays a coupon."""
     room, day = episode.room, episode.day
-    episode.send(0, Issue(episode.asset, episode.parties[1], room.pick((500, 500, 500, 499, 600))))
+    units = room.pick((500, 500, 500, 499, 600))
+    episode.send(0, *opening_operations(ISSUER, episode.parties[1], episode.asset, units))
     episode.agree(contract_terms.forward(room, day, day, MARKET, episode.asset))
     if room.one_in(2):
         kind = ActionKind.REDEMPTION

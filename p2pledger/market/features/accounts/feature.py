@@ -15,6 +15,7 @@ from p2pledger.market.feature import (
 from p2pledger.market.features.accounts.causes import CAUSES
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.accounts.key_names import KeyNamesRow, key_names
+from p2pledger.market.features.accounts.markers import MarkerRow
 from p2pledger.market.features.accounts.rules import RULES
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.reading.access import Reading
@@ -31,7 +32,7 @@ def _may_read_account(read: Reading, account: bytes, row: Account) -> object:
 
 ACCOUNTS: Final = Feature(
     name="accounts",
-    rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow, KeyNamesRow),
+    rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow, KeyNamesRow, MarkerRow),
     rules=RULES,
     scheduled_tasks={},
     views=(View("key_names", key_names, (fields.Account("account"),), Tells.OWN),),

@@ -25,6 +25,7 @@ from p2pledger.market.conditions.instruments import inherit_units
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.features.accounts.key_names import update_key_names
+from p2pledger.market.features.accounts.markers import MarkerRow, make_marker
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, require_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -32,6 +33,7 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind, is_valid_isin, opened_account_id
+from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
 
 _CURRENCY: Final = re.compile(rb"[A-Z]{3}\0{9}")
@@ -184,7 +186,7 @@ class OpenRule:
     who may     anybody
     signed by   opener
     needs       a policy of version 1; an unused identifier
-    changes     a new account
+    changes     a new account; from rules version 8 on, only a marker if it belongs to an imported opening holding
     refuses     bad_policy_version, account_exists
     """
 
@@ -197,6 +199,12 @@ class OpenRule:
             raise Refused(Reason.BAD_POLICY_VERSION)
         if books.account(account) is not None:
             raise Refused(Reason.ACCOUNT_EXISTS)
+        if operation.policy == SUSPENDED_POLICY and place.has(Gate.PRIVATE_OPENING_HOLDINGS):
+            if books.row(MarkerRow, MarkerRow.key(account)) is not None:
+                raise Refused(Reason.ACCOUNT_EXISTS)
+            if marker := make_marker(books, operation):
+                books.put(MarkerRow, MarkerRow.key(account), marker)
+                return
         books.put_account(account, Account(operation.policy))
 
 

@@ -282,6 +282,7 @@ class ExecuteDraftRule:
     def execute(self, books: Books, operation: ExecuteDraft, place: BlockContext) -> None:
         row = _require_part(books, place, operation.draft, operation.by)
         self._observer.on_execute(books, place, row)
+        books.draft_poster = row.by
         _end(books, place, operation.draft, replace(row, status=DraftStatus.EXECUTED, ended_by=operation.by))
 
 
@@ -348,9 +349,14 @@ def _require_open(books: Books, identifier: bytes) -> DraftRow:
     return row
 
 
-def _require_part(books: Books, place: BlockContext, identifier: bytes, account: bytes) -> DraftRow:
+def require_concerned(books: Books, identifier: bytes, account: bytes) -> None:
+    """Refuse a stranger as if the draft did not exist, since its identifier would confirm a guess of its terms."""
     if account not in _require(books, identifier).concerned:
         raise Refused(Reason.UNKNOWN_DRAFT)
+
+
+def _require_part(books: Books, place: BlockContext, identifier: bytes, account: bytes) -> DraftRow:
+    require_concerned(books, identifier, account)
     row = _require_open(books, identifier)
     if row.expires_ms < place.time_ms:  # Scheduled tasks may have a backlog.
         raise Refused(Reason.DRAFT_ENDED, "expired")

@@ -10,10 +10,11 @@ from typing import Final
 from p2pledger.market.conditions.rulebook import name_of
 from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts_of, signed_by
 from p2pledger.market.reading.access import NoView, Reading, optional
-from p2pledger.market.reading.terms import terms_text
-from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.market.reading.terms import terms_text, units_text
+from p2pledger.primitives.chain.transactions import Issue, Open, decode_operation
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.opening_holdings import find_opening_issue
 from p2pledger.primitives.responses.keys import DraftLine, DraftList
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.dates import DAY_MS
@@ -25,6 +26,7 @@ _PAGE_BYTES: Final = 262_144
 _LINE_BYTES: Final = 1_024
 """The estimated size in bytes of one draft in a response, without its operations."""
 _MOST_NAMED: Final = 3
+_OPENING_CODES: Final = (Open.code, Open.code, Issue.code)
 NOTICE_MS: Final = 3 * DAY_MS
 """How long after its deadline a failed draft or approval request is listed. No operation dismisses the task."""
 
@@ -83,7 +85,11 @@ def _signing_text(read: Reading, row: DraftRow) -> str:
     text, signers = f"a draft of {read.called(row.by)}", signed_by(read.books, row)
     if set(signers) - {row.by}:
         text += f", signed by {' and '.join(map(read.called, signers))},"
-    text += f" waits for your signature: {_operations_text(row)}"
+    text += " waits for your signature: "
+    if row.codes == _OPENING_CODES and (issue := find_opening_issue([*map(decode_operation, row.operations)])):
+        units = units_text(read, issue.amount, issue.asset)
+        return f"{text}issue {units} to {read.called(issue.target)} as an opening holding"
+    text += _operations_text(row)
     if Instruct.code in row.codes:  # The feature bookings describes trades.
         return text
     terms = (terms_text(read, decode_operation(each)) for each in row.operations[:_MOST_NAMED])
@@ -91,6 +97,8 @@ def _signing_text(read: Reading, row: DraftRow) -> str:
 
 
 def _operations_text(row: DraftRow) -> str:
+    if row.codes == _OPENING_CODES and not row.operations:  # An ended draft keeps only its codes.
+        return "issue of an opening holding"
     return ", ".join(_about(row)[:_MOST_NAMED]) + (", ..." if len(row.codes) > _MOST_NAMED else "")
 
 
