@@ -134,7 +134,7 @@ class FastPath:
                 if reads_fee:
                     guesses.append(FEE_QUERY)
                 base = await self._resolver.base_names()
-                await self._read_names(calls, lookups, guesses)
+                await self._read_accounts_and_books(calls, lookups, guesses)
                 prepared = await self._build_all(calls, lookups, base)
                 await self._complete_sides(calls, prepared, lookups.sides)
                 built = [call for call in prepared if call]
@@ -155,7 +155,9 @@ class FastPath:
             return [None] * len(calls)
         return [call if call and call.keypairs else None for call in prepared]
 
-    async def _read_names(self, calls: Sequence[PlainCall], lookups: Lookups, guesses: list[ReadRequest]) -> None:
+    async def _read_accounts_and_books(
+        self, calls: Sequence[PlainCall], lookups: Lookups, guesses: list[ReadRequest]
+    ) -> None:
         """Read the accounts outside lists and records, and the books. The first request takes the guesses along."""
         resolver = self._resolver
         texts, signers, books = _texts_in(calls)
