@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 _ORDERS: Final = frozenset({"Order", "StopMarket", "OrderRecovery", "FreezeNotes", "SeizeNote"})
 """They are listed by name, to avoid importing their modules."""
 _OWNERS_TABLE: Final = 17
+_GOVERNANCE_TABLE: Final = 53
+_GOVERNANCE_KEY_BYTES: Final = 81
+_SUCCESSOR_KIND: Final = bytes([165])
 _MAX_TIERS: Final = 3
 _MAX_SHOWN_NODES: Final = 10
 
@@ -75,6 +78,7 @@ async def _find_disclosure(
     chains = [await _fetch_custody_chain(client, account) for account in accounts]
     signers = {chain[0] for chain in chains}
     custodians = {party for chain in chains for party in chain[1:]}
+    successors = {await _fetch_successor(client, party) for party in custodians}
     for order in orders:
         if not (named := getattr(order, "party", b"") or getattr(order, "account", b"")):
             return "it names no party, so it may affect one that runs a node"
@@ -90,7 +94,18 @@ async def _find_disclosure(
             return f"{party.name} must sign another operation of the draft"
         if target in custodians:
             return f"{party.name} is a custodian of a signer's account, and reads its drafts"
+        if target in successors:
+            return f"{party.name} succeeds a custodian of a signer's account, and reads its drafts"
     return ""
+
+
+async def _fetch_successor(client: Client, party: bytes) -> bytes:
+    """Return the party that has taken over an expelled member's functions; empty if there is none."""
+    key = (_SUCCESSOR_KIND + party).ljust(_GOVERNANCE_KEY_BYTES, b"\0")
+    if (row := (await client.row(_GOVERNANCE_TABLE, key)).value) is None:
+        return b""
+    fields = Fields(decode(row, limit_bytes=len(row), what="successor"), what="successor", count=3, version=1)
+    return fields.binary("successor", 32)
 
 
 async def _fetch_custody_chain(client: Client, account: bytes) -> list[bytes]:

@@ -108,19 +108,44 @@ def test_the_library_refuses_a_draft_that_the_target_must_sign(closed: Market, c
     assert "the target can read" in caplog.text
 
 
-def test_a_regulators_custodian_can_read_the_order_against_it(closed: Market) -> None:
+def put_court_in_custody(closed: Market) -> None:
     with sync.connect(closed.home / "FSA") as ledger:
         custody = {"account": "Court", "owner": "Court", "custodian": "Elm", "tier": "investor", "kind": "own"}
         draft = ledger.draft("register_account", **custody)
         for name in ("Court", "Elm"):
             draft = draft.sign(KeyFile.load(closed.home / name / f"keys/{name}.json").keypair)
         ledger.submit(draft).check()
+
+
+def test_a_regulators_custodian_can_read_the_order_against_it(closed: Market) -> None:
+    put_court_in_custody(closed)
+    with sync.connect(closed.home / "FSA") as ledger:
         freeze = ledger.draft("order", authority="FSA", approver="Court", power="freeze", party="Elm")
         with pytest.raises(InvalidInput, match="Elm is a custodian"):
             ledger.post(freeze, by="FSA")
         with accept_risk():
             ledger.post(freeze, by="FSA")
     assert "party Elm" in " ".join(each["sentence"] for each in closed.at("Elm", "party", "tasks", "Court")["lines"])
+
+
+@pytest.mark.slow
+def test_the_successor_of_an_expelled_custodian_can_read_the_order_against_it(market: Market, tmp_path) -> None:
+    put_court_in_custody(found(market, "--access", "restricted"))
+    changes = '{ do = "expel_member", member = "Elm" }, { do = "name_successor", member = "Elm", successor = "Birch" }'
+    (proposal := tmp_path / "expel.toml").write_text(f'title = "Expel"\nchange = [{changes}]\n')
+    for words in (
+        ("make", proposal, "--by", "A"),
+        ("vote", "1", "yes", "--by", "A"),
+        ("show", "1", "--wait", "--timeout", "60"),
+    ):
+        market.at("A", "network", "proposal", *words)
+    with sync.connect(market.home / "FSA") as ledger:
+        freeze = ledger.draft("order", authority="FSA", approver="Court", power="freeze", party="Birch")
+        with pytest.raises(InvalidInput, match="Birch succeeds a custodian"):
+            ledger.post(freeze, by="FSA")
+        with accept_risk():
+            ledger.post(freeze, by="FSA")
+    assert any("party Birch" in each["sentence"] for each in market.at("Birch", "party", "tasks", "Court")["lines"])
 
 
 @pytest.mark.slow
