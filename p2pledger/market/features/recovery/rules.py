@@ -30,6 +30,7 @@ from p2pledger.market.conditions.membership import RecoveredRow
 from p2pledger.market.conditions.parties import has_role, holder_of, party_named
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.sub_accounts import require_no_sub_account
+from p2pledger.market.features.accounts.key_names import update_key_names
 from p2pledger.market.features.governance.seats import voter_of
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.primitives.deferred import dataclass
@@ -245,6 +246,7 @@ def complete_recovery(books: Books, place: BlockContext, account: bytes) -> int:
         books.put(GuardiansRow, GuardiansRow.key(account), None)
     _drop_change(books, account)
     _set_policy(books, account, row.policy)
+    update_key_names(books, account, row.policy)
     books.put(RecoveryRow, RecoveryRow.key(account), replace(row, suspended=(), status=RecoveryStatus.COMPLETED))
     return 1
 
@@ -276,6 +278,7 @@ def hand_over(books: Books, place: BlockContext, account: bytes, policy: Policy)
         elif row is not None:
             _stop(books, place, account, replace(row, suspended=(), status=RecoveryStatus.CANCELLED))
     _set_policy(books, account, policy)
+    update_key_names(books, account, policy)
 
 
 def _start(

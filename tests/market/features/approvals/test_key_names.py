@@ -8,6 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.overview.views import NoView, view
 from p2pledger.primitives.chain.key_names import KeyName
 from p2pledger.primitives.chain.transactions import SetPolicy
+from p2pledger.primitives.market.recovery import SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.signing import KeyNames
 from p2pledger.primitives.responses.views import unpack
@@ -45,6 +46,16 @@ def test_names_follow_the_policy_and_leave_with_their_keys():
     assert names(world) == {BEN: "ann lee"}
     set_policy(world, [ANN])
     assert not world.version.scan(Table.DRAFTS)
+
+
+def test_a_recovery_drops_the_names_of_replaced_keys_when_it_completes():
+    world, guardians = founded(), (account("bob"),)
+    set_policy(world, [ANN, BEN], (ANN, "Ann"), (BEN, "Ben"))
+    world.do(SetRecovery(ALICE, guardians, 1, 1, True), "alice")
+    world.do(StartRecovery(ALICE, guardians, Policy.of(BEN), True), "bob")
+    assert names(world, key("bob").public_key) == {ANN: "Ann", BEN: "Ben"}
+    world.pass_days(1)
+    assert names(world, BEN) == {BEN: "Ben"}
 
 
 @pytest.mark.parametrize(
