@@ -1,5 +1,6 @@
 """Four-eyes approval on a running cluster. Each clerk has a directory with only her own key."""
 
+import re
 import time
 from dataclasses import replace
 from datetime import timedelta
@@ -242,6 +243,8 @@ def test_a_clerk_corrects_and_cancels_her_own_sides(cluster, clerks, tmp_path):
     assert approve() == 0
     load("B,2,30", options=correcting)
     assert ledger.approvals(SELLER)[0].descriptions[0].startswith("correct_instruction B: broker-1 delivers 2 ")
+    prices = re.findall(r"security '[^']+', price (\S+) a unit", ledger.approvals(SELLER)[0].text())
+    assert prices == ["15.00", "15.50"]
     late = "C,4,80,cancel", "F,32,1100,,D"
     assert load(*late)["tables"]["trades"]["waiting"] == 1
     load(*morning)  # A repeat leaves the queued corrections alone.

@@ -1,7 +1,7 @@
 """Describes the steps of an approval request in business terms, for the library, the commands and the explorer.
 
-The words come from the operations. Only the terms of an instruction that a step refers to are the node's word,
-and those that it affirms are checked against its digest.
+The words come from the operations. Only names and the terms of an instruction that a step refers to are the node's
+word, and the terms that it affirms are checked against its digest.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
+from fractions import Fraction
 from itertools import chain
 
 from p2pledger.client.api.drafts import operation_rows
@@ -25,6 +26,7 @@ from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import escape_invisible
+from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,12 +45,16 @@ def operations_of(step: ApprovalStepLine) -> tuple[Operation, ...]:
 
 
 class StepDescriber:
-    """Describes steps. The caller first fills ``drafts`` and ``instructions`` with the ``referenced`` records."""
+    """Describes steps. The caller first fills ``drafts`` and ``instructions`` with the ``referenced`` records.
+
+    It then fills ``securities`` with the names of those ``assets`` that are not money.
+    """
 
     def __init__(self, steps: Iterable[ApprovalStepLine]) -> None:
         self._steps = {step: operations_of(step) for step in steps}
         self.drafts: dict[bytes, Sequence[Operation]] = {}
         self.instructions: dict[bytes, InstructionTerms] = {}
+        self.securities: dict[bytes, str] = {}
 
     def pending_operations(self) -> list[Operation]:
         """Return the operations of the pending steps, with those of the drafts that they post or sign."""
@@ -57,6 +63,11 @@ class StepDescriber:
     def referenced(self, field: str) -> set[bytes]:
         """Return the records that pending steps name in the field ``draft`` or ``instruction``, and do not create."""
         return {getattr(each, field, b"") for step in self._steps for each in self._on_existing(step)} - {b""}
+
+    def assets(self) -> set[bytes]:
+        """Return the assets in the legs of the steps, and of the instructions that they name."""
+        own = (_legs_of(each) for step in self._steps for each in self._operations(step))
+        return {leg.asset for legs in chain(own, (each.legs for each in self.instructions.values())) for leg in legs}
 
     def unverified(self) -> Iterator[int]:
         """Yield the numbers of the pending steps that sign a draft or affirm terms which cannot be shown."""
@@ -121,6 +132,7 @@ class StepDescriber:
         if isinstance(operation, SignDraft | ExecuteDraft):
             return f"sign draft {operation.draft.hex()[:8]}"
         terms = [_leg_text(leg, names) for leg in _legs_of(operation)]
+        terms += self._trade_terms(_legs_of(operation), names)
         omitted = {"salt", "legs"} if terms or isinstance(operation, Affirm) else {"salt"}
         if isinstance(operation, Instruct):
             name = f"{name} {escape_invisible(operation.own_reference)}".strip()
@@ -128,7 +140,7 @@ class StepDescriber:
         if isinstance(operation, Transfer) and operation.reference:
             terms.append(f"reference {escape_invisible(repr(operation.reference))}")
         if found := self._terms(operation):
-            legs = ", ".join(_leg_text(leg, names) for leg in found.legs)
+            legs = ", ".join([*(_leg_text(leg, names) for leg in found.legs), *self._trade_terms(found.legs, names)])
             name = f"{name} {escape_invisible(found.own_reference or found.reference)}".strip()
             terms.append(f"{'so far ' * bool(terms)}({legs}, on {day_text(found.settle_day)})")
         elif isinstance(operation, Affirm) and operation.instruction in self.instructions:
@@ -136,6 +148,20 @@ class StepDescriber:
         rows = [] if isinstance(operation, Transfer) else operation_rows([operation], names)[1:]
         terms += [f"{label.strip()} {value}" for label, value in rows if label.split()[0] not in omitted]
         return f"{name}: {', '.join(terms)}"
+
+    def _trade_terms(self, legs: Sequence[Leg | LegLine], names: Names) -> Iterator[str]:
+        """Yield the names of the securities in these legs, and the price if one is delivered for one payment."""
+        deliveries = [leg for leg in legs if leg.asset in self.securities]
+        for name in filter(None, dict.fromkeys(self.securities[leg.asset] for leg in deliveries)):
+            yield f"security {escape_invisible(repr(name))}"
+        if len(deliveries) != 1 or not (delivery := deliveries[0]).amount:
+            return
+        payments = [x for x in legs if x is not delivery and (x.giver, x.taker) == (delivery.taker, delivery.giver)]
+        if len(payments) == 1:
+            paid, units = (Fraction(_total(leg, 1, names).amount) for leg in (payments[0], delivery))
+            price = paid / units * PRICE_SCALE
+            about = "" if price.denominator == 1 else "about "
+            yield f"price {about}{price_text(round(price), PRICE_SCALE // 100)} a unit"
 
 
 def _implied_fields(instruct: Instruct) -> set[str]:

@@ -30,7 +30,7 @@ from p2pledger.client.api.party_cache import run_with_display
 from p2pledger.client.api.posted import PostedDrafts, deadline_ms
 from p2pledger.client.api.program_files import names_with_descriptions
 from p2pledger.client.api.references import resolve_identifier
-from p2pledger.client.api.signer_context import fetch_key_names
+from p2pledger.client.api.signer_context import fetch_key_names, fetch_security_names
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
@@ -153,6 +153,7 @@ class ApprovalQueue:
 
         async def describe() -> ApprovalRequest:
             names = await names_with_descriptions(self.client, self.names, describer.pending_operations())
+            describer.securities = await fetch_security_names(self.client, describer.assets())
             account = escape_invisible(names.name_of(line.by) or line.by.hex())
             words = describer.texts(names), describer.counts(), describer.totals(names)
             return ApprovalRequest(

@@ -1,6 +1,6 @@
-"""Looks up what a signer reads in place of identifiers: records' terms and colleagues' names.
+"""Looks up what a signer reads in place of identifiers: records' terms, and the names of securities and colleagues.
 
-Both are the node's word. Nodes of earlier releases have neither, and the identifiers are then shown alone.
+All are the node's word. Where a node of an earlier release lacks them, the identifiers are shown alone.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.signing import MAX_RECORDS, KeyNames, RecordSummaries
 from p2pledger.primitives.schema.fields import Reference
 from p2pledger.primitives.schema.forms import Operation
@@ -49,3 +50,13 @@ async def fetch_key_names(client: Queries, account: bytes) -> dict[bytes, str]:
             raise
         return {}
     return {line.key: escape_invisible(line.name) for line in answer.statement.lines}
+
+
+async def fetch_security_names(client: Queries, assets: Iterable[bytes]) -> dict[bytes, str]:
+    """Return the names of those assets that exist and are not money."""
+    names: dict[bytes, str] = {}
+    for asset in filter(any, assets):
+        before = (int.from_bytes(asset) - 1).to_bytes(len(asset))
+        lines = (await client.assets(after=before, limit=1)).lines
+        names |= {line.asset: line.name for line in lines if line.asset == asset and line.kind != AssetKind.MONEY}
+    return names

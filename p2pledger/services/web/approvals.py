@@ -18,6 +18,7 @@ from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus, drafts
 from p2pledger.market.reading.budget import page_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.schema.field_types import Account, Reference
@@ -93,6 +94,9 @@ def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDe
     for each in describer.referenced("instruction"):
         with suppress(InvalidInput):
             describer.instructions[each] = look.view("instruction_terms", each)
+    for each in describer.assets():
+        if (asset := look.read.books.asset(each)) and asset.kind is not AssetKind.MONEY:
+            describer.securities[each] = asset.name
     return describer
 
 
