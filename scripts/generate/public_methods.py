@@ -59,7 +59,7 @@ PUBLIC_METHODS = {
             program_runs programs publish_price read_barrier read_program record_proof recovery reorganisation
             replace_trading_order restrictions sale sales sell sign sign_posted signing submit subscriptions
             trace_program trace_program_run trade trading_order trading_orders transfer verify_program vesting vote
-            votes withdraw_notes""",
+            statement tasks votes withdraw_notes""",
         "Outcome": "check made ok reason",
         "TrackedTransaction": "id is_sent item once outcome",
     },

@@ -26,14 +26,14 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.events import Moved, accounts_and_assets_of, events_of, parse_cursor
 from p2pledger.client.api.index import Earlier, open_historical
-from p2pledger.client.api.ledger import all_decimals
+from p2pledger.client.api.names import all_decimals
 from p2pledger.client.api.party_cache import PartyCache
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.names import asset_id, asset_text, suggest_name
 from p2pledger.primitives.responses.history import BlockEntries, DealingKind, Moment
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.responses.shares import ShareHistory, ShareVersion
@@ -210,8 +210,8 @@ async def account_statement(
 ) -> AsyncIterator[AccountStatement]:
     """Open the statement of an account, or of a party's accounts, from day ``first`` to day ``last`` or to now.
 
-    Days follow the calendar of the asset's register. Raises InvalidInput ``bad_time``, or RequestFailed ``no_index`` or
-    ``not_entitled``.
+    Days follow the calendar of the asset's register. Raises InvalidInput ``bad_time`` or ``unknown_asset``, or
+    RequestFailed ``no_index`` or ``not_entitled``.
     """
     begins, ends = _parse_day(first), _parse_day(last) if last else None
     if ends is not None and ends < begins:
@@ -219,6 +219,9 @@ async def account_statement(
         raise InvalidInput(what, hint="Give the earlier date first", code="bad_time")
     parties, decimals = PartyCache(client.genesis), await read_with_retry([client], partial(all_decimals, client))
     wanted = [asset_id(asset)] if asset else list(decimals)
+    if asset and wanted[0] not in decimals:
+        hint = suggest_name(asset, list(map(asset_text, decimals)))
+        raise InvalidInput(f"there is no asset {asset_text(wanted[0])}", hint=hint, code="unknown_asset")
     accounts: tuple[bytes, ...] = (subject,)
     only = b""
     with closing(sqlite3.connect("")) as file:

@@ -9,6 +9,7 @@ from p2pledger.client.api.companies import CompanyCalls
 from p2pledger.client.api.events import EventCalls
 from p2pledger.client.api.executions import ExecutionCalls
 from p2pledger.client.api.offerings import OfferingCalls
+from p2pledger.client.api.party_reports import PartyReportCalls
 from p2pledger.client.api.posted import PostedDraftCalls
 from p2pledger.client.api.programs import ProgramCalls
 from p2pledger.client.api.reorganisations import ReorganisationCalls
@@ -27,6 +28,7 @@ class FeatureCalls(
     EventCalls,
     ExecutionCalls,
     OfferingCalls,
+    PartyReportCalls,
     PostedDraftCalls,
     ProgramCalls,
     ReorganisationCalls,

@@ -51,6 +51,8 @@ class WrappedLedger:
     campaign = awaited(Ledger.campaign)
     subscriptions = awaited(Ledger.subscriptions)
     check_draw = awaited(Ledger.check_draw)
+    tasks = awaited(Ledger.tasks)
+    statement = awaited(Ledger.statement)
     post = awaited(Ledger.post)
     drafts = awaited(Ledger.drafts)
     posted = awaited(Ledger.posted)

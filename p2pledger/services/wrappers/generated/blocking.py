@@ -51,6 +51,8 @@ class WrappedLedger:
     campaign = blocking(Ledger.campaign)
     subscriptions = blocking(Ledger.subscriptions)
     check_draw = blocking(Ledger.check_draw)
+    tasks = blocking(Ledger.tasks)
+    statement = blocking(Ledger.statement)
     post = blocking(Ledger.post)
     drafts = blocking(Ledger.drafts)
     posted = blocking(Ledger.posted)
