@@ -3,10 +3,11 @@
 ``test_withdrawal.py`` replaces her key, and ``tests/closed/test_secrets.py`` asks all views and routes for secrets.
 """
 
+import csv
 import json
 import time
 from base64 import b64encode
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, closing
 from dataclasses import replace
 
 import pytest
@@ -20,12 +21,16 @@ from p2pledger.engine.ledger.tables import Party, Table
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.transport import OBSERVER, LocalIdentity, connect, open_session
 from p2pledger.engine.network.transport.guests import MAX_SESSIONS_PER_GUEST
+from p2pledger.market.index.past import Past
 from p2pledger.market.reading.guests import GUEST_QUERIES, GUEST_TABLES
 from p2pledger.market.serving.queries import KINDS
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.changes import ExpelMember, SetParameter
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.responses.history import Position
+from p2pledger.services.web.launcher import folder_of
 from tests.access.investors import CASH, NODE, OTHER, SHARE, investor_network
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.polling import await_until
@@ -190,9 +195,42 @@ def test_her_statement_shows_frozen_units(network):
 
 
 @pytest.mark.slow
+def test_csv_and_the_library_show_her_frozen_units(network):
+    def last_row():
+        words = "statement", "Hal", "--from", "2020-01-01", "--asset", SHARE, "--csv", "-d", hal.directory
+        header, *rows = csv.reader(network.run(*words).data.splitlines())
+        return [dict(zip(header, row, strict=True)) for row in rows][-1]
+
+    hal = network.register("Hal", 50)
+    before = last_row()
+    assert (before["balance"], "frozen" in before) == ("50", False)
+    network.do(
+        "order", authority="CSRC", approver="court", power="partial_freeze", party="Hal", asset=SHARE, quantity=7
+    )
+    assert last_row() == before | {"frozen": "7", "available": "43"}
+    with sync.connect(hal.directory) as ledger:
+        assert "appeal_order" in [each.what for each in ledger.tasks("Hal")]
+        statement = ledger.statement("Hal", "2020-01-01", asset=SHARE)
+        assert [(each.closing, each.frozen) for each in statement.balances] == [(50, 7)]
+        assert ([each.amount for each in statement.lines], statement.adds_up) == ([50], True)
+        for code, call in (
+            ("not_entitled", lambda: ledger.tasks("broker-2")),
+            ("not_entitled", lambda: ledger.statement("broker-2", "2020-01-01")),
+            ("bad_time", lambda: ledger.statement("Hal", "March")),
+        ):
+            with pytest.raises(P2PLedgerError) as raised:
+                call()
+            assert raised.value.code == code
+        with pytest.raises(P2PLedgerError, match="USD@ICBC"):
+            ledger.statement("Hal", "2020-01-01", asset="USD@ICBC")
+
+
+@pytest.mark.slow
 def test_a_statement_hides_the_freeze_of_a_sub_account_from_outsiders(network):
     gus, web = network.register("Gus"), network.web
-    network.do("register_account", account="broker-5", owner="broker-5", custodian=NODE, tier="broker", kind="omnibus")
+    network.do(
+        "register_account", account="broker-5", owner="broker-5", custodian="CCDC", tier="broker", kind="omnibus"
+    )
     kept = network.do("open_sub_account", account="broker-5", customer="Gus").made
     network.do("issue", asset=SHARE, target=kept, amount=5)
     network.do("order", authority="CSRC", approver="court", power="freeze", party="Gus")
@@ -203,6 +241,12 @@ def test_a_statement_hides_the_freeze_of_a_sub_account_from_outsiders(network):
         web.get(path, 403, **outsider)
     else:
         assert [each["frozen"] for each in web.get(path, **outsider)["balances"]] == ["0"]
+        keeper = bearer(web, keypair(network.cluster, NODE), NODE)  # It knows the customers in its own register.
+        assert [each["frozen"] for each in web.get(path, **keeper)["balances"]] == ["5"]
+    with closing(Past.beside(folder_of(network.cluster.directory))) as past:
+        for name, is_shown in (("broker-5", True), ("broker-2", False)):
+            selection = Selection(0, past.index.height, key=keypair(network.cluster, name).public_key, reader=name)
+            assert any(kept in row for row in TABLES["frozen_units"].rows(Source(past, selection))) == is_shown
 
 
 def test_members_keep_their_rights(network):

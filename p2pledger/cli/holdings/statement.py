@@ -16,6 +16,7 @@ from p2pledger.cli.output import command, say, table
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.report_options import CsvOption, one_format, print_csv
 from p2pledger.cli.shared.views import CurrentQuery, WhoArgument, time_text
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.display import escape_invisible
 
@@ -165,9 +166,11 @@ def _row(line: Line) -> tuple[str, ...]:
 def _print_csv(found: AccountStatement, called: dict[bytes, str]) -> None:
     """Print the statement as CSV. In each bucket, the opening balance plus all amounts equals the closing balance.
 
-    An open obligation has no bucket and no amount. Its balance is negative for the debtor.
+    An open obligation has no bucket and no amount. Its balance is negative for the debtor. If units are frozen, two
+    further columns split each closing free balance.
     """
-    print_csv(_COLUMNS, _csv_rows(found, called))
+    columns = (*_COLUMNS, "frozen", "available") if any(each.frozen for each in found.balances) else _COLUMNS
+    print_csv(columns, ((*row, "", "")[: len(columns)] for row in _csv_rows(found, called)))
 
 
 def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tuple[str | Decimal, ...]]:
@@ -182,7 +185,9 @@ def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tup
         why = line.business_cause, line.own_reference, line.cause_detail, line.cause_id, line.business_counterparty
         moment = time_text(line.time_ms).removesuffix(" UTC"), Decimal(line.height)
         yield name, line.asset, "movement", *moment, *words, line.amount, line.balance, line.transaction.hex(), *why
-    yield from (end("closing", each, each.closing) for each in found.balances)
+    for each in found.balances:
+        split = (each.frozen, EXACT.subtract(each.closing, each.frozen)) if each.bucket == "free" else ()
+        yield *end("closing", each, each.closing), *split
     for debt in found.obligations:
         since = time_text(debt.since_ms).removesuffix(" UTC")
         sides = (debt.debtor, debt.creditor, f"-{debt.amount}"), (debt.creditor, debt.debtor, debt.amount)

@@ -36,6 +36,7 @@ from p2pledger.oversight.data.cross_ledger import cross_ledger_legs
 from p2pledger.oversight.data.customers import customer_shares, sub_accounts
 from p2pledger.oversight.data.executions import executions
 from p2pledger.oversight.data.fails import penalties, settlement_queue
+from p2pledger.oversight.data.frozen import frozen_units
 from p2pledger.oversight.data.movements import merged
 from p2pledger.oversight.data.programs import program_events, program_runs, programs
 from p2pledger.oversight.data.source import Owners, Source, pages
@@ -539,6 +540,13 @@ _ALL: Final = (
         "an encumbered part of a holding",
         "asset account party bucket held_for amount",
         _encumbrances,
+        is_history=False,
+    ),
+    DataTable(
+        "frozen_units",
+        "a holding with free units that regulatory orders hold",
+        "asset account party free frozen available",
+        frozen_units,
         is_history=False,
     ),
     DataTable(

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
 from typing import Annotated, Final
 
 import trio
 
 from p2pledger.client.api.account_statement import SHARE_BUCKET, Balance, Line, account_statement
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.primitives.schema.forms import OPTIONAL, within
@@ -65,14 +66,20 @@ async def statement(
                 allowed |= await errand.look(lambda look: {x for x in pooled if look.scope.looks_through(x, None, who)})
             lines = tuple(islice((line for line in made.lines() if shows(line.account)), MOST_LINES + 1))
             balances = tuple([each for each in made.balances if shows(each.account)])
-            if frozen := {each.account for each in balances if each.frozen}:
-                # A freeze would link a sub-account to its customer.
-                hidden = await errand.look(lambda look: set(filter(look.scope.hides_customer, frozen)))
-                balances = tuple([replace(x, frozen=0 * x.frozen) if x.account in hidden else x for x in balances])
+            if any(each.frozen for each in balances):
+                balances = await errand.look(partial(_hide_customers_freezes, balances))
             if len(lines) + len(owed) <= MOST_LINES:
                 return StatementAnswer(all(each.is_reconciled for each in balances), balances, lines, owed)
     hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"
     raise TooLong(f"the statement has more than {MOST_LINES:,} lines, or takes too long", hint=hint)
+
+
+def _hide_customers_freezes(balances: tuple[Balance, ...], look: ReadContext) -> tuple[Balance, ...]:
+    """Clear the frozen amounts that would link a sub-account to its customer for this reader."""
+    hidden = {
+        each for each in balances if each.frozen and look.scope.hides_customer(each.account, asset_id(each.asset))
+    }
+    return tuple([replace(each, frozen=0 * each.frozen) if each in hidden else each for each in balances])
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (do("GET", "/parties/{who}/statement", statement, "Members"),)

@@ -120,6 +120,7 @@ def test_filters_keep_exactly_the_rows_that_are_about_them(past: Past) -> None:
 def test_all_rules_run_and_find_that_the_books_add_up(walked: Walked, past: Past) -> None:
     about = walked.config.directory, Selection(0, past.index.height)
     rare = "obligations", "program_events", "cross_ledger_legs", "sub_accounts", "penalties", "settlement_queue"
+    rare += ("frozen_units",)
     with closing(Session(Limits(seconds=150))) as session:
         found = {rule.name: session.query(*about, rule.sql).count for rule in load_rules()}
         for name in TABLES:

@@ -196,3 +196,18 @@ def test_the_queue_and_unpaid_penalties_are_exported_to_their_parties(days):
         assert pick(read(days, "settlement_queue", **reader), "party is_high_priority") == queue
         columns = "debtor creditor penalty_cause penalty_status penalty_amount paid_amount"
         assert pick(read(days, "penalties", **reader), columns) == penalties
+
+
+@pytest.mark.slow
+def test_frozen_units_are_exported_to_their_readers(days):
+    partial = by_authority(power=Power.PARTIAL_FREEZE, party=ALICE, asset=CASH, quantity=250)
+    whole = by_authority(power=Power.FREEZE, asset=BOND, catches_later=True, expires_ms=at(TODAY, 10))
+    days.block(at(TODAY, 9), ([partial, whole], "regulator court"))
+    days.close_network()
+    cash, bond = ("alice", "10000000.00", "2.50", "9999997.50"), ("alice", "1000000", "1000000", "0")
+    columns = "party free frozen available"
+    for name, expected in (("alice", [cash, bond]), ("issuer", [bond]), ("bob", [])):
+        assert pick(read(days, "frozen_units", key=key(name).public_key, reader=name), columns) == expected
+    days.block(at(TODAY, 11))
+    days.index()
+    assert pick(read(days, "frozen_units"), columns) == [cash]
