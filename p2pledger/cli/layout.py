@@ -588,6 +588,7 @@ ABOUT_TASKS: Final = {
     "approve_request": "'p2pledger account approval show ID' shows a request; 'approve' or 'reject' answers it",
     "sign_draft": "'p2pledger draft show ID' shows a draft; 'draft sign ID WHO' or 'draft decline ID WHO' answers it",
     "send_quote accept_quote": "'p2pledger market board quote', 'accept' or 'decline' answers a request or a quote",
+    "take_offer": "'p2pledger market offer take --offer ID --by WHO --lots N' takes an offer; it needs no answer",
     "withdraw_posting": "'p2pledger market board withdraw' withdraws a quote",
     "elect": "'p2pledger asset action elect' chooses an option; 'asset action show ID' lists them",
     "accept_sale approve_sale exercise_first_refusal tag_along consent_to_drag": (

@@ -7,6 +7,7 @@ import pytest
 
 from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.features.offerings.invitations import MAX_INVITATIONS
+from p2pledger.market.features.offers import reports as offers
 from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import Reading
@@ -19,6 +20,7 @@ from p2pledger.primitives.market.drafts import SignDraft
 from p2pledger.primitives.market.money import Attest
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.offerings import Subscribe
+from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.notation.operations import parse_operation
 from p2pledger.primitives.notation.values import Names
@@ -34,7 +36,7 @@ from tests.market.features.offerings.raising import offering, opened
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, ROLES, START_MS, account, founded, with_money
 from tests.market.reading.full_market import write
 from tests.market.small_market import key
-from tests.market.trading import TODAY, affirm, dvp, instruct, matched
+from tests.market.trading import TODAY, affirm, dvp, instruct, matched, salt
 
 ALICE, BOB, ISSUER = map(account, ("alice", "bob", "issuer"))
 NAMES = Names({name: account(name) for name in ROLES}, {BOND: 0, CASH: 2})
@@ -221,6 +223,51 @@ def test_eligible_investors_are_invited_until_they_subscribe(world):
     for quantity in range(MAX_INVITATIONS):
         opened(world, offering(world, quantity + 1))
     assert [each.what for each in tasks(world, "dave")] == ["subscribe"] * MAX_INVITATIONS + ["wait"]
+
+
+@pytest.mark.parametrize(
+    ("name", "terms", "is_invited"),
+    [
+        ("alice", {"catches_later": False}, False),
+        ("alice", {"catches_later": True}, False),
+        ("dave", {"catches_later": True}, False),
+        ("alice", {"asset": BOND}, True),
+        ("alice", {"power": Power.PARTIAL_FREEZE, "asset": CASH, "quantity": 1}, True),
+    ],
+)
+def test_a_party_whose_money_is_frozen_is_not_invited(world, name, terms, is_invited):
+    made = opened(world, offering(world))
+    freeze = order(world, party=account(name), **terms)
+    assert ("subscribe" in dict(kinds(world, name))) == is_invited
+    assert (world.judged(Subscribe(account(name), made.id, 1), name)[0] == "ok") == is_invited
+    if not is_invited:
+        world.do(release(freeze), "regulator", "court")
+        assert kinds(world, name) == [("subscribe", made.closes_ms)]
+
+
+def offer(by, taker, hours=1):
+    return PlaceOffer(by, salt(), BOND, 2, CASH, 150, 3, START_MS + hours * HOUR_MS, taker)
+
+
+def test_a_named_taker_is_told_of_an_offer_until_it_is_taken(world):
+    made = offer(ALICE, BOB)
+    world.do([made, offer(ALICE, b"")], "alice")
+    [task] = tasks(world, "bob")
+    assert (task.what, task.reference, task.deadline_ms) == ("take_offer", made.id, made.expires_ms)
+    assert task.sentence == f"alice offers you 3 lots, each 2 {BOND_NAME} for 1.50 CNY@ICBC"
+    assert tasks(world, "alice") == tasks(world, "carol") == ()
+    world.do(TakeOffer(task.reference, BOB, 3), "bob")
+    assert tasks(world, "bob") == ()
+
+
+def test_one_maker_cannot_crowd_out_the_offers_of_another(world, monkeypatch):
+    wanted = offer(ALICE, account("carol"), hours=2)
+    world.do([wanted, *(offer(BOB, wanted.taker) for _ in range(offers.MAX_TASKS + 5))], "alice", "bob")
+    found = tasks(world, "carol")
+    assert [each.what for each in found] == ["take_offer"] * offers.MAX_TASKS + ["wait"]
+    assert found[-2].reference == wanted.id
+    monkeypatch.setattr(offers, "MAX_SCANNED", 2)
+    assert [each.what for each in tasks(world, "carol")] == ["take_offer", "take_offer", "wait"]
 
 
 def test_a_denying_permission_is_listed_while_it_holds(world):

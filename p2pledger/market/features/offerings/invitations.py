@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cache, partial
 from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions import claims, permissions
 from p2pledger.market.conditions.membership import require_unexpelled
+from p2pledger.market.conditions.orders import OrderRow, orders_over, rows_over
 from p2pledger.market.conditions.parties import customer_of, has_role
 from p2pledger.market.features.offerings.admission import require_outsider
 from p2pledger.market.features.offerings.rows import (
@@ -21,7 +23,9 @@ from p2pledger.market.features.offerings.rows import (
 )
 from p2pledger.market.features.parties.reports import HolderSearch
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.frozen import is_wholly_frozen
 from p2pledger.market.reading.terms import units_text
+from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offerings import OpenOffering, Subscribe
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
@@ -48,6 +52,7 @@ def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         return
     own = {each for each in accounts if customer_of(read.books, each) in (None, party)}
     is_investor, holders = has_role(read.books, party, Role.INVESTOR), HolderSearch(read, own)
+    is_frozen = cache(partial(_is_money_frozen, read, party, own))
     lines = []
     for identifier in dict.fromkeys(key[17:49] for key in keys):
         row, campaign = require_offering(read.books, identifier), campaign_of(read.books, identifier)
@@ -56,7 +61,7 @@ def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         is_invited = (
             is_investor or (campaign and is_lead(read.books, campaign, party)) or holders.find(row.terms.security)
         )
-        if not is_invited or subscription_of(read.books, identifier, party):
+        if not is_invited or subscription_of(read.books, identifier, party) or is_frozen(row.terms.money):
             continue
         if _is_eligible(read, row.terms, party, is_campaign=campaign is not None):
             sentence = f"{offering_text(read, row.terms)}: you may subscribe"
@@ -66,6 +71,16 @@ def invitation_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     yield from lines[:MAX_INVITATIONS]
     if is_cut:
         yield TaskLine("wait", b"", party, 0, "`p2pledger company offering list` lists further offerings")
+
+
+def _is_money_frozen(read: Reading, party: bytes, accounts: set[bytes], money: bytes) -> bool:
+    """Return whether orders hold all of this money in the party's account, and no other account has any to spend."""
+    books = read.books
+    lasting = (books.row(OrderRow, key) for key, _, _, row in rows_over(books, money, party) if row.holds_everything)
+    holds_credits = any(each and each.stands_at(read.place.time_ms) and Bucket.FREE in each.buckets for each in lasting)
+    if not holds_credits and not is_wholly_frozen(read, money, party):
+        return False
+    return all(orders_over(books, money, each) for each in accounts if books.holding(money, each).free)
 
 
 def _is_eligible(read: Reading, terms: OpenOffering, party: bytes, *, is_campaign: bool) -> bool:

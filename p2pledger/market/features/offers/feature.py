@@ -17,6 +17,7 @@ from p2pledger.market.features.offers.ended import EndedOffer
 from p2pledger.market.features.offers.indexes import OFFERS_BY_ASSET
 from p2pledger.market.features.offers.invariants import check_offers
 from p2pledger.market.features.offers.reorganisation import FOLLOWERS
+from p2pledger.market.features.offers.reports import tasks
 from p2pledger.market.features.offers.rules import RULES, OfferRow, expire_offer, withdraw_for_order
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market.buckets import Bucket
@@ -32,7 +33,7 @@ OFFERS: Final = Feature(
     indexes=(OFFERS_BY_ASSET,),
     invariants=(check_offers,),
     encumbrancers=(Encumbrancer("offer", Bucket.ESCROWED, Table.OFFERS, withdraw=withdraw_for_order),),
-    tasks=_UNTIL_TAKEN,
+    tasks=tasks,
     statement=(
         CAUSES,
         StatusEvents(OfferRow, lambda row: f"{row.lots} left", lambda books, key, row: (row.by, row.taker)),
