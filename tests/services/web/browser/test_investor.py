@@ -25,6 +25,7 @@ class InvestorPage(Page):
         self.find(f"button[name={operation}]").click()
         button = self.find("dialog [name=sign]")
         self.picture(f"investor-{operation}")
+        assert "votes: \u2013" not in self.text("dialog").lower()
         button.click()
         self.find("dialog [role=alert]")
         assert self.run("return document.querySelector('dialog .notice.good')"), self.text("dialog")

@@ -98,6 +98,7 @@ export class Description {
     return this.decoded.get(step).map((operation) => {
       const { name, schema, fields, terms, problem } = operation;
       const omitted = { transfer: ["source", "target", "asset", "amount"], post_draft: ["operations"], set_hold: ["on"], affirm: ["legs", "separate"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
+      if (name === "cast_ballot" && !fields.votes.length) omitted.push("votes");
       const isCorrection = name === "correct_instruction";
       const price = priceOf(splitLegs(legsOf(operation), this.assets) ?? {}, this.assets);
       const dates = terms && !isCorrection ? [{ name: "trade_day", kind: "Day" }, { name: "settle_day", kind: "Day" }, { name: "calendar" }] : [];
@@ -107,6 +108,7 @@ export class Description {
           problem && mark("bad", said("problem", problem)),
           this.#legs(legsOf(operation), isCorrection && terms?.legs),
           operation.offering && this.#subscription(operation),
+          omitted.includes("votes") && fields.choices.length > 1 && h("div", {}, said("field", "votes"), ": ", t("review.all_votes")),
           price && h("div", {}, t("trade.price"), " ", price),
           h("span", { class: "why" }, this.#record(dates, terms), this.#record(schema.fields, fields, ["salt", ...omitted, ...(operation.offering ? ["quantity", !fields.price && "price"] : [])], isCorrection && terms))));
     });
