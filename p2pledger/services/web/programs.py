@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import takewhile
 from typing import Annotated, Final
 
 from p2pledger.client.api.program_files import MAX_GETTERS, asset_from_output, parse_interface
@@ -21,6 +21,9 @@ from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import within
 from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.resources import Resource, read
+
+_MAX_ORDINARY_GAS: Final = 1_000_000
+"""The gas that all getters of an ordinary program stay below."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +80,8 @@ def program(look: ReadContext, program: Account) -> ProgramDetail:
     active = _last_active(look, line)
     coder, state = _coder(active, program), []
     getters = coder.interface.getters[:MAX_GETTERS]
-    for getter in takewhile(lambda _: not look.is_late, getters):
-        if (run := _got(active, program, getter)) is not None:
-            state.append(GetterLine(getter.name, value_text(coder.decode_result(getter, run.data, run.output))))
+    for getter, run in _call_getters(active, program, getters):
+        state.append(GetterLine(getter.name, value_text(coder.decode_result(getter, run.data, run.output))))
     functions = tuple(signature_text(each) for each in coder.interface.functions if each not in getters)
     source = _file(active, program, "source").decode(errors="replace")
     return ProgramDetail(line, active.height, tuple(state), functions, source)
@@ -125,18 +127,32 @@ def _file(look: ReadContext, program: bytes, name: str) -> bytes:
     return b""
 
 
-def _got(look: ReadContext, program: bytes, getter: AbiEntry) -> ProgramRun | None:
+def _call_getters(
+    look: ReadContext, program: bytes, getters: Iterable[AbiEntry]
+) -> Iterator[tuple[AbiEntry, ProgramRun]]:
+    """Yield the getters that return, with their runs.
+
+    Costly getters are cut short, so that they cannot hide the source. A busy machine alone must not omit any: amounts
+    would lose their assets and decimals.
+    """
     caller = b"" if look.scope.may_read(program) else min(look.scope.parties(), default=b"")
-    with suppress(InvalidInput):
-        run: ProgramRun = look.view("program_read", program, caller, getter.selector, 0)
-        return run if run.status == "returned" else None
-    return None
+    gas_used = 0
+    for getter in getters:
+        if look.is_late and gas_used > _MAX_ORDINARY_GAS:
+            return
+        try:
+            run: ProgramRun = look.view("program_read", program, caller, getter.selector, 0)
+        except InvalidInput:
+            continue
+        gas_used += run.gas_used
+        if run.status == "returned":
+            yield getter, run
 
 
 def _coder(look: ReadContext, program: bytes) -> AbiCoder:
     interface = parse_interface(_file(look, program, "abi"))
-    getters = takewhile(lambda _: not look.is_late, interface.asset_getters[:MAX_GETTERS])
-    assets = {each.name: asset_from_output(run) for each in getters if (run := _got(look, program, each))}
+    runs = _call_getters(look, program, interface.asset_getters[:MAX_GETTERS])
+    assets = {getter.name: asset_from_output(run) for getter, run in runs}
     return AbiCoder(interface, look.names, assets, accounts_at=partial(accounts_at, look.read.books))
 
 

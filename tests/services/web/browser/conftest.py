@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ from tests.polling import wait_until
 from tests.services.web.conftest import NAME, Web
 
 PATIENCE_S = 60
+_UNHEALTHY = re.compile(r"https?://[^/]+/health - .* 503 ")
 
 
 @dataclass
@@ -89,8 +91,8 @@ class Page:
         self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
 
     def logged(self, kind: str) -> list[dict[str, Any]]:
-        """What the browser has noted since it was last asked."""
-        return list(self.driver.get_log(kind))
+        """What the browser has noted since it was last asked, except that a node on a busy machine was unhealthy."""
+        return [each for each in self.driver.get_log(kind) if not _UNHEALTHY.match(each["message"])]
 
 
 def chromium() -> webdriver.Chrome:

@@ -4,13 +4,19 @@ import json
 import os
 import subprocess
 import sys
+import time
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
 
 from p2pledger import sync
 from p2pledger.client.programs.compiler import template
-from p2pledger.services.web.launcher import address_in
+from p2pledger.engine.directory.config import load_config
+from p2pledger.market.index.past import Past
+from p2pledger.services.web.launcher import address_in, folder_of
+from p2pledger.services.web.programs import program, program_calls
+from p2pledger.services.web.read_context import ReadContext
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.web.browser.conftest import Page
 from tests.services.web.conftest import Web
@@ -73,6 +79,17 @@ def test_the_explorer_shows_state_calls_and_source_as_text(report, directory, dr
         page.sees(words)
     page.picture("program-zh")
     assert [entry for entry in page.logged("browser") if entry["level"] == "SEVERE"] == []
+
+
+def test_a_slow_request_gives_the_same_state_and_amounts(report, directory, monkeypatch):
+    with sync.connect(directory, member="broker-1") as ledger:
+        [note] = [bytes.fromhex(each.id) for each in ledger.programs() if each.name == "autocallable"]
+    with closing(Past.beside(folder := folder_of(directory))) as past:
+        look = ReadContext(past, past.catch_up(60), until_s=time.monotonic() + 3_600, config=load_config(folder))
+        in_time = program(look, note), program_calls(look, note)
+        assert "last_price" in [each.name for each in in_time[0].state]
+        monkeypatch.setattr(ReadContext, "is_late", True)
+        assert (program(look, note), program_calls(look, note)) == in_time
 
 
 def test_the_explorer_marks_an_expelled_deployer(report, directory, driver, p2pledger, tmp_path):
