@@ -110,6 +110,8 @@ def resolve_holding(
         legs = _decide_by_header(row, format, quotation, is_template=is_template)
         if value_column == "market_value" and not legs.doubt and _omits_term(row, quotation, legs):
             doubt = None
+        if row.doubt and legs.is_face_amount and _is_header_open(row, quotation, legs):
+            doubt = row.doubt
     doubt = doubt if format.check_amounts else None
     return legs._replace(doubt=doubt or legs.doubt or conflict or _find_lookalike(row, format, quotation, legs))
 
@@ -196,6 +198,17 @@ def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, 
     return _count_units(in_units, is_open=may_be_face_amount and not (is_worth_units or is_template))
 
 
+def _is_header_open(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
+    """Return whether header and instrument also allow the opposite notation, so that the numbers must confirm one."""
+    face_value, is_debt = quotation.face_value, _is_debt(row, quotation)
+    if row.quantity_type in (FACE, UNITS) or not face_value or face_value == 1:
+        return False
+    if not legs.is_face_amount:
+        return (is_debt or face_value > 1) and quotation.may_be_face_amount(Decimal(legs.quantity))
+    may_be_in_pence = not _QUOTED_IN_HUNDREDTHS.isdisjoint((row.currency, quotation.currency))
+    return not is_debt and (face_value < _MIN_DENOMINATION or may_be_in_pence)
+
+
 def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
     """Return whether a face value, exchange rate or interest that is not stated explains a holding's market value."""
     if not (row.price and row.amount):
@@ -211,7 +224,8 @@ def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
     elif quotation.face_value and is_debt:
         clean *= quotation.face_value / 100
     if bool(row.price[1]) != bool(row.amount[1]):
-        return clean < value * _MAX_UNSTATED_RATE and value < clean * _MAX_UNSTATED_RATE
+        is_plausible = clean < value * _MAX_UNSTATED_RATE and value < clean * _MAX_UNSTATED_RATE
+        return is_plausible and not _is_header_open(row, quotation, legs)  # Another rate fits the other notation.
     may_accrue = (legs.is_face_amount or is_debt) and not row.accrued_interest
     return may_accrue and clean < value <= clean * (1 + _MAX_UNLISTED_INTEREST)
 

@@ -86,6 +86,14 @@ def expect(report, units, expected):
         (",", "Quantity,Price,Market Value (HKD)", "40000,98.25,306540", {}, "not 306,540"),
         ("500,", "Quantity,Price,Market Value", "40000,98.25,39510", {}, "not 39,510"),
         ("500,", "Nominal,Price,Market Value", "40000,98.25,49300", {}, "not 49,300"),
+        # An exchange rate or an unreadable price cannot confirm an open header.
+        ("100,", "Quantity,Price,Market Value (JPY)", "40000,98.25,6288000", {}, "not 6,288,000"),
+        ("100,units", "Quantity,Price,Market Value (JPY)", "40000,98.25,6288000", {}, 40000),
+        ("5,", "Nominal,Price,Market Value (EUR)", "1000,120,1400", {}, "not 1,400"),
+        ("500,", "Nominal,Price,Market Value (EUR)", "40000,98.25,36000", {}, 80),
+        ("5,", "Nominal,Price,Market Value (GBP)", "1000,120 pence,1200", {}, 1000),
+        ("5,", "Nominal,Price,Market Value (GBP)", "1000,120,#REF!", {}, "cannot be checked"),
+        ("5,", "Nominal,Price,Market Value (GBP)", "1000,#N/A,1200", {}, "cannot be checked"),
         # Numbers that fit both notations.
         ("500,", "Quantity,Price,Market Value", "40000,0,0", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0.9825,39300", {}, OPEN),
