@@ -17,6 +17,7 @@ from p2pledger.primitives.chain.transactions import Operation, Transfer, decode_
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, legs_digest, terms_digest
+from p2pledger.primitives.market.opening_holdings import find_opening_issue
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalStepLine
@@ -79,7 +80,7 @@ class StepDescriber:
 
     def texts(self, names: Names) -> tuple[str, ...]:
         """Return each step in words."""
-        return tuple(["; ".join(self._describe(each, names) for each in self._operations(x)) for x in self._steps])
+        return tuple(["; ".join(self._describe_step(step, names)) for step in self._steps])
 
     def counts(self) -> Mapping[str, int]:
         """Return the number of pending operations of each kind."""
@@ -123,6 +124,16 @@ class StepDescriber:
             if legs_digest(legs, terms_digest(found.trade_day, found.settle_day, found.calendar)) != operation.legs:
                 return None
         return found
+
+    def _describe_step(self, step: ApprovalStepLine, names: Names) -> Iterator[str]:
+        """Yield a text for each operation, but one for an opening holding together with its markers."""
+        for operations in self._transactions(step):
+            issue = find_opening_issue(operations[-3:])
+            for operation in operations[:-3] if issue else operations:
+                yield self._describe(operation, names)
+            if issue:
+                units = _total(Leg(issue.target, issue.target, issue.asset, issue.amount), 1, names)
+                yield f"issue {units.amount:,f} {units.asset} to {units.receiver} as an opening holding"
 
     def _describe(self, operation: Operation, names: Names) -> str:
         name = operation_name(type(operation))
