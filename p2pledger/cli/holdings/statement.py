@@ -167,7 +167,7 @@ def _print_csv(found: AccountStatement, called: dict[bytes, str]) -> None:
     """Print the statement as CSV. In each bucket, the opening balance plus all amounts equals the closing balance.
 
     An open obligation has no bucket and no amount. Its balance is negative for the debtor. If units are frozen, two
-    further columns split each closing free balance.
+    further columns split each closing free balance and share.
     """
     columns = (*_COLUMNS, "frozen", "available") if any(each.frozen for each in found.balances) else _COLUMNS
     print_csv(columns, ((*row, "", "")[: len(columns)] for row in _csv_rows(found, called)))
@@ -186,7 +186,7 @@ def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tup
         moment = time_text(line.time_ms).removesuffix(" UTC"), Decimal(line.height)
         yield name, line.asset, "movement", *moment, *words, line.amount, line.balance, line.transaction.hex(), *why
     for each in found.balances:
-        split = (each.frozen, EXACT.subtract(each.closing, each.frozen)) if each.bucket == "free" else ()
+        split = (each.frozen, EXACT.subtract(each.closing, each.frozen)) if each.bucket in ("free", "share") else ()
         yield *end("closing", each, each.closing), *split
     for debt in found.obligations:
         since = time_text(debt.since_ms).removesuffix(" UTC")

@@ -34,6 +34,7 @@ from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text, suggest_name
+from p2pledger.primitives.responses.frozen import FrozenLine, FrozenUnits
 from p2pledger.primitives.responses.history import BlockEntries, DealingKind, Moment
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.responses.shares import ShareHistory, ShareVersion
@@ -118,7 +119,7 @@ class BlockRange:
 class Balance:
     """One bucket of one holding. Amounts are in units of the asset.
 
-    ``frozen`` is the part of the free bucket's closing balance that regulatory orders hold; 0 for other buckets.
+    ``frozen`` is the part of a closing free balance or share that regulatory orders hold; 0 for other buckets.
     """
 
     account: bytes
@@ -253,6 +254,10 @@ async def account_statement(
             for span in spans:
                 async for share in _fetch_shares(past, subject, span):
                     lines.add_share(share, before, after)
+                if any(bucket == SHARE_BUCKET for _, _, bucket in after):
+                    for line in await _fetch_frozen_shares(past, subject, span):
+                        amount = amount_of(line.amount, decimals[line.asset])
+                        frozen[line.account, asset_text(line.asset), SHARE_BUCKET] = amount
             owed = await _fetch_obligations(past, accounts, asset, closings)
         balances = []
         for place in sorted({*before, *lines.net_movements, *after}):
@@ -477,6 +482,20 @@ async def _fetch_shares(past: Earlier, customer: bytes, span: BlockRange) -> Asy
                 yield line
         if not (after := page.next):
             return
+
+
+async def _fetch_frozen_shares(past: Earlier, customer: bytes, span: BlockRange) -> list[FrozenLine]:
+    """Return a party's shares that are frozen at the close of ``span``, in its registers."""
+    past.of = span.closing
+    lines, after = list[FrozenLine](), b""
+    try:
+        while page := (await past.view(FrozenUnits, "frozen_shares", customer, after)).statement.lines:
+            lines += [line for line in page if line.asset[12:] in span.registers]
+            after = page[-1].account + page[-1].asset
+    except RequestFailed as refusal:
+        if refusal.code != "unknown_view":  # Nodes of earlier releases do not have it.
+            raise
+    return lines
 
 
 async def _fetch_obligations(

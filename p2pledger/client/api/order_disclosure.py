@@ -7,7 +7,7 @@ target that reads it can move its units first. A draft file reaches the ledger o
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import fetch_node_names
@@ -25,8 +25,16 @@ _OWNERS_TABLE: Final = 17
 _GOVERNANCE_TABLE: Final = 53
 _GOVERNANCE_KEY_BYTES: Final = 81
 _SUCCESSOR_KIND: Final = bytes([165])
+_SEGREGATED_KIND: Final = 2
 _MAX_TIERS: Final = 3
 _MAX_SHOWN_NODES: Final = 10
+
+
+class _Owner(NamedTuple):
+    party: bytes
+    custodian: bytes
+    is_sub_account: bool
+    upper: bytes
 
 
 def restrictive_orders(operations: Iterable[Operation]) -> list[Operation]:
@@ -82,6 +90,8 @@ async def _find_disclosure(
     for order in orders:
         if not (named := getattr(order, "party", b"") or getattr(order, "account", b"")):
             return "it names no party, so it may affect one that runs a node"
+        if not getattr(order, "party", b"") and (owner := await _fetch_owner(client, named)) and owner.is_sub_account:
+            return "the sub-account's customer may run a node. Name the customer as the order's party"
         target, *_ = await _fetch_custody_chain(client, named)
         party = await client.party(target)
         if not party.name:
@@ -112,10 +122,19 @@ async def _fetch_custody_chain(client: Client, account: bytes) -> list[bytes]:
     """Return an account's party, or the account itself if it has none, and then its custodians."""
     owners, custodians = [], []
     for _ in range(_MAX_TIERS):
-        if not any(account) or (row := (await client.row(_OWNERS_TABLE, account)).value) is None:
+        if (owner := await _fetch_owner(client, account)) is None:
             break
-        fields = Fields(decode(row, limit_bytes=len(row), what="owner"), what="owner", count=6, version=1)
-        owners.append(fields.binary("owner", 32))
-        custodians.append(fields.binary("custodian", 32))
-        _, _, account = fields.integer("tier"), fields.integer("kind"), fields.binary("upper", 32)
+        owners.append(owner.party)
+        custodians.append(owner.custodian)
+        account = owner.upper
     return [owners[0] if owners else account, *custodians]
+
+
+async def _fetch_owner(client: Client, account: bytes) -> _Owner | None:
+    """Return an account's registration. That of a sub-account names its broker twice, and never its customer."""
+    if not any(account) or (row := (await client.row(_OWNERS_TABLE, account)).value) is None:
+        return None
+    fields = Fields(decode(row, limit_bytes=len(row), what="owner"), what="owner", count=6, version=1)
+    party, custodian = fields.binary("owner", 32), fields.binary("custodian", 32)
+    _, kind, upper = fields.integer("tier"), fields.integer("kind"), fields.binary("upper", 32)
+    return _Owner(party, custodian, kind == _SEGREGATED_KIND and party == custodian, upper)

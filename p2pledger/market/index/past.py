@@ -33,7 +33,7 @@ from p2pledger.market.index.executions import settled_fills
 from p2pledger.market.index.identifiers import past_identifiers
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.retired import instructions_named, last_height_of_view, repos_beginning, trade_day_at
-from p2pledger.market.index.shares import share_history
+from p2pledger.market.index.shares import frozen_shares, share_history
 from p2pledger.market.index.tape import book_bars, book_trades
 from p2pledger.market.overview import views
 from p2pledger.market.overview.identifiers import arguments_of
@@ -253,6 +253,10 @@ class Past:
         if name == "share_history":
             read = Reading(self.index.at(newest := self.index.height), self.place(newest), scope.key, scope)
             return height, pack(share_history(self.index, read, Fields(arguments, what=f"view {name}", count=4)))
+
+        if name == "frozen_shares":
+            read = Reading(self.index.at(height), self.place(height), scope.key, scope)
+            return height, pack(frozen_shares(read, Fields(arguments, what=f"view {name}", count=2)))
 
         if name in programs.VIEWS:
             count, of_runs = programs.VIEWS[name]

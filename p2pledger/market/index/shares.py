@@ -11,7 +11,9 @@ from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.history.marks import ENDED_SHARE
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.reading.access import PAGE, Reading, optional
+from p2pledger.market.reading.frozen import frozen_share
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.frozen import FrozenLine, FrozenUnits
 from p2pledger.primitives.responses.shares import ShareHistory, ShareVersion
 
 
@@ -45,3 +47,14 @@ def share_history(index: IndexReader, newest: Reading, fields: Fields) -> ShareH
     return ShareHistory(
         lines, lines[-1].account + lines[-1].asset + lines[-1].height.to_bytes(8) if len(lines) == PAGE else b""
     )
+
+
+def frozen_shares(read: Reading, fields: Fields) -> FrozenUnits:
+    """Return a page of a customer's frozen shares. The last line's account and asset are the next page's cursor."""
+    customer, after = fields.binary("customer", 32), optional(fields, "after", 48)
+    lines = (
+        FrozenLine(key[:32], key[32:48], frozen_share(read, key[:32], key[32:48], customer, share.amount))
+        for key, share in read.indexed(SHARES, {customer})
+        if key[:48] > after and read.scope.looks_through(key[:32], key[32:48], customer)
+    )
+    return FrozenUnits(tuple(islice((line for line in lines if line.amount), PAGE)))

@@ -24,13 +24,13 @@ from p2pledger.market.conditions.custody import (
 )
 from p2pledger.market.conditions.held import UNREAD_SPOT, Held, holds_on
 from p2pledger.market.conditions.instruments import is_mirror
-from p2pledger.market.conditions.orders import EVERYTHING, OrderRow, orders_over, rows_over
+from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.conditions.parties import holder_of, sub_accounts_of
 from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.holdings.buckets import Bucket, Spot, encumbrances_of, locked_by
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
-from p2pledger.market.reading.frozen import frozen_amount, is_wholly_frozen
+from p2pledger.market.reading.frozen import frozen_amount, frozen_share
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.pages import BeneficiariesPage, InvestorPage, PositionsPage
 from p2pledger.primitives.responses.views import (
@@ -165,7 +165,7 @@ def investor(read: Reading, fields: Fields) -> Investor:
         frozen = min(frozen_amount(read, line.asset, account), max(0, line.holding.free - others))
         add(line.asset, account, line.holding.free - others - frozen, line.holding.locked + frozen, held)
     for key, share in read.indexed(SHARES, {party}):
-        frozen = _frozen_share(read, key[:32], key[32:48], party, share.amount)
+        frozen = frozen_share(read, key[:32], key[32:48], party, share.amount)
         add(key[32:48], key[:32], share.amount - frozen, frozen, share.amount)
     if not seen_as and not is_himself:
         raise NoView("not_entitled", f"{LOOK_THROUGH}: the reader may see none of this investor's holdings")
@@ -177,16 +177,6 @@ def investor(read: Reading, fields: Fields) -> Investor:
         for asset, (free, encumbered, held) in sorted(sums.items())
     )  # fmt: skip
     return Investor(party, read.name(party), "; ".join(seen_as) or "himself", lines)
-
-
-def _frozen_share(read: Reading, omnibus: bytes, asset: bytes, customer: bytes, share: int) -> int:
-    """Return the part of a customer's share that orders over the customer or the omnibus account keep in place."""
-    for identifier, _, _, over in rows_over(read.books, asset, customer):
-        order = read.books.row(OrderRow, identifier)
-        if over.all_hold == EVERYTHING and order and order.stands_at(read.place.time_ms):
-            return share
-    # A partial hold on the omnibus account is not assigned to customers, and would reveal the others' total.
-    return share if is_wholly_frozen(read, asset, omnibus) else 0
 
 
 def investor_page(read: Reading, fields: Fields) -> InvestorPage:

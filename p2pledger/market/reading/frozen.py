@@ -1,10 +1,11 @@
-"""The frozen part of a holding's free bucket, as a reader may know it."""
+"""The frozen part of a holding's free bucket or of an omnibus share, as a reader may know it."""
 
 from __future__ import annotations
 
 from p2pledger.engine.ledger.rule import require_account, require_asset
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.orders import EVERYTHING, OrderRow, rows_over
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.reading.access import Reading
 
@@ -23,3 +24,13 @@ def frozen_amount(read: Reading, asset: bytes, account: bytes) -> int:
 def is_wholly_frozen(read: Reading, asset: bytes, account: bytes) -> bool:
     """Return whether a holding has free units, and regulatory orders keep them all in place."""
     return 0 < read.books.holding(asset, account).free == frozen_amount(read, asset, account)
+
+
+def frozen_share(read: Reading, omnibus: bytes, asset: bytes, customer: bytes, share: int) -> int:
+    """Return the part of a customer's share that orders over the customer or the omnibus account keep in place."""
+    for identifier, _, _, over in rows_over(read.books, asset, customer):
+        order = read.books.row(OrderRow, identifier)
+        if over.all_hold == EVERYTHING and order and order.stands_at(read.place.time_ms):
+            return share
+    # A partial hold on the omnibus account is not assigned to customers, and would reveal the others' total.
+    return share if is_wholly_frozen(read, asset, omnibus) else 0
