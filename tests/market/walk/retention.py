@@ -38,8 +38,10 @@ from p2pledger.market.features.programs.rows import ProgramRow
 from p2pledger.market.features.repo.rows import DebtRow, RepoRow
 from p2pledger.market.features.restrictions.rows import SaleRow
 from p2pledger.market.features.retention.rows import Bookmark, Sighting, Sweep, sighting_key
+from p2pledger.market.features.settlement.fails.outages import Watch
 from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.fails.settings import fail_rules_row
 from p2pledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, legs_of, participants_of
 from p2pledger.market.features.validators.staking import WithdrawnStake
@@ -194,9 +196,18 @@ def leaks(stage: Stage) -> Counter[str]:
             kind = lifetimes.kind_of(table, key)
             if kind is None or kind in _STANDING or any(mark in key or mark in value for mark in marks):
                 continue
+            if kind is Watch and _is_daily_watch(books, Watch.decode(value), stage.now_ms):
+                continue
             if not _stays(books, kind, key, value, has_business):
                 found[kind.__name__] += 1
     return found
+
+
+def _is_daily_watch(books: Books, watch: Watch, now_ms: int) -> bool:
+    """A market with rules for fails always watches its next cut-off, and no other day without a fail."""
+    rules = fail_rules_row(books, watch.calendar)
+    is_alone = [row.calendar for _, row in books.rows(Watch)].count(watch.calendar) == 1
+    return bool(rules and rules.watched_from_ms) and is_alone and watch.due_ms > now_ms
 
 
 def _stays(books: Books, kind: type, key: bytes, value: bytes, has_business: bool) -> bool:
