@@ -6,24 +6,12 @@ import pytest
 
 from p2pledger import InvalidInput, accept_risk, sync
 from p2pledger.client.access.keyfiles import KeyFile
-from tests.cluster.institutions.market import CASH, KEEPER, Market, issue_cash, market_in, pay
+from tests.cluster.institutions.market import CASH, Market, market_in
+from tests.cluster.institutions.regulated import found
 from tests.services.web.conftest import bearer, served
 
 REGULATORS = ("--authority", "FSA", "--approver", "Court")
 FREEZE = ("account", "orders", "issue", *REGULATORS, "--power", "freeze")
-
-
-def found(market: Market, *options: str) -> Market:
-    market.init("A", *KEEPER, "--index")
-    roles = {"FSA": "regulator", "Court": "regulator", "Birch": "broker", "Audit": "auditor", "Elm": "bank"}
-    for name, role in roles.items():
-        market.at(name, "node", "init", name, "--kind", "client", "--role", role)
-    market.found(["A", *roles], *options)
-    market.start("A")
-    market.healthy("A")
-    issue_cash(market)
-    pay(market, "A", "A", "Birch", 10)
-    return market
 
 
 @pytest.fixture(scope="module")

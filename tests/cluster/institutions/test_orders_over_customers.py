@@ -8,7 +8,7 @@ import pytest
 from p2pledger import InvalidInput, sync
 from p2pledger.client.access.keyfiles import KeyFile
 from tests.cluster.institutions.market import CASH, market_in
-from tests.cluster.institutions.test_order_drafts import found
+from tests.cluster.institutions.regulated import found
 
 pytestmark = pytest.mark.slow
 
