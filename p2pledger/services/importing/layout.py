@@ -136,7 +136,12 @@ class Layout:
             yield "", 'the table may list trades or opening holdings. Set table = "trades" or "holdings" in a mapping'
             return
         format = self._format
-        has_lot_size = "quantity" in format.scale or "lot_size" in (*self.places, *format.defaults)
+        if self.table == "trades":
+            has_lot_size = "quantity" in format.scale or "lot_size" in (*self.places, *format.defaults)
+            lots_hint = "Give the lot_size in a mapping, under [defaults]"
+        else:  # Only trades are multiplied by a lot_size.
+            has_lot_size = "quantity" in format.scale or format.defaults.get("lot_size") == "1"
+            lots_hint = "Write holdings in units, or multiply their quantity in a mapping, under [scale]"
         for at, (name, heading) in enumerate(zip(self.names, self.headings, strict=True)):
             if heading.meaning == UNDECIDED:
                 known = _misspelt(name[:60], COLUMNS[self.table])
@@ -150,7 +155,7 @@ class Layout:
                     cause = f'the column appears twice. A mapping can name this one as "#{at + 1}"'
                 yield name[:60] or self.label(at), cause
             elif heading.meaning == "quantity" and LOTS.search(name) and not has_lot_size:
-                yield name[:60], "the quantity is in lots. Give the lot_size in a mapping, under [defaults]"
+                yield name[:60], f"the quantity is in lots. {lots_hint}"
         hints = {
             "party": ", or --party NAME, to know who buys from or sells to the counterparty",
             "amount": ", or price_per or price_type in a mapping" * ("price" in self.places),

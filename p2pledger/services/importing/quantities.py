@@ -213,6 +213,8 @@ def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
     """Return whether a face value, exchange rate or interest that is not stated explains a holding's market value."""
     if not (row.price and row.amount):
         return False
+    if quotation.quantity_type and not row.quantity_type:  # Header and instrument disagree, so the numbers must decide.
+        return False
     clean, value = Decimal(row.quantity) * Decimal(row.price[0]), Decimal(row.amount[0])
     if clean <= 0 or value <= 0:
         return False
@@ -226,7 +228,8 @@ def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
     if bool(row.price[1]) != bool(row.amount[1]):
         is_plausible = clean < value * _MAX_UNSTATED_RATE and value < clean * _MAX_UNSTATED_RATE
         return is_plausible and not _is_header_open(row, quotation, legs)  # Another rate fits the other notation.
-    may_accrue = (legs.is_face_amount or is_debt) and not row.accrued_interest
+    is_bond = is_debt or (legs.is_face_amount and not _is_header_open(row, quotation, legs))
+    may_accrue = is_bond and not row.accrued_interest
     return may_accrue and clean < value <= clean * (1 + _MAX_UNLISTED_INTEREST)
 
 

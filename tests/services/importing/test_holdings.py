@@ -94,6 +94,11 @@ def expect(report, units, expected):
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,120 pence,1200", {}, 1000),
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,120,#REF!", {}, "cannot be checked"),
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,#N/A,1200", {}, "cannot be checked"),
+        # Nor can unlisted interest: this share is priced in pence, and valued in francs.
+        ("5,", "Nominal,Price,Market Value,Ccy", "1000,120,1284,CHF", {}, "not 1,284"),
+        # No missing term decides between a header and an instrument that contradict each other.
+        ("0.01,face", "Shares,Price,Market Value (JPY)", "40000,98.25,6288000", {}, "not 6,288,000"),
+        ("500,face", "Shares,Price,Market Value (JPY)", "40100,98.25,6288000", {}, "not 6,288,000"),
         # Numbers that fit both notations.
         ("500,", "Quantity,Price,Market Value", "40000,0,0", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0.9825,39300", {}, OPEN),
@@ -282,3 +287,13 @@ def test_a_row_that_is_now_read_differently_is_not_booked_again(
     before = held(cluster, isin)
     assert (load(listing, trade, **settings).is_valid, held(cluster, isin)) == (False, before)
     assert load(listing, trade, **settings, **earlier).check().tables["trades"].present == 1
+
+
+def test_lots_are_not_issued_as_units(cluster, load):
+    isin, listing = instrument(",")
+    holding = f"party,ISIN,Lots\nbroker-1,{isin},3"
+    mapping = {"columns": {"Lots": "quantity"}, "defaults": {"lot_size": "100"}}
+    report = load(listing, holding, **mapping)
+    assert held(cluster, isin) == 0
+    assert "[scale]" in report.problems[0].cause
+    expect(load(listing, holding, **mapping, scale={"quantity": 100}), held(cluster, isin), 300)
