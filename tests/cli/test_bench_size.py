@@ -477,6 +477,31 @@ def test_the_goal_is_judged_even_without_time(size, network):
 
 
 @pytest.mark.slow
+def test_a_lack_of_time_is_not_blamed_on_a_hidden_limit(size, network):
+    network.overhead_s = 14
+    found = size("--budget 60 --json").values
+    assert (found["peak_per_s"], found["bottleneck"]) == (200, "unknown")
+    assert "other programs" not in found["findings"]["Bottleneck"]
+    assert "Bottleneck" in found["rough"]
+
+
+@pytest.mark.slow
+def test_the_first_latency_is_not_credited_to_later_settings(size, network, monkeypatch):
+    def interrupt(plan):
+        if rate_of(plan) > 200:
+            raise KeyboardInterrupt
+        return {}
+
+    monkeypatch.setattr("signal.signal", lambda *_: None)
+    network.change, network.floor_ms = interrupt, 20
+    assert size("--out out").code == 130
+    summary = Results.open(Path("out")).summary
+    assert summary["latency"]["block_interval_ms"] == 20
+    assert "block_interval_ms=5" in summary["findings"]["Settings"]
+    assert "latency is for the starting parameters" in summary["findings"]["Settings"]
+
+
+@pytest.mark.slow
 def test_sigterm_leaves_the_first_finding_and_a_page(tmp_path, monkeypatch):
     (scratch := tmp_path / "scratch").mkdir()
     monkeypatch.setenv("TMPDIR", str(scratch))

@@ -35,6 +35,10 @@ class Row:
     saturated: bool = False
     seconds: float | None = None
 
+    @property
+    def point(self) -> Point:
+        return Point(self.block_bytes, self.block_interval_ms, self.batch_delay_ms)
+
 
 @dataclass(slots=True)
 class Answer:

@@ -30,6 +30,8 @@ def summary_of(question: Question, answer: Answer, *, is_complete: bool) -> dict
     if not is_complete:
         if answer.point != question.first_point:
             findings["Settings"] = f"The figures so far are for {_point_text(answer)}."
+            if answer.latency and answer.latency.point == question.first_point:
+                findings["Settings"] += " Only the latency is for the starting parameters."
         return summary | {"useful_block_bytes": None}
     findings["Settings"] = _settings_text(question, answer)
     if answer.rough:
@@ -103,6 +105,8 @@ def _findings(question: Question, answer: Answer, basis: str, is_complete: bool)
         yield "Largest useful block", "None was found: no run with another block size kept up (measured)."
     if name := answer.bottleneck:
         remedy = "" if question.is_predicted and name == "processors" else _REMEDIES.get(name, "")
+        if name == "unknown" and "Bottleneck" in answer.rough:
+            remedy = " The time ran out before the load reached a limit."
         title = name if "_" in name else name.capitalize()
         yield "Bottleneck", f"{title}: under the highest load, {answer.evidence} ({basis}).{remedy}"
     if row := answer.outage:

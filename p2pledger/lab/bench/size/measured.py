@@ -117,6 +117,8 @@ class Measurement:
         top = max(runs, key=lambda run: run.row.offered_per_s)
         peak = max(min(run.carried_per_s, run.row.offered_per_s) for run in runs)
         answer.peak_per_s, answer.bottleneck, answer.evidence = round_rate(peak), top.bottleneck, top.sentence
+        if "Peak rate" in answer.rough and not top.row.why:
+            answer.rough["Bottleneck"] = "no run overloaded the network"
         rate = rate if is_carried else round_rate(peak / 2)
         latency = self._measure_latency(rate, _AFTER_PEAK)
         if question.can_lose_one:
@@ -152,7 +154,7 @@ class Measurement:
 
     def _rows_of(self, phase: str, point: Point, rate: int) -> list[Row]:
         rows = self._answer.rows
-        return [row for row in rows if row.phase == phase and _point_of(row) == point and row.offered_per_s == rate]
+        return [row for row in rows if row.phase == phase and row.point == point and row.offered_per_s == rate]
 
     def _measure_latency(self, rate: int, later_share: float = 0.0) -> Row:
         """Add a run without tracing, and state the middle one so far, since a machine's speed drifts within minutes."""
@@ -289,8 +291,8 @@ class Measurement:
             if point.block_interval_ms < first.median_ms and has_time(1):
                 run = run_at(point)
                 best = run if best is first or run.median_ms < best.median_ms else best
-        if beats(best, first) and has_time(2) and beats(run_at(_point_of(best.row)), run_at(start)):
-            self._answer.point = _point_of(best.row)
+        if beats(best, first) and has_time(2) and beats(run_at(best.row.point), run_at(start)):
+            self._answer.point = best.row.point
             return best
         return first
 
@@ -433,10 +435,6 @@ class Measurement:
             name = "processors" if max(cores / self._machine.cores, busiest) >= _BUSY else "unknown"
             sentence = f"{cores:.2f} of {self._machine.cores} cores were used, {busiest:.2f} by the busiest validator"
         return _Run(row, values, name, sentence.partition(";")[0], evidence)
-
-
-def _point_of(row: Row) -> Point:
-    return Point(row.block_bytes, row.block_interval_ms, row.batch_delay_ms)
 
 
 def why_behind(sample: Sample, *, is_long: bool) -> str:
