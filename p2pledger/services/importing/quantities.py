@@ -110,7 +110,7 @@ def resolve_holding(
         legs = _decide_by_header(row, format, quotation, is_template=is_template)
         if value_column == "market_value" and not legs.doubt and _omits_term(row, quotation, legs):
             doubt = None
-        if row.doubt and legs.is_face_amount and _is_header_open(row, quotation, legs):
+        if row.doubt and _is_header_open(row, quotation, legs):
             doubt = row.doubt
     doubt = doubt if format.check_amounts else None
     return legs._replace(doubt=doubt or legs.doubt or conflict or _find_lookalike(row, format, quotation, legs))
@@ -225,8 +225,12 @@ def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
         return row.quantity_type == UNITS
     elif quotation.face_value and is_debt:
         clean *= quotation.face_value / 100
-    if bool(row.price[1]) != bool(row.amount[1]):
+    is_same_currency = (row.price[1] or quotation.currency) == row.amount[1]
+    if bool(row.price[1]) != bool(row.amount[1]) and not is_same_currency:
         is_plausible = clean < value * _MAX_UNSTATED_RATE and value < clean * _MAX_UNSTATED_RATE
+        may_be_bond = not row.quantity_type and quotation.face_value not in (None, 1)
+        if may_be_bond and _is_near_par(Decimal(row.price[0]) / 100):
+            return False
         return is_plausible and not _is_header_open(row, quotation, legs)  # Another rate fits the other notation.
     is_bond = is_debt or (legs.is_face_amount and not _is_header_open(row, quotation, legs))
     may_accrue = is_bond and not row.accrued_interest
@@ -255,7 +259,7 @@ def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, le
     if row.quantity_type == FACE or _is_debt(row, quotation) or row.currency not in ("", *_QUOTED_IN_HUNDREDTHS):
         return None
     if not row.price:
-        return UNITS_OR_FACE if face_value < 1 else None
+        return UNITS_OR_FACE if face_value < (_MIN_DENOMINATION if is_pence_market else 1) else None
     may_be_share = quotation.quantity_type == UNITS or face_value < _MIN_DENOMINATION or of_par > MAX_PRICE_OF_PAR
     return _PENCE_OR_PERCENT if is_pence_market or may_be_share else None
 

@@ -100,6 +100,9 @@ def expect(report, units, expected):
         ("0.01,face", "Shares,Price,Market Value (JPY)", "40000,98.25,6288000", {}, "not 6,288,000"),
         ("500,face", "Shares,Price,Market Value (JPY)", "40100,98.25,6288000", {}, "not 6,288,000"),
         # Numbers that fit both notations.
+        ("100,", "Qty,Price,Market Value (JPY)", "40000,98-08,6288000", {}, "cannot be checked"),
+        ("0.01,", "Qty,Price,Market Value (JPY)", "40000,98.25,6288000", {}, "not 6,288,000"),
+        ("5,", "Nominal,Market Value (GBP)", "1000,1200", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0,0", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0.9825,39300", {}, OPEN),
         ("0.25,", "Quantity,Price,Market Value", "1000,120,1200", {}, OPEN),
@@ -245,6 +248,14 @@ def test_a_british_isin_may_be_priced_in_pence_without_a_currency(cluster, load)
     holding = f"party,ISIN,Qty,Price,Market Value\nbroker-1,{isin},1000,120,1200"
     expect(load(listing, holding), held(cluster, isin), "in pence")
     expect(load(f"{listing}units", holding), held(cluster, isin), 1000)
+
+
+def test_no_exchange_rate_explains_a_value_in_the_instruments_own_currency(cluster, load):
+    isin = "GB0007980591"
+    listing = f"ISIN,Register,Name\n{isin},CCDC,Ordinary"
+    holding = f"party,ISIN,Qty,Price,Market Value (GBP)\nbroker-1,{isin},{{}},41.20,12360"
+    expect(load(listing, holding.format(600)), held(cluster, isin), "not 12,360")
+    expect(load(listing, holding.format(300)), held(cluster, isin), 300)
 
 
 def test_a_ticker_of_three_letters_is_no_currency(cluster, load):
