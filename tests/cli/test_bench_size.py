@@ -486,6 +486,16 @@ def test_a_lack_of_time_is_not_blamed_on_a_hidden_limit(size, network):
 
 
 @pytest.mark.slow
+def test_a_short_sizing_marks_its_lower_bounds_and_estimates(size, network):
+    network.overhead_s = 14
+    network.change = lambda plan: {"committed_per_s": 189} if plan.trace else {}
+    found = size("--budget 60 --json").values
+    assert found["peak_per_s"] == found["sustained"]["offered_per_s"] == 200
+    assert "200 or more" in found["findings"]["Sustained rate"]
+    assert "(estimated)" in found["findings"]["Largest useful block"]
+
+
+@pytest.mark.slow
 def test_the_first_latency_is_not_credited_to_later_settings(size, network, monkeypatch):
     def interrupt(plan):
         if rate_of(plan) > 200:

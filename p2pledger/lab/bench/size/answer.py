@@ -11,6 +11,8 @@ from p2pledger.lab.bench.tune.settings import Point
 
 SUSTAINED_SHARE: Final = 0.6
 """The share of a peak of seconds that lasts for minutes, while the state grows and snapshots are written."""
+BLOCK_ESTIMATED: Final = "taken as twice the mean block of the sustained run"
+"""The entry in ``Answer.rough`` for a useful block size that no run has tried."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from p2pledger.lab.bench.capacity_vote import terms_to_vote
-from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate
+from p2pledger.lab.bench.size.answer import BLOCK_ESTIMATED, SUSTAINED_SHARE, Answer, Row, round_rate
 from p2pledger.lab.bench.size.question import MIN_FAULT_TOLERANT, Question
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 
@@ -80,22 +80,24 @@ def _findings(question: Question, answer: Answer, basis: str, is_complete: bool)
     if refused := [f"{share:.0%} of the load ({why})" for why, share in answer.refused_shares.items() if share >= 0.01]:
         text = f"The ledger refused {', '.join(refused)}."
         yield "Refusals", f"{text} The rates include these trades; the latencies and the goal do not."
+    or_more = " or more" if "Peak rate" in answer.rough else ""
     if row := answer.sustained:
         if question.is_predicted:
             how = f"(predicted: {SUSTAINED_SHARE:.0%} of the model's peak of {answer.peak_per_s:,})"
         else:
-            how = f"(measured for {row.seconds:,.0f} s; the peak of a few seconds is {answer.peak_per_s:,})"
+            how = f"(measured for {row.seconds:,.0f} s; the peak of a few seconds is {answer.peak_per_s:,}{or_more})"
         late = "" if question.is_in_time(row) else ", which misses the goal"
         yield "Sustained rate", f"{row.offered_per_s:,} trades a second {how}. There, {_latency_text(row)}{late}."
         if late and (row := answer.within_goal):
             how = "predicted" if question.is_predicted else f"measured for {row.seconds:,.0f} s"
             yield "Rate within the goal", f"{row.offered_per_s:,} trades a second ({how}). There, {_latency_text(row)}."
     elif answer.peak_per_s and not is_complete:
-        yield "Peak rate", f"{answer.peak_per_s:,} trades a second, for a few seconds ({basis})."
+        yield "Peak rate", f"{answer.peak_per_s:,} trades a second{or_more}, for a few seconds ({basis})."
     elif is_complete and (tried := [row for row in answer.rows if row.phase == "hold"]):
         yield "Sustained rate", f"None was found. At {tried[-1].offered_per_s:,} a second, {tried[-1].why} ({basis})."
     if is_complete and (size := answer.useful_block_bytes):
-        block = f"{_size_text(size)}, about {round_rate(size / answer.trade_bytes):,} trades ({basis})."
+        how = "estimated" if BLOCK_ESTIMATED in answer.rough.values() else basis
+        block = f"{_size_text(size)}, about {round_rate(size / answer.trade_bytes):,} trades ({how})."
         limit = answer.point.block_bytes
         higher = f"the recommended limit of {_size_text(limit)}" if limit > size else "a higher limit"
         yield "Largest useful block", f"{block} At the sustained rate, {higher} only adds room for bursts."

@@ -22,7 +22,7 @@ from p2pledger.lab.bench.finality import costs_of, why_not_sustained
 from p2pledger.lab.bench.machine import Machine
 from p2pledger.lab.bench.outage import most_central
 from p2pledger.lab.bench.settlement_run import Plan
-from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate, round_size
+from p2pledger.lab.bench.size.answer import BLOCK_ESTIMATED, SUSTAINED_SHARE, Answer, Row, round_rate, round_size
 from p2pledger.lab.bench.size.budget import Budget
 from p2pledger.lab.bench.size.question import Question
 from p2pledger.lab.bench.tables import histogram_of
@@ -329,6 +329,7 @@ class Measurement:
             run = self._run_hold("Sustained rate", self._hold_plan(rate), rate)
             if not run.row.why:
                 self._answer.sustained = run.row
+                self._answer.peak_per_s = max(self._answer.peak_per_s or 0, rate)
                 return run
             if "index" in run.row.why:
                 self._answer.bottleneck, self._answer.evidence = "index", f"it fell behind at {rate:,} a second"
@@ -372,7 +373,7 @@ class Measurement:
                 answer.rough["Largest useful block"] = "smaller blocks were not tried"
                 if answer.useful_block_bytes is None:
                     answer.useful_block_bytes = min(round_size(2 * mean_bytes), answer.point.block_bytes)
-                    answer.rough["Largest useful block"] = "taken as twice the mean block of the sustained run"
+                    answer.rough["Largest useful block"] = BLOCK_ESTIMATED
                 break
             try:
                 run = self._run("block size", plan, rate)
