@@ -505,6 +505,7 @@ GUESSES: Final = {
     "cluster status": ("cluster ps",),
     "cluster start": ("cluster up",),
     "cluster stop": ("cluster down",),
+    "draft approve": ("draft sign", "account approval approve"),
     "network status": ("node status", "cluster ps"),
     "tx status": ("tx show",),
 }

@@ -21,6 +21,8 @@ from p2pledger.cli.output import command, emit
 from p2pledger.cli.usage import Commands, narrowed
 
 _MAX_SUGGESTIONS: Final = 6
+_SIBLING_SIMILARITY: Final = 0.85
+"""A command of the same group that is this similar, such as a plural, comes before an exact name in a subgroup."""
 
 
 class Group(TyperGroup):
@@ -97,7 +99,9 @@ class Group(TyperGroup):
                 spellings.setdefault(path.rpartition(" ")[2], []).append(f"p2pledger {path}")
         spellings |= {name: [f"p2pledger {path}"] for name, (path, _) in self.former().items()}
         spellings |= {name: [name] for name in self.visible()}
-        return [each for name in get_close_matches(typo, spellings, n=1) for each in spellings[name]]
+        names = get_close_matches(typo, self.visible(), n=1, cutoff=_SIBLING_SIMILARITY)
+        names += get_close_matches(typo, spellings, n=1)
+        return [each for name in dict.fromkeys(names) for each in spellings[name]]
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         names = self.visible()

@@ -88,6 +88,11 @@ def test_a_typo_is_answered_with_a_visible_spelling(p2pledger: Command, typed: s
     assert f"Did you mean {meant}?" in done.talk
 
 
+@pytest.mark.parametrize(("typed", "deeper"), [("holding", "proof light"), ("key", "confidential")])
+def test_a_plural_comes_before_the_exact_name_in_a_subgroup(p2pledger: Command, typed: str, deeper: str) -> None:
+    assert f"Did you mean '{typed}s' or 'p2pledger {deeper} {typed}'" in p2pledger(typed).talk
+
+
 @pytest.mark.parametrize("path", ["account approval approve", "keys rotate", "bench size", "bench finality"])
 def test_the_last_word_of_a_command_leads_to_it(p2pledger: Command, path: str) -> None:
     assert f"'p2pledger {path}'" in p2pledger(path.split()[-1]).talk
