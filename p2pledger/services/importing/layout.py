@@ -136,12 +136,16 @@ class Layout:
             yield "", 'the table may list trades or opening holdings. Set table = "trades" or "holdings" in a mapping'
             return
         format = self._format
+        lot_size = format.defaults.get("lot_size")
+        maps_held_lots = self.table == format.table == "holdings" and lot_size is not None
         if self.table == "trades":
             has_lot_size = "quantity" in format.scale or "lot_size" in (*self.places, *format.defaults)
             lots_hint = "Give the lot_size in a mapping, under [defaults]"
-        else:  # Only trades are multiplied by a lot_size.
-            has_lot_size = "quantity" in format.scale or format.defaults.get("lot_size") == "1"
-            lots_hint = "Write holdings in units, or multiply their quantity in a mapping, under [scale]"
+        else:  # Only trades are multiplied by a lot_size, and a scale beside it would multiply them twice.
+            has_lot_size = lot_size == "1" if lot_size else "quantity" in format.scale
+            lots_hint = (
+                "Write holdings in units, or multiply their quantity under [scale], in a mapping with no lot_size"
+            )
         for at, (name, heading) in enumerate(zip(self.names, self.headings, strict=True)):
             if heading.meaning == UNDECIDED:
                 known = _misspelt(name[:60], COLUMNS[self.table])
@@ -154,7 +158,7 @@ class Layout:
                 if name and key_of(self.names[first]) == key_of(name):
                     cause = f'the column appears twice. A mapping can name this one as "#{at + 1}"'
                 yield name[:60] or self.label(at), cause
-            elif heading.meaning == "quantity" and LOTS.search(name) and not has_lot_size:
+            elif heading.meaning == "quantity" and (LOTS.search(name) or maps_held_lots) and not has_lot_size:
                 yield name[:60], f"the quantity is in lots. {lots_hint}"
         hints = {
             "party": ", or --party NAME, to know who buys from or sells to the counterparty",

@@ -94,7 +94,8 @@ def resolve_holding(
     """
     row, conflict = _apply_quotation(row, format, quotation)
     doubt, legs = None, None
-    if row.quantity_type != UNITS and quotation.face_value is None and row.amount and Decimal(row.quantity):
+    lacks_face_value = row.quantity_type != UNITS and quotation.face_value is None
+    if (lacks_face_value or _may_be_small_denomination(row, quotation)) and row.amount and Decimal(row.quantity):
         # An unreadable price matters only if it could have shown an unexpected face amount.
         doubt = row.doubt if _is_near_par(_fraction_of_par(row)) else None
     if _has_price_and_value(row):
@@ -209,6 +210,11 @@ def _is_header_open(row: StatedAmounts, quotation: Quotation, legs: Legs) -> boo
     return not is_debt and (face_value < _MIN_DENOMINATION or may_be_in_pence)
 
 
+def _may_be_small_denomination(row: StatedAmounts, quotation: Quotation) -> bool:
+    """Return whether a ``Qty`` has a face value below 1, which is usual for a share but possible for a bond."""
+    return not row.quantity_type and quotation.face_value is not None and quotation.face_value < 1
+
+
 def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
     """Return whether a face value, exchange rate or interest that is not stated explains a holding's market value."""
     if not (row.price and row.amount):
@@ -228,8 +234,7 @@ def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
     is_same_currency = (row.price[1] or quotation.currency) == row.amount[1]
     if bool(row.price[1]) != bool(row.amount[1]) and not is_same_currency:
         is_plausible = clean < value * _MAX_UNSTATED_RATE and value < clean * _MAX_UNSTATED_RATE
-        may_be_bond = not row.quantity_type and quotation.face_value not in (None, 1)
-        if may_be_bond and _is_near_par(Decimal(row.price[0]) / 100):
+        if _may_be_small_denomination(row, quotation) and _is_near_par(Decimal(row.price[0]) / 100):
             return False
         return is_plausible and not _is_header_open(row, quotation, legs)  # Another rate fits the other notation.
     is_bond = is_debt or (legs.is_face_amount and not _is_header_open(row, quotation, legs))

@@ -82,6 +82,7 @@ def expect(report, units, expected):
         (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", {}, 300),
         ("500,", "Nominal,Price,Market Value (HKD)", "40000,98.25%,36000", {}, 80),
         ("500,", "Nominal,Price,Market Value", "40000,98.25,39510", {}, 80),
+        ("5,", "Qty,Price,Market Value (EUR)", "301,120,33000", {}, 301),
         # No missing term explains these.
         (",", "Quantity,Price,Market Value (HKD)", "40000,98.25,306540", {}, "not 306,540"),
         ("500,", "Quantity,Price,Market Value", "40000,98.25,39510", {}, "not 39,510"),
@@ -101,6 +102,7 @@ def expect(report, units, expected):
         ("500,face", "Shares,Price,Market Value (JPY)", "40100,98.25,6288000", {}, "not 6,288,000"),
         # Numbers that fit both notations.
         ("100,", "Qty,Price,Market Value (JPY)", "40000,98-08,6288000", {}, "cannot be checked"),
+        ("0.01,", "Qty,Price,Market Value", "40000,98-08,39300", {}, "cannot be checked"),
         ("0.01,", "Qty,Price,Market Value (JPY)", "40000,98.25,6288000", {}, "not 6,288,000"),
         ("5,", "Nominal,Market Value (GBP)", "1000,1200", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0,0", {}, OPEN),
@@ -307,4 +309,21 @@ def test_lots_are_not_issued_as_units(cluster, load):
     report = load(listing, holding, **mapping)
     assert held(cluster, isin) == 0
     assert "[scale]" in report.problems[0].cause
-    expect(load(listing, holding, **mapping, scale={"quantity": 100}), held(cluster, isin), 300)
+    expect(load(listing, holding, columns=mapping["columns"], scale={"quantity": 100}), held(cluster, isin), 300)
+
+
+def test_a_scale_for_holdings_does_not_multiply_traded_lots_twice(cluster, load):
+    isin, listing = instrument(",")
+    holding = f"party,ISIN,Lots\nbroker-1,{isin},300"
+    trade = f"Ref,Seller,Buyer,ISIN,Lots,Amount\n{isin},broker-1,broker-2,{isin},2,90"
+    mapping = {"columns": {"Lots": "quantity"}, "scale": {"quantity": 100}}
+    report = load(listing, holding, trade, **mapping, defaults=DEFAULTS | {"lot_size": "100"})
+    assert (report.is_valid, held(cluster, isin, "broker-2")) == (False, 0)
+    expect(load(listing, holding, trade, **mapping, defaults=DEFAULTS), held(cluster, isin, "broker-2"), 200)
+
+
+def test_the_lot_size_of_a_mapping_for_holdings_is_not_ignored(cluster, load):
+    isin, listing = instrument(",")
+    report = load(listing, f"party,ISIN,Qty\nbroker-1,{isin},3", table="holdings", defaults={"lot_size": "100"})
+    assert held(cluster, isin) == 0
+    assert "[scale]" in report.problems[0].cause
