@@ -31,8 +31,9 @@ def cluster(running, monkeypatch):
         running.ledger("broker-1", name).read_barrier(timeout_s=120)
 
 
-def pay(cluster):
-    return cluster.ledger("broker-1", cluster.nodes[1]).transfer("broker-1", "broker-2", CNY, 1).check().height
+def pay(cluster, isolated=""):
+    node = next(name for name in cluster.nodes[1:] if name != isolated)
+    return cluster.ledger("broker-1", node).transfer("broker-1", "broker-2", CNY, 1).check().height
 
 
 @pytest.mark.slow
@@ -40,8 +41,9 @@ def pay(cluster):
 def test_a_payee_leaves_an_isolated_node_and_sees_the_payment(cluster, by_height):
     payee = cluster.ledger("broker-2")
     before = payee.holdings("broker-2")[CNY]
-    cluster.cut([payee.inner.client.node.name])
-    height = pay(cluster)
+    isolated = payee.inner.client.node.name  # The payee may have left a node that was still catching up.
+    cluster.cut([isolated])
+    height = pay(cluster, isolated)
     assert payee.read_barrier(min_height=height if by_height else None, timeout_s=60) >= height
     assert payee.holdings("broker-2")[CNY] == before + 1
 
