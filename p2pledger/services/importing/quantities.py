@@ -2,7 +2,7 @@
 
 The evidence counts in this order: the mapping, the instrument, the row's price and value, and the header. A header
 decides only if nothing contradicts it. Holdings and free deliveries have no payment, so their market value takes its
-place in the arithmetic.
+place in the arithmetic. No exchange rate is assumed: any rate would explain a wrong quantity too.
 """
 
 from __future__ import annotations
@@ -34,8 +34,6 @@ PENCE_MARKETS: Final = {"GB": "GBP", "GG": "GBP", "IM": "GBP", "JE": "GBP", "IL"
 _QUOTED_IN_HUNDREDTHS: Final = frozenset(PENCE_MARKETS.values())
 _MAX_UNLISTED_INTEREST: Final = Decimal("0.1")
 """The share of a bond's clean value by which accrued interest may raise its market value."""
-_MAX_UNSTATED_RATE: Final = 10
-"""Beyond this factor, a price in percent explains a market value better than an exchange rate does."""
 _MIN_DISTINCT_FACE_VALUE: Final = 10
 """From this face value on, a price of about 1 is likelier a fraction of par than the price of a unit."""
 _MIN_DENOMINATION: Final = 100
@@ -94,25 +92,19 @@ def resolve_holding(
     """
     row, conflict = _apply_quotation(row, format, quotation)
     doubt, legs = None, None
-    lacks_face_value = row.quantity_type != UNITS and quotation.face_value is None
-    if (lacks_face_value or _may_be_small_denomination(row, quotation)) and row.amount and Decimal(row.quantity):
-        # An unreadable price matters only if it could have shown an unexpected face amount.
-        doubt = row.doubt if _is_near_par(_fraction_of_par(row)) else None
     if _has_price_and_value(row):
         try:
             legs = _decide_by_numbers(row, format, quotation)
         except UnknownFaceValue:
             doubt = NO_FACE_VALUE
         except Mismatch as mismatch:
-            how = "A bond needs its face value" if mismatch.is_far else "Set tolerance in a mapping"
-            how = f"A price in pence or in another currency needs a price_currency. {how}"
-            doubt = value_column, f"the row does not add up: {mismatch}. {how}, or leave this column out with --ignore"
+            doubt = value_column, _explain_mismatch(mismatch)
     if legs is None:
         legs = _decide_by_header(row, format, quotation, is_template=is_template)
-        if value_column == "market_value" and not legs.doubt and _omits_term(row, quotation, legs):
-            doubt = None
-        if row.doubt and _is_header_open(row, quotation, legs):
+        if row.doubt and _needs_numbers(row, quotation, legs):
             doubt = row.doubt
+        elif doubt and value_column == "market_value" and _is_plausible_bond_value(row, quotation, legs):
+            doubt = None
     doubt = doubt if format.check_amounts else None
     return legs._replace(doubt=doubt or legs.doubt or conflict or _find_lookalike(row, format, quotation, legs))
 
@@ -175,6 +167,14 @@ def _decide_by_numbers(row: StatedAmounts, format: Format, quotation: Quotation)
     return _count_units(agreeing[0], is_open=is_open)
 
 
+def _explain_mismatch(mismatch: Mismatch) -> str:
+    remedy = "A bond needs its face value" if mismatch.is_far else "Set tolerance in a mapping"
+    return (
+        f"the row does not add up: {mismatch}. A price in pence or in another currency needs a price_currency. "
+        f"{remedy}, or leave this column out with --ignore"
+    )
+
+
 def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, *, is_template: bool) -> Legs:
     """Return the units that the header suggests, with a doubt if a lone price or value does not bear it out."""
     kind, face_value = row.quantity_type, quotation.face_value
@@ -193,7 +193,9 @@ def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, 
     if kind == FACE_OR_UNITS:
         may_be_shares = face_value < 1 or (of_par > 0 and not _is_near_par(of_par))
         return _count_units(in_face, is_open=may_be_shares)
-    may_be_face_amount = (is_debt or face_value > 1) and quotation.may_be_face_amount(in_units.units())
+    # A face value below 1 is usual for a share, so it takes a value near par to suggest a bond.
+    may_be_bond = is_debt or face_value > 1 or (row.amount is not None and _is_near_par(of_par))
+    may_be_face_amount = may_be_bond and quotation.may_be_face_amount(in_units.units())
     # A value in a weaker currency is far above par too, so it must also be plausible for one unit.
     is_worth_units = is_far_above_par and (row.amount is None or of_par >= face_value / 2)
     return _count_units(in_units, is_open=may_be_face_amount and not (is_worth_units or is_template))
@@ -210,36 +212,32 @@ def _is_header_open(row: StatedAmounts, quotation: Quotation, legs: Legs) -> boo
     return not is_debt and (face_value < _MIN_DENOMINATION or may_be_in_pence)
 
 
-def _may_be_small_denomination(row: StatedAmounts, quotation: Quotation) -> bool:
-    """Return whether a ``Qty`` has a face value below 1, which is usual for a share but possible for a bond."""
-    return not row.quantity_type and quotation.face_value is not None and quotation.face_value < 1
+def _needs_numbers(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
+    """Return whether a row's header cannot decide alone, so that an unreadable price or value must be corrected."""
+    if quotation.face_value is None and row.quantity_type != UNITS and row.amount and Decimal(row.quantity):
+        return _is_near_par(_fraction_of_par(row))  # It may be a bond whose face value was never set.
+    return legs.doubt == UNITS_OR_FACE or _is_header_open(row, quotation, legs)
 
 
-def _omits_term(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
-    """Return whether a face value, exchange rate or interest that is not stated explains a holding's market value."""
-    if not (row.price and row.amount):
+def _is_plausible_bond_value(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
+    """Return whether a bond's market value differs from its price only by a term that statements leave out.
+
+    That is its accrued interest, or the face value of a bond that is counted in units.
+    """
+    if legs.doubt or not (row.price and row.amount):
         return False
     if quotation.quantity_type and not row.quantity_type:  # Header and instrument disagree, so the numbers must decide.
         return False
-    clean, value = Decimal(row.quantity) * Decimal(row.price[0]), Decimal(row.amount[0])
+    if not _is_debt(row, quotation) and (not legs.is_face_amount or _is_header_open(row, quotation, legs)):
+        return False
+    clean, value = Decimal(row.quantity) * Decimal(row.price[0]) / 100, Decimal(row.amount[0])
     if clean <= 0 or value <= 0:
         return False
-    is_debt = _is_debt(row, quotation)
-    if legs.is_face_amount:
-        clean /= 100
-    elif is_debt and quotation.face_value is None:
-        return row.quantity_type == UNITS
-    elif quotation.face_value and is_debt:
-        clean *= quotation.face_value / 100
-    is_same_currency = (row.price[1] or quotation.currency) == row.amount[1]
-    if bool(row.price[1]) != bool(row.amount[1]) and not is_same_currency:
-        is_plausible = clean < value * _MAX_UNSTATED_RATE and value < clean * _MAX_UNSTATED_RATE
-        if _may_be_small_denomination(row, quotation) and _is_near_par(Decimal(row.price[0]) / 100):
-            return False
-        return is_plausible and not _is_header_open(row, quotation, legs)  # Another rate fits the other notation.
-    is_bond = is_debt or (legs.is_face_amount and not _is_header_open(row, quotation, legs))
-    may_accrue = is_bond and not row.accrued_interest
-    return may_accrue and clean < value <= clean * (1 + _MAX_UNLISTED_INTEREST)
+    if not legs.is_face_amount:
+        if quotation.face_value is None:
+            return row.quantity_type == UNITS
+        clean *= quotation.face_value
+    return not row.accrued_interest and clean < value <= clean * (1 + _MAX_UNLISTED_INTEREST)
 
 
 def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, legs: Legs) -> Doubt | None:

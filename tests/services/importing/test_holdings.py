@@ -14,6 +14,7 @@ pytestmark = pytest.mark.usefixtures("no_decimal_context")
 
 ISINS = filter(is_valid_isin, (f"XS98{number:08}" for number in count()))
 OPEN = "units or face amount"
+IN_DOLLARS = {"defaults": {"price_currency": "USD"}}
 DEFAULTS = {"trade_date": str(TODAY), "settlement_date": "T+0", "currency": "CNY"}
 
 
@@ -79,19 +80,27 @@ def expect(report, units, expected):
         ("500,", "Nominal,Price,Market Value", "40000,98-08,39300", {}, 80),
         (",", "Units,Price,Market Value", "80,98.25%,39300", {}, 80),
         (",", "Shares,Price,Market Value", "1000,120,1200", {}, 1000),
-        (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", {}, 300),
-        ("500,", "Nominal,Price,Market Value (HKD)", "40000,98.25%,36000", {}, 80),
         ("500,", "Nominal,Price,Market Value", "40000,98.25,39510", {}, 80),
-        ("5,", "Qty,Price,Market Value (EUR)", "301,120,33000", {}, 301),
+        # No exchange rate is assumed, since one would explain a wrong quantity too.
+        (",", "Qty,Price,Market Value (USD)", "600,$41.20,12360", {}, "not 12,360"),
+        (",", "Qty,Price,Market Value (USD)", "300,$41.20,12360", {}, 300),
+        (",", "Qty,Price (USD),Market Value", "600,41.20,12360", {}, "not 12,360"),
+        ("5,units", "Shares,Price,Market Value (USD)", "600,41.20,12360", {}, "not 12,360"),
+        ("500,", "Nominal,Price,Market Value (EUR)", "80000,98.25%,39300", {}, "not 39,300"),
+        (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", {}, "needs a price_currency"),
+        (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", IN_DOLLARS, 300),
+        (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", {"ignore": ["Market Value (CHF)"]}, 300),
+        ("500,", "Nominal,Price,Market Value (HKD)", "40000,98.25%,36000", IN_DOLLARS, 80),
+        ("5,", "Qty,Price,Market Value (EUR)", "301,120,33000", IN_DOLLARS, 301),
         # No missing term explains these.
         (",", "Quantity,Price,Market Value (HKD)", "40000,98.25,306540", {}, "not 306,540"),
         ("500,", "Quantity,Price,Market Value", "40000,98.25,39510", {}, "not 39,510"),
         ("500,", "Nominal,Price,Market Value", "40000,98.25,49300", {}, "not 49,300"),
-        # An exchange rate or an unreadable price cannot confirm an open header.
+        # A converted value or an unreadable price cannot confirm an open header.
         ("100,", "Quantity,Price,Market Value (JPY)", "40000,98.25,6288000", {}, "not 6,288,000"),
-        ("100,units", "Quantity,Price,Market Value (JPY)", "40000,98.25,6288000", {}, 40000),
+        ("100,units", "Quantity,Price,Market Value (JPY)", "40000,98.25,6288000", IN_DOLLARS, 40000),
         ("5,", "Nominal,Price,Market Value (EUR)", "1000,120,1400", {}, "not 1,400"),
-        ("500,", "Nominal,Price,Market Value (EUR)", "40000,98.25,36000", {}, 80),
+        ("500,", "Nominal,Price,Market Value (EUR)", "40000,98.25,36000", IN_DOLLARS, 80),
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,120 pence,1200", {}, 1000),
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,120,#REF!", {}, "cannot be checked"),
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,#N/A,1200", {}, "cannot be checked"),
@@ -104,6 +113,9 @@ def expect(report, units, expected):
         ("100,", "Qty,Price,Market Value (JPY)", "40000,98-08,6288000", {}, "cannot be checked"),
         ("0.01,", "Qty,Price,Market Value", "40000,98-08,39300", {}, "cannot be checked"),
         ("0.01,", "Qty,Price,Market Value (JPY)", "40000,98.25,6288000", {}, "not 6,288,000"),
+        ("0.01,", "Qty,Market Value", "40000,39300", {}, OPEN),
+        ("0.01,face", "Qty,Market Value", "40000,39300", {}, 4_000_000),
+        ("0.01,", "Qty,Market Value", "300,12360", {}, 300),
         ("5,", "Nominal,Market Value (GBP)", "1000,1200", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0,0", {}, OPEN),
         ("500,", "Quantity,Price,Market Value", "40000,0.9825,39300", {}, OPEN),
@@ -252,10 +264,10 @@ def test_a_british_isin_may_be_priced_in_pence_without_a_currency(cluster, load)
     expect(load(f"{listing}units", holding), held(cluster, isin), 1000)
 
 
-def test_no_exchange_rate_explains_a_value_in_the_instruments_own_currency(cluster, load):
-    isin = "GB0007980591"
-    listing = f"ISIN,Register,Name\n{isin},CCDC,Ordinary"
-    holding = f"party,ISIN,Qty,Price,Market Value (GBP)\nbroker-1,{isin},{{}},41.20,12360"
+@pytest.mark.parametrize(("isin", "currency"), [("GB0007980591", "GBP"), ("GB0009252882", "USD")])
+def test_a_british_isin_implies_no_exchange_rate(cluster, load, isin, currency):
+    listing = f"ISIN,Register,Name\n{isin},CCDC,Ordinary {isin}"
+    holding = f"party,ISIN,Qty,Price,Market Value ({currency})\nbroker-1,{isin},{{}},41.20,12360"
     expect(load(listing, holding.format(600)), held(cluster, isin), "not 12,360")
     expect(load(listing, holding.format(300)), held(cluster, isin), 300)
 
