@@ -39,18 +39,21 @@ NO_FACE_VALUE: Final[Doubt] = (
     "quantity",
     (
         f"a face amount or a price in percent needs the face value of one unit. {SET_FACE_VALUE_HINT}. "
-        'If the column counts units, set quantity_type = "units" in a mapping, and price_per = 100 if it applies'
+        'If the column counts units, set quantity_type = "units" in a mapping, and price_per = 100 if it applies. '
+        "A price in pence needs a price_currency"
     ),
 )
 UNITS_OR_FACE: Final[Doubt] = (
     "quantity",
     (
-        'it may count units or face amount. Set quantity_type = "units" or "face" in a mapping, '
-        "or add a table of instruments with the column quoted_in"
+        "it may count units or face amount. Add a table of instruments with the column quoted_in, "
+        'or set quantity_type = "units" or "face" in a mapping if it applies to every row'
     ),
 )
 MAX_PRICE_OF_PAR: Final = 3
 """A payment above this multiple of the quantity shows that the quantity is no face amount."""
+_MIN_UNIT_PRICE_OF_PAR: Final = Decimal("0.2")
+"""A lower price beside a face amount is a percentage. Per unit, it would confirm a quantity with an extra 0."""
 _COLUMNS: Final = {"net": "amount", "gross": "gross_amount", "charges": "charge"}
 
 
@@ -61,6 +64,7 @@ class StatedAmounts(NamedTuple):
     ``is_outflow``: the amount is written as negative. ``charge_header`` names a column of interest or charges.
     ``possible_totals`` are the positions of the charges that may repeat others. ``total_header`` names one that seems
     to do so. ``is_net_assumed``: a mapping names an unknown header as ``amount``.
+    ``is_value_converted``: a holding's market value is left out, because the price is in another currency.
     """
 
     quantity: str
@@ -85,6 +89,7 @@ class StatedAmounts(NamedTuple):
     possible_totals: tuple[int, ...] = ()
     total_header: str = ""
     is_net_assumed: bool = False
+    is_value_converted: bool = False
 
 
 class Legs(NamedTuple):
@@ -209,10 +214,12 @@ def list_notations(row: StatedAmounts, format: Format, face_value: Decimal | Non
         yield from face_in_percent
     if kind != FACE and (row.price_type == PERCENT or (is_known and not row.price_type)):
         yield plain._replace(is_percent=True)
-    if (kind in (FACE, FACE_OR_UNITS) and row.price_type == PER_UNIT) or (
-        kind == FACE and is_known and not row.price_type
-    ):
+    if kind in (FACE, FACE_OR_UNITS) and row.price_type == PER_UNIT:
         yield plain._replace(is_face_amount=True)
+    elif kind == FACE and face_value is not None and not row.price_type:
+        prices = (each.value for each in (plain.price, plain.dirty_price) if each)
+        if max(prices) >= _MIN_UNIT_PRICE_OF_PAR * face_value:
+            yield plain._replace(is_face_amount=True)
 
 
 def _readings(row: StatedAmounts, notation: TradeAmounts, format: Format, decimals: int) -> Iterator[TradeAmounts]:
@@ -343,9 +350,12 @@ def _legs(
 
 
 def _may_be_face_amount(in_units: TradeAmounts, payment: Decimal) -> bool:
-    """Return whether a payment would be nearer to par if the quantity were a face amount."""
+    """Return whether a payment is 0, or would be nearer to par if the quantity were a face amount."""
     size, face_value = in_units.units(), in_units.face_value or 1
-    return 1 < face_value <= size and payment <= MAX_PRICE_OF_PAR * size and (payment / size) ** 2 < face_value
+    if face_value == 1 or size < face_value or payment > MAX_PRICE_OF_PAR * size:
+        return False
+    squared_price = (payment / size) ** 2
+    return not payment or (squared_price < face_value if face_value > 1 else squared_price > face_value)
 
 
 def _require_known_signs(row: StatedAmounts, format: Format, reading: TradeAmounts) -> None:

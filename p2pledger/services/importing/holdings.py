@@ -6,7 +6,7 @@ Their markers (``primitives/market/opening_holdings.py``) show whether a row was
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from p2pledger.client.api.client import Outcome, RequestFailed
@@ -19,6 +19,7 @@ from p2pledger.services.importing.arithmetic import StatedAmounts
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.quantities import resolve_holding
+from p2pledger.services.importing.report import MAX_LISTED, Problem
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 
@@ -34,6 +35,9 @@ class Holdings:
         self._market, self._staging, self._format = market, staging, format
         self._issued = {asset: line.issued for asset, line in market.assets.items()}
         self._repeats: list[Row] = []
+        self._unconfirmed: list[Problem] = []
+        self._unconfirmed_count = 0
+        self._converted_count = 0
 
     def stated(self, *states: State) -> dict[Position, int]:
         """Return the opening units that the rows in these states give, by account and asset."""
@@ -41,6 +45,15 @@ class Holdings:
 
     async def check(self) -> None:
         await self._staging.check("holdings", self._check)
+
+    def warnings(self) -> Iterator[str]:
+        """Yield warnings about the accepted rows whose numbers do not confirm their quantities."""
+        yield from map(str, self._unconfirmed)
+        if more := self._unconfirmed_count - len(self._unconfirmed):
+            yield f"further holdings that are already imported, but not confirmed by their rows: {more:,}"
+        if self._converted_count:
+            cause = "because the market value is in another currency than the price"
+            yield f"holdings whose quantity is not checked, {cause}: {self._converted_count:,}"
 
     async def _check(self, row: Row) -> None:
         market, (party, code, quantity, amounts, is_template, money_fault) = self._market, row.data
@@ -51,6 +64,7 @@ class Holdings:
         if line.kind == AssetKind.SECURITY and not quantity.startswith("-"):
             stated, quotation = StatedAmounts(*amounts), await market.quotation(asset)
             quantity, _, doubt, _ = resolve_holding(stated, self._format, quotation, is_template=is_template)
+            self._converted_count += stated.is_value_converted and not doubt
         try:
             amount = units("quantity", quantity, line)
         except BadCell as bad:
@@ -61,6 +75,8 @@ class Holdings:
         if await self._is_imported(account, asset):
             if not await self._is_imported(account, asset, amount):
                 raise BadCell(*doubt or ("quantity", _CHANGED))
+            if doubt:  # An earlier release may have misread the row in the same way.
+                self._record_unconfirmed(row, *doubt)
             return self._staging.rewrite(row, row.data, State.PRESENT)
         if doubt:
             raise BadCell(*doubt)
@@ -72,6 +88,12 @@ class Holdings:
         if self._issued[asset] > U64_MAX:
             raise BadCell("quantity", f"all holdings of {asset_text(asset)} together exceed 64 bits")
         return self._staging.rewrite(row, row.data, State.NEW if amount else State.PRESENT)
+
+    def _record_unconfirmed(self, row: Row, column: str, cause: str) -> None:
+        self._unconfirmed_count += 1
+        if len(self._unconfirmed) < MAX_LISTED:
+            remark = f"check this holding, which is already imported: {cause}"
+            self._unconfirmed.append(self._staging.describe(row, column, remark))
 
     async def check_empty(self, opening: Mapping[Position, int]) -> None:
         """Fail the new opening holdings of accounts that already hold the asset from outside the files.

@@ -113,6 +113,13 @@ class Layout:
         cells = [self.names[at] for at in self.places.values()]
         return sum(bool(name) and not name[0].isdecimal() for name in cells), len(self.places)
 
+    @property
+    def has_holdings_template(self) -> bool:
+        """Whether the header is the template's. A price or a value shows another origin, even if it is ignored."""
+        meanings = {_known_heading("holdings", name).meaning for name in self.names if name}
+        has_template_names = all(each.name in self.names for each in TABLES["holdings"])
+        return has_template_names and meanings.isdisjoint(("price", "market_value"))
+
     def label(self, at: int) -> str:
         """Return the key by which a mapping names a column: its header if that is unique, or else its position."""
         name = self.names[at]

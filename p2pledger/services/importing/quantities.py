@@ -26,7 +26,7 @@ from p2pledger.services.importing.arithmetic import (
     resolve_legs,
 )
 from p2pledger.services.importing.mapping import Format
-from p2pledger.services.importing.vocabulary import FACE, FACE_OR_UNITS, NET, PERCENT, UNITS
+from p2pledger.services.importing.vocabulary import FACE, FACE_OR_UNITS, NET, PER_UNIT, PERCENT, UNITS
 from p2pledger.services.trade_amounts import Mismatch, TradeAmounts, UnknownFaceValue
 
 PENCE_MARKETS: Final = {"GB": "GBP", "GG": "GBP", "IM": "GBP", "JE": "GBP", "IL": "ILS", "ZA": "ZAR"}
@@ -37,7 +37,7 @@ _MAX_UNLISTED_INTEREST: Final = Decimal("0.1")
 _MIN_DISTINCT_FACE_VALUE: Final = 10
 """From this face value on, a price of about 1 is likelier a fraction of par than the price of a unit."""
 _MIN_DENOMINATION: Final = 100
-"""From this face value on, a share priced like a percentage in pence would be worth at most 3% of its par value."""
+"""Shares usually have a par value below this, and bonds a face value of at least this."""
 _PENCE_OR_PERCENT: Final[Doubt] = (
     "quantity",
     (
@@ -70,7 +70,7 @@ def resolve_trade(row: StatedAmounts, format: Format, quotation: Quotation, deci
     if _is_valued_free_delivery(row, format):
         return resolve_holding(row._replace(amount=row.gross), format, quotation, value_column="gross_amount")
     row, conflict = _apply_quotation(row, format, quotation)
-    legs = resolve_legs(row, format, quotation.face_value, decimals)
+    legs = resolve_legs(_mark_share_price(row, quotation), format, quotation.face_value, decimals)
     doubt = legs.doubt or conflict
     if row.quantity_type != UNITS:
         doubt = doubt or _find_lookalike(row, format, quotation, legs)
@@ -98,7 +98,7 @@ def resolve_holding(
         except UnknownFaceValue:
             doubt = NO_FACE_VALUE
         except Mismatch as mismatch:
-            doubt = value_column, _explain_mismatch(mismatch)
+            doubt = value_column, _explain_mismatch(mismatch, row, quotation)
     if legs is None:
         legs = _decide_by_header(row, format, quotation, is_template=is_template)
         if row.doubt and _needs_numbers(row, quotation, legs):
@@ -136,6 +136,15 @@ def _apply_quotation(row: StatedAmounts, format: Format, quotation: Quotation) -
     return row, ("quantity", f"{cause}. Set quantity_type in a mapping")
 
 
+def _mark_share_price(row: StatedAmounts, quotation: Quotation) -> StatedAmounts:
+    """Price a share per unit. In percent of a par value of 10, its price would confirm a quantity with an extra 0."""
+    face_value = quotation.face_value
+    is_share = row.quantity_type == quotation.quantity_type == UNITS and not _is_debt(row, quotation)
+    if is_share and face_value and face_value != 1 and face_value < _MIN_DENOMINATION:
+        return row._replace(price_type=PER_UNIT)
+    return row
+
+
 def _is_priced_as_face_amount(row: StatedAmounts, format: Format, quotation: Quotation) -> bool:
     """Return whether a row's numbers show its ``Nominal`` to be a face amount, as for some preference shares."""
     if row.quantity_type != FACE_OR_UNITS or not quotation.face_value or not Decimal(row.quantity):
@@ -151,7 +160,7 @@ def _decide_by_numbers(row: StatedAmounts, format: Format, quotation: Quotation)
     value = add_tolerance(read_money(row.amount, 2), format)
     interests = [None, read_money(row.accrued_interest, 2)] if row.accrued_interest else [None]
     agreeing, failures = list[TradeAmounts](), list[Mismatch | UnknownFaceValue]()
-    notations = list(list_notations(row, format, quotation.face_value))
+    notations = list(list_notations(_mark_share_price(row, quotation), format, quotation.face_value))
     if _may_be_priced_in_pence(row, quotation):
         notations.append(notations[0]._replace(is_percent=False, price_per=100))
     for notation, interest in product(notations, interests):
@@ -167,12 +176,17 @@ def _decide_by_numbers(row: StatedAmounts, format: Format, quotation: Quotation)
     return _count_units(agreeing[0], is_open=is_open)
 
 
-def _explain_mismatch(mismatch: Mismatch) -> str:
-    remedy = "A bond needs its face value" if mismatch.is_far else "Set tolerance in a mapping"
-    return (
-        f"the row does not add up: {mismatch}. A price in pence or in another currency needs a price_currency. "
-        f"{remedy}, or leave this column out with --ignore"
-    )
+def _explain_mismatch(mismatch: Mismatch, row: StatedAmounts, quotation: Quotation) -> str:
+    sentences = [f"the row does not add up: {mismatch}", "Check its quantity"]
+    if not (row.price and row.price[1] and row.amount and row.amount[1]):
+        sentences.append("A converted value needs both currencies, as in 'Price (USD)' and 'Market Value (CHF)'")
+    if mismatch.is_far and row.currency in ("", *_QUOTED_IN_HUNDREDTHS):
+        sentences.append("A price in pence or cents needs a price_currency")
+    if mismatch.is_far and quotation.face_value is None:
+        sentences.append("A bond needs its face value")
+    if not mismatch.is_far:
+        sentences.append("For interest that is not listed, give the bond's quoted_in, or set tolerance in a mapping")
+    return ". ".join([*sentences, "To import without this check, leave the column out with --ignore"])
 
 
 def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, *, is_template: bool) -> Legs:
@@ -184,18 +198,15 @@ def _decide_by_header(row: StatedAmounts, format: Format, quotation: Quotation, 
         return _count_units(in_face if kind == FACE else in_units)
     of_par = _fraction_of_par(row)
     is_far_above_par = of_par > MAX_PRICE_OF_PAR
-    is_debt = _is_debt(row, quotation)
-    if kind == FACE or (kind == FACE_OR_UNITS and is_debt):
+    if kind == FACE or (kind == FACE_OR_UNITS and _is_debt(row, quotation)):
         return _count_units(in_face, is_open=is_far_above_par and row.amount is not None)
     if face_value is None:
         is_face_amount = kind == FACE_OR_UNITS and row.amount is not None and _is_near_par(of_par)
         return _count_units(in_face if is_face_amount else in_units)
     if kind == FACE_OR_UNITS:
-        may_be_shares = face_value < 1 or (of_par > 0 and not _is_near_par(of_par))
-        return _count_units(in_face, is_open=may_be_shares)
-    # A face value below 1 is usual for a share, so it takes a value near par to suggest a bond.
-    may_be_bond = is_debt or face_value > 1 or (row.amount is not None and _is_near_par(of_par))
-    may_be_face_amount = may_be_bond and quotation.may_be_face_amount(in_units.units())
+        is_priced_unlike_bond = row.price_type == PER_UNIT or (of_par > 0 and not _is_near_par(of_par))
+        return _count_units(in_face, is_open=face_value < _MIN_DENOMINATION or is_priced_unlike_bond)
+    may_be_face_amount = quotation.may_be_face_amount(in_units.units())
     # A value in a weaker currency is far above par too, so it must also be plausible for one unit.
     is_worth_units = is_far_above_par and (row.amount is None or of_par >= face_value / 2)
     return _count_units(in_units, is_open=may_be_face_amount and not (is_worth_units or is_template))
@@ -207,7 +218,7 @@ def _is_header_open(row: StatedAmounts, quotation: Quotation, legs: Legs) -> boo
     if row.quantity_type in (FACE, UNITS) or not face_value or face_value == 1:
         return False
     if not legs.is_face_amount:
-        return (is_debt or face_value > 1) and quotation.may_be_face_amount(Decimal(legs.quantity))
+        return quotation.may_be_face_amount(Decimal(legs.quantity))
     may_be_in_pence = not _QUOTED_IN_HUNDREDTHS.isdisjoint((row.currency, quotation.currency))
     return not is_debt and (face_value < _MIN_DENOMINATION or may_be_in_pence)
 
@@ -216,7 +227,7 @@ def _needs_numbers(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool
     """Return whether a row's header cannot decide alone, so that an unreadable price or value must be corrected."""
     if quotation.face_value is None and row.quantity_type != UNITS and row.amount and Decimal(row.quantity):
         return _is_near_par(_fraction_of_par(row))  # It may be a bond whose face value was never set.
-    return legs.doubt == UNITS_OR_FACE or _is_header_open(row, quotation, legs)
+    return _is_header_open(row, quotation, legs)
 
 
 def _is_plausible_bond_value(row: StatedAmounts, quotation: Quotation, legs: Legs) -> bool:
@@ -228,7 +239,7 @@ def _is_plausible_bond_value(row: StatedAmounts, quotation: Quotation, legs: Leg
         return False
     if quotation.quantity_type and not row.quantity_type:  # Header and instrument disagree, so the numbers must decide.
         return False
-    if not _is_debt(row, quotation) and (not legs.is_face_amount or _is_header_open(row, quotation, legs)):
+    if _is_header_open(row, quotation, legs) or not (legs.is_face_amount or _is_debt(row, quotation)):
         return False
     clean, value = Decimal(row.quantity) * Decimal(row.price[0]) / 100, Decimal(row.amount[0])
     if clean <= 0 or value <= 0:
@@ -249,7 +260,7 @@ def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, le
     is_pence_market = (row.currency or quotation.currency) in _QUOTED_IN_HUNDREDTHS
     if row.amount is None and not (row.price and legs.is_face_amount and is_pence_market):
         return None
-    if not face_value or format.quantity_type or format.price_per or row.price_type:
+    if not face_value or format.quantity_type or format.price_per or row.price_type == PERCENT:
         return None
     if quotation.quantity_type == (FACE if legs.is_face_amount else UNITS):
         return None
@@ -257,12 +268,16 @@ def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, le
         return None
     of_par = _fraction_of_par(row)
     if not legs.is_face_amount:
-        is_open = face_value >= _MIN_DISTINCT_FACE_VALUE and quotation.may_be_face_amount(Decimal(legs.quantity))
+        may_be_bond = face_value >= _MIN_DISTINCT_FACE_VALUE or _is_debt(row, quotation)
+        is_open = may_be_bond and quotation.may_be_face_amount(Decimal(legs.quantity))
         return UNITS_OR_FACE if is_open and _is_near_par(of_par) else None
-    if row.quantity_type == FACE or _is_debt(row, quotation) or row.currency not in ("", *_QUOTED_IN_HUNDREDTHS):
+    if row.quantity_type == FACE or _is_debt(row, quotation):
         return None
     if not row.price:
-        return UNITS_OR_FACE if face_value < (_MIN_DENOMINATION if is_pence_market else 1) else None
+        is_paid_like_bond = _is_near_par(of_par) and face_value >= _MIN_DISTINCT_FACE_VALUE and not is_pence_market
+        return UNITS_OR_FACE if face_value < _MIN_DENOMINATION and not is_paid_like_bond else None
+    if row.price_type or row.currency not in ("", *_QUOTED_IN_HUNDREDTHS):
+        return None
     may_be_share = quotation.quantity_type == UNITS or face_value < _MIN_DENOMINATION or of_par > MAX_PRICE_OF_PAR
     return _PENCE_OR_PERCENT if is_pence_market or may_be_share else None
 

@@ -73,8 +73,7 @@ class RowReader:
         stated = {*layout.places, *format.defaults}
         self._has_amount = "amount" in layout.places or ("amount" in stated and not format.price_per)
         self._terms = [name for name in _TRADE_TERMS if name in stated]
-        self._is_template = not self._terms and "market_value" not in stated
-        self._is_template &= all(each.name in layout.names for each in TABLES["holdings"])
+        self._is_template = layout.has_holdings_template and not self._terms and "market_value" not in stated
         self._is_plain = self._quantity_type in ("", UNITS) and not (
             self._terms or layout.charges or "lot_size" in stated or format.round_amounts
         )
@@ -215,14 +214,17 @@ class RowReader:
             try:
                 numbers[name] = self._number(name, values[name], self._headings[name], code, own)
             except BadCell as bad:
+                if code:  # It contradicts the price's own currency. Without the price, nothing would be checked.
+                    raise
                 doubt = name, bad.cause
             except ValueError as error:
                 doubt = name, f"{error}. So the quantity cannot be checked"
         if any(isinstance(values[name], str) and _BLANK.fullmatch(values[name]) for name in ("price", "market_value")):
             doubt = None  # There is no product to check.
         price, value, interest = numbers.values()
-        if price and value and price[1] and value[1] and price[1] != value[1]:
-            value = None  # It is converted to the portfolio's currency, at no stated rate.
+        is_converted = bool(price and value and price[1] and value[1] and price[1] != value[1])
+        if is_converted:
+            value = None  # It is in the portfolio's currency, at no stated rate.
         if _are_zero(price, value):
             price = value = None
         if _currency_code(values["price_currency"] or own) in MINOR_UNITS:
@@ -234,6 +236,7 @@ class RowReader:
             price=price,
             accrued_interest=interest,
             doubt=doubt,
+            is_value_converted=is_converted,
         )
 
     @exactly

@@ -187,6 +187,7 @@ class _Run:
         await self._sender.load()  # Before the rows are looked up: a draft completed in between is not posted again.
         for table in (self._standing, holdings, trades):
             await table.check()
+        self._warn(*holdings.warnings())
         await trades.unreferenced.compare(self._sender.drafted_trades())
         self._accounts = {account for account, _ in (*holdings.stated(*_STATED), *trades.positions)}
         are_rows_readable = not self._staging.problem_count
@@ -213,18 +214,20 @@ class _Run:
             raise InvalidInput("one clerk cannot import new parties", why=why, code="no_key")
         if has_own_drafts or (trades.has_blotter and self._staging.counts("trades")[State.NEW]):
             is_guarded = market.has_bookings and trades.pairing.days
-            self._warnings = (_OTHER_TERMS if is_guarded else _OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES,)
-            self._progress(f"warning: {self._warnings[0]}", 0, 0)
+            self._warn(_OTHER_TERMS if is_guarded else _OPEN_DRAFTS if has_own_drafts else _BOTH_SIDES)
 
         for table in (self._standing, holdings, trades):
             await table.enter(self._sender)
         await self._sender.withdraw_superseded()
         if isinstance(self._sender, ApprovalSender):
             await self._sender.finish(is_correcting=self._is_correcting)
-        for warning in await trades.pairing.warnings():
-            self._warnings += (warning,)
-            self._progress(f"warning: {warning}", 0, 0)
+        self._warn(*await trades.pairing.warnings())
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
+
+    def _warn(self, *warnings: str) -> None:
+        self._warnings += warnings
+        for warning in warnings:
+            self._progress(f"warning: {warning}", 0, 0)
 
     async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:
         """Return holdings that are consistent with the trades' statuses.

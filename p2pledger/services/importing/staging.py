@@ -310,6 +310,10 @@ class Staging:
         self.problem(row.source, row.line, column, cause)
         self.mark(row, State.FAILED)
 
+    def describe(self, row: Row, column: str, cause: str) -> Problem:
+        """Return a remark on a row with its place in the files, without recording it."""
+        return Problem(*self._sources[row.source], row.line, column, cause)
+
     def problems(self) -> Iterator[Problem]:
         """Yield all problems in the order of the files."""
         for source, line, column, cause in self._sql.execute("SELECT * FROM problems ORDER BY source, line, rowid"):

@@ -132,7 +132,7 @@ def blotter(folder, headers, *rows, **format):
         ("Qty,Price,SEC Fee,Net Amount", "Buy,10,100,$2,1000", {"ignore": ["SEC Fee"]}, ("10", "1000")),
         ("Qty,Price,Batch,Net Amount", "Buy,10,100,2,1002", {"ignore": ["Batch"]}, "= 1,000, not 1,002"),
         ("Qty,Price", "Buy,3,0.3350", BY_PRICE | {"round_amounts": True}, ("3", "1.01")),
-        ("Qty,Price", "Buy,300,99.5", {"price_type": "percent"}, "Set quantity_type"),
+        ("Qty,Price", "Buy,300,99.5", {"price_type": "percent"}, "units or face amount"),
         ("Qty,Amount", "Sell,10,-1000", {"negative": ["proceeds"]}, ("10", "1000")),
         ("Qty,Amount,Type", "Buy,10,1000,Repo", {}, "'Repo' is not known to mean trade"),
         ("Qty,Amount,Order State", "Buy,10,1000,Rejected", {"ignore": ["Order State"]}, "'Rejected' suggests"),

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.usefixtures("no_decimal_context")
 ISINS = filter(is_valid_isin, (f"XS98{number:08}" for number in count()))
 OPEN = "units or face amount"
 IN_DOLLARS = {"defaults": {"price_currency": "USD"}}
+IN_PENCE = {"defaults": {"price_currency": "GBp"}}
 DEFAULTS = {"trade_date": str(TODAY), "settlement_date": "T+0", "currency": "CNY"}
 
 
@@ -87,7 +88,7 @@ def expect(report, units, expected):
         (",", "Qty,Price (USD),Market Value", "600,41.20,12360", {}, "not 12,360"),
         ("5,units", "Shares,Price,Market Value (USD)", "600,41.20,12360", {}, "not 12,360"),
         ("500,", "Nominal,Price,Market Value (EUR)", "80000,98.25%,39300", {}, "not 39,300"),
-        (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", {}, "needs a price_currency"),
+        (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", {}, "needs both currencies"),
         (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", IN_DOLLARS, 300),
         (",", "Quantity,Price,Market Value (CHF)", "300,41.20,11000", {"ignore": ["Market Value (CHF)"]}, 300),
         ("500,", "Nominal,Price,Market Value (HKD)", "40000,98.25%,36000", IN_DOLLARS, 80),
@@ -104,11 +105,28 @@ def expect(report, units, expected):
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,120 pence,1200", {}, 1000),
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,120,#REF!", {}, "cannot be checked"),
         ("5,", "Nominal,Price,Market Value (GBP)", "1000,#N/A,1200", {}, "cannot be checked"),
+        ("5,", "Nominal,Price,Ccy,Market Value (EUR)", "3500,112.30,SEK,34588.40", {}, OPEN),
+        ("5,units", "Nominal,Price,Ccy,Market Value (EUR)", "3500,112.30,SEK,34588.40", {}, 3500),
+        ("100,", "Nominal,Price,Market Value (EUR)", "1000,9500,110000", IN_PENCE, OPEN),
+        ("0.01,", "Qty,Price,Ccy,Market Value (USD)", "250000,97.35,EUR,264538.04", {}, OPEN),
+        ("0.01,face", "Qty,Price,Ccy,Market Value (USD)", "250000,97.35,EUR,264538.04", {}, 25_000_000),
+        ("100,", "Qty,Price,Market Value (JPY)", "40000,98.25%,4205100", {}, "not 4,205,100"),
         # Nor can unlisted interest: this share is priced in pence, and valued in francs.
         ("5,", "Nominal,Price,Market Value,Ccy", "1000,120,1284,CHF", {}, "not 1,284"),
         # No missing term decides between a header and an instrument that contradict each other.
         ("0.01,face", "Shares,Price,Market Value (JPY)", "40000,98.25,6288000", {}, "not 6,288,000"),
         ("500,face", "Shares,Price,Market Value (JPY)", "40100,98.25,6288000", {}, "not 6,288,000"),
+        # Another notation of the price does not excuse an extra 0 in the quantity.
+        ("1000,", "Face Amount,Price,Market Value", "2500000,101.25,253125", {}, "not 253,125"),
+        ("1000,face", "Quantity,Price,Market Value", "2500000,101.25,253125", {}, "not 253,125"),
+        ("1000,face", "Quantity,Price,Market Value", "250000,1012.50,253125", {}, 250),
+        ("1000,face", "Quantity,Price,Market Value", "2500000,101.25,253125", {"price_type": "unit"}, 2500),
+        ("10,units", "Quantity,Price,Market Value", "12000,101.50,121800", {}, "not 121,800"),
+        ("10,units", "Quantity,Price,Market Value", "12000,101.50%,121800", {}, 12000),
+        # A default currency of prices does not overrule the row.
+        (",", "Qty,Price (EUR),Market Value (EUR)", "600,41.20,12360", IN_DOLLARS, "shown in EUR"),
+        ("100,", "Nominal,Price,Market Value (GBP)", "40000,98.25,39300", IN_PENCE, OPEN),
+        ("0.01,", "Nominal,Price,Accrued,Market Value (GBP)", "40000,98.25,210,39300", IN_PENCE, OPEN),
         # Numbers that fit both notations.
         ("100,", "Qty,Price,Market Value (JPY)", "40000,98-08,6288000", {}, "cannot be checked"),
         ("0.01,", "Qty,Price,Market Value", "40000,98-08,39300", {}, "cannot be checked"),
@@ -159,6 +177,9 @@ def expect(report, units, expected):
         ("500,", "Quantity", "40000", {"quantity_type": "face"}, 80),
         ("500,", "Quantity", "40001", {}, 40001),
         ("500,", "quantity", "40000", {}, 40000),
+        ("500,", "quantity,market_value", "40000,39300", {"ignore": ["market_value"]}, OPEN),
+        ("0.01,", "Quantity", "40000", {}, OPEN),
+        ("5,", "Nominal", "300", {}, OPEN),
     ],
 )
 def test_a_holding_is_read_as_meant_or_refused(cluster, load, terms, headers, cells, settings, expected):
@@ -179,6 +200,15 @@ def test_a_holding_is_read_as_meant_or_refused(cluster, load, terms, headers, ce
         ("500,units", "Nominal,Net Amount", "1000,982.50", 'quoted in "units"'),
         ("500,units", "Nominal,Price,Net Amount", "1000,98.25,982.50", 2),
         ("5,units", "Nominal,Net Amount", "1000,1200", 1000),
+        ("5,", "Nominal,Net Amount", "1000,1200", OPEN),
+        ("20,", "Nominal,Net Amount", "1000,2500", OPEN),
+        ("20,", "Nominal,Net Amount", "1000,990", 50),
+        ("5,", "Nominal,Price,Price Ccy,Net Amount", "1000,0.29,USD,2100", OPEN),
+        ("0.01,", "Qty,Net Amount", "1000,982.50", OPEN),
+        ("0.01,", "Qty,Price,Net Amount", "1000,,0", OPEN),
+        ("0.01,", "Qty,Net Amount", "100,4120", 100),
+        ("1000,", "Face Amount,Price,Net Amount", "20000,101.25,2025", "not 2,025"),
+        ("10,units", "Qty,Price,Net Amount", "120,101.50,1218", "not 1,218"),
     ],
 )
 def test_a_trade_follows_the_same_rules(cluster, load, terms, headers, cells, expected):
@@ -209,6 +239,22 @@ def test_a_face_amount_that_entered_as_units_does_not_reconcile(load):
     assert load(plain).check().tables["holdings"].present == 1
     [problem] = load(f"party,ISIN,Qty,Price,Market Value\nbroker-1,{isin},40000,98.25,39300").problems
     assert "different quantity" in problem.cause
+
+
+def test_a_misread_holding_that_its_row_cannot_correct_gives_a_warning(load):
+    isin, listing = instrument("500,")
+    load(listing, f"party,ISIN,Qty\nbroker-1,{isin},40000", quantity_type="units").check()
+    report = load(f"party,ISIN,Qty,Price,Market Value\nbroker-1,{isin},40000,98.25,39510").check()
+    [warning] = report.warnings
+    assert "0.csv, row 2, column market_value: check this holding" in warning
+
+
+def test_a_converted_value_gives_a_warning(load):
+    isin, listing = instrument(",")
+    rows = f"broker-1,{isin},300,41.20,USD,11000\nbroker-2,{isin},300,41.20,CHF,12360"
+    [warning] = load(listing, f"party,ISIN,Qty,Price,Ccy,Market Value (CHF)\n{rows}").check().warnings
+    assert warning.startswith("holdings whose quantity is not checked")
+    assert warning.endswith(": 1")
 
 
 @pytest.mark.parametrize("header", ["WKN", "Ticker", "local_code"])
