@@ -393,7 +393,7 @@ def _explain(row: StatedAmounts, failure: Mismatch) -> Doubt:
         how = 'set charges = "separate"' if column == "charge" else "leave the column out"
         return column, f"{failure}. Map an exchange_rate beside a net amount, or {how}"
     if failure.is_far:
-        how = "A bond needs its face value, and a mapping can give the lot_size or the price_currency"
+        how = "A bond needs its face value, and a mapping can give the lot_size, price_type or price_currency"
         return column, f"it is far from quantity times price: {failure}. {how}"
     return (
         column,

@@ -182,10 +182,12 @@ def _explain_mismatch(mismatch: Mismatch, row: StatedAmounts, quotation: Quotati
         sentences.append("A converted value needs both currencies, as in 'Price (USD)' and 'Market Value (CHF)'")
     if mismatch.is_far and row.currency in ("", *_QUOTED_IN_HUNDREDTHS):
         sentences.append("A price in pence or cents needs a price_currency")
-    if mismatch.is_far and quotation.face_value is None:
-        sentences.append("A bond needs its face value")
     if not mismatch.is_far:
         sentences.append("For interest that is not listed, give the bond's quoted_in, or set tolerance in a mapping")
+    elif quotation.face_value is None:
+        sentences.append("A bond needs its face value")
+    else:
+        sentences.append("An unusual price needs price_type in a mapping")
     return ". ".join([*sentences, "To import without this check, leave the column out with --ignore"])
 
 
@@ -260,7 +262,10 @@ def _find_lookalike(row: StatedAmounts, format: Format, quotation: Quotation, le
     is_pence_market = (row.currency or quotation.currency) in _QUOTED_IN_HUNDREDTHS
     if row.amount is None and not (row.price and legs.is_face_amount and is_pence_market):
         return None
-    if not face_value or format.quantity_type or format.price_per or row.price_type == PERCENT:
+    if not face_value or format.quantity_type or format.price_per or format.price_type:
+        return None
+    # A currency in pence makes a price one per unit, but it may be a default that was not meant for this row.
+    if row.price_type == PERCENT or (row.price_type and row.quantity_type == UNITS):
         return None
     if quotation.quantity_type == (FACE if legs.is_face_amount else UNITS):
         return None

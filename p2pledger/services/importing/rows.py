@@ -163,7 +163,9 @@ class RowReader:
         if not is_cancelled and (side or quantity[0] == "-" or amount[0] == "-"):
             self._check_signs(line, side, quantity, amount)
         quantity, amount, deferred = quantity.lstrip("-"), amount.lstrip("-"), None
-        may_be_face_amount = not self._quantity_type and 0 < float(amount) <= MAX_PRICE_OF_PAR * float(quantity)
+        may_be_face_amount = not self._quantity_type and float(amount) <= MAX_PRICE_OF_PAR * float(quantity)
+        if may_be_face_amount and not float(amount):  # The template's header counts units unless a payment objects.
+            may_be_face_amount = "quantity" not in self._layout.names
         if may_be_face_amount or not self._is_plain:
             number = (amount, "", 2 - max(power, 0)) if self._has_amount else None
             stated = self._state_amounts(values, charges, quantity, number, currency.partition("@")[0], side)
@@ -210,12 +212,9 @@ class RowReader:
         own = values["currency"] * ("currency" in self._layout.places)
         numbers: dict[str, Number | None] = dict.fromkeys(("price", "market_value", "accrued_interest"))
         for name in numbers:
-            code = values["price_currency"] * (name == "price")
             try:
-                numbers[name] = self._number(name, values[name], self._headings[name], code, own)
+                numbers[name] = self._read_valuation(name, values, own)
             except BadCell as bad:
-                if code:  # It contradicts the price's own currency. Without the price, nothing would be checked.
-                    raise
                 doubt = name, bad.cause
             except ValueError as error:
                 doubt = name, f"{error}. So the quantity cannot be checked"
@@ -238,6 +237,13 @@ class RowReader:
             doubt=doubt,
             is_value_converted=is_converted,
         )
+
+    def _read_valuation(self, name: str, values: dict[str, Any], own: str) -> Number | None:
+        """Read a number of a holding. A currency in a price's cell or header overrules ``price_currency``."""
+        if name == "price" and values["price_currency"]:
+            with suppress(BadCell):
+                return self._number(name, values[name], self._headings[name], values["price_currency"], own)
+        return self._number(name, values[name], self._headings[name], "", own)
 
     @exactly
     def _state_amounts(

@@ -124,7 +124,10 @@ def expect(report, units, expected):
         ("10,units", "Quantity,Price,Market Value", "12000,101.50,121800", {}, "not 121,800"),
         ("10,units", "Quantity,Price,Market Value", "12000,101.50%,121800", {}, 12000),
         # A default currency of prices does not overrule the row.
-        (",", "Qty,Price (EUR),Market Value (EUR)", "600,41.20,12360", IN_DOLLARS, "shown in EUR"),
+        (",", "Qty,Price (EUR),Market Value (EUR)", "600,41.20,12360", IN_DOLLARS, "not 12,360"),
+        (",", "Qty,Price (EUR),Market Value (EUR)", "300,41.20,12360", IN_DOLLARS, 300),
+        ("10,", "Shares,Price,Price Ccy,Market Value (GBP)", "4000,120,GBp,4800", {}, 4000),
+        ("10,", "Qty,Price,Market Value", "4000,1.20,4800", {"price_type": "unit"}, 4000),
         ("100,", "Nominal,Price,Market Value (GBP)", "40000,98.25,39300", IN_PENCE, OPEN),
         ("0.01,", "Nominal,Price,Accrued,Market Value (GBP)", "40000,98.25,210,39300", IN_PENCE, OPEN),
         # Numbers that fit both notations.
@@ -206,6 +209,8 @@ def test_a_holding_is_read_as_meant_or_refused(cluster, load, terms, headers, ce
         ("5,", "Nominal,Price,Price Ccy,Net Amount", "1000,0.29,USD,2100", OPEN),
         ("0.01,", "Qty,Net Amount", "1000,982.50", OPEN),
         ("0.01,", "Qty,Price,Net Amount", "1000,,0", OPEN),
+        ("500,", "Qty,Net Amount", "1000,0", OPEN),
+        ("500,", "quantity,amount", "1000,0", 1000),
         ("0.01,", "Qty,Net Amount", "100,4120", 100),
         ("1000,", "Face Amount,Price,Net Amount", "20000,101.25,2025", "not 2,025"),
         ("10,units", "Qty,Price,Net Amount", "120,101.50,1218", "not 1,218"),
