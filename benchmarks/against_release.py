@@ -221,7 +221,7 @@ def latency(runner: Runner, rate: int, plan: Mapping[str, Any], prefix: str = ""
 
 
 def hold(side: Side, rate: int, plan: Mapping[str, Any]) -> Figures:
-    run = side.run({**plan, "arrivals": f"fixed:{rate}"}, "hold")
+    run = side.run({**plan, "arrivals": f"fixed:{rate}"})
     why = "; ".join(why_not_sustained(run))
     say(f"        NOT HELD: {why}" if why else "        held")
     figures = {"held (1) or not (0)": float(not why), "trades/s settled": run["committed_per_s"]}

@@ -2,8 +2,7 @@
 
     python benchmarks/side_worker.py SOURCE RULES_VERSION
 
-It speaks the protocol of ``p2pledger.lab.bench.worker``. A run's kind is ``settling``, ``outage``, ``pretrade``, or
-``hold``, which signs nothing while it measures.
+It speaks the protocol of ``p2pledger.lab.bench.worker``. A run's kind is ``settling``, ``outage`` or ``pretrade``.
 """
 
 from __future__ import annotations
@@ -23,8 +22,8 @@ from p2pledger.lab.bench.settlement_run import Plan, run_plan
 
 
 async def measure(kind: str, plan: Plan, progress: Progress, rules: int) -> dict[str, Any]:
-    if kind in ("settling", "hold"):
-        return (await run_plan(plan, progress, rules=rules, signs_first=kind == "hold")).values()
+    if kind == "settling":
+        return (await run_plan(plan, progress, rules=rules)).values()
     if kind == "outage":
         return (await run_with_outage(plan, progress, rules=rules)).values()
     checker = Checker(plan)

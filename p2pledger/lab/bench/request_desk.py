@@ -100,9 +100,9 @@ class RequestDesk:
         with user_code(self._name, self._script):
             requests = self._script(self._setup)
         try:
-            with closing(Spool(iter(()), 0, folder)) as spool:
+            with closing(Spool(folder)) as spool:
                 await self._fill(spool, requests, signed)
-                await spool.prepare(0, ahead=0)
+                await spool.sync()
                 yield map(self._valid, spool)
         finally:
             with user_code(self._name, self._script):

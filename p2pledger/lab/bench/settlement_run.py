@@ -343,16 +343,14 @@ async def run_plan(
     meanwhile: _Task | None = None,
     *,
     rules: int | None = None,
-    signs_first: bool = False,
     signature_folder: str = "",
     ends_early: bool = False,
 ) -> Run:
     """Run a plan on a new cluster. Raises P2PLedgerError if it could not be run at all.
 
     ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to completion.
-    ``rules`` is the cluster's rules version; by default the newest. With ``signs_first``, even a long run signs all
-    its trades before the window. So does one with a ``signature_folder``, where runs share signed plain trades. With
-    ``ends_early``, a run that falls behind raises the error of ``end_when_behind``.
+    ``rules`` is the cluster's rules version; by default the newest. Runs with the same ``signature_folder`` share their
+    signed plain trades. With ``ends_early``, a run that falls behind raises the error of ``end_when_behind``.
     """
     plan.check()
     count = sum(1 for _ in moments_of(plan))
@@ -381,10 +379,7 @@ async def run_plan(
             index=plan.has_index,
             rules=rules,
         )
-        signs_first = signs_first or bool(signature_folder)
-        return await _run_on(
-            cluster, plan, count, source, script, progress, meanwhile, signs_first, signature_folder, ends_early
-        )
+        return await _run_on(cluster, plan, count, source, script, progress, meanwhile, signature_folder, ends_early)
 
 
 def trades_for(plan: Plan, count: int) -> TradeSource:
@@ -408,7 +403,6 @@ async def _run_on(
     script: Script | None,
     progress: Progress,
     meanwhile: _Task | None,
-    signs_first: bool,
     signature_folder: str,
     ends_early: bool,
 ) -> Run:
@@ -463,8 +457,8 @@ async def _run_on(
             orders = _entered(orders, books) if flow is None else orders
             progress.say(f"signing {count:,} orders")
         if scripted is None and count > IN_MEMORY:
-            spool = stack.enter_context(closing(Spool(orders, count, cluster.directory)))
-            await spool.prepare(0.0 if signs_first else plan.seconds * (1 - IN_MEMORY / count), ahead=IN_MEMORY)
+            spool = stack.enter_context(closing(Spool(cluster.directory)))
+            await spool.fill(islice(orders, count))
             orders = spool
         if calls is not None:
             orders = calls.prepared(orders)

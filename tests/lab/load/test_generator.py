@@ -16,7 +16,7 @@ import trio.testing
 
 from p2pledger.lab.load.generator import Generator, Load, Outcome, Session, percentile
 from p2pledger.lab.load.orders import Order
-from p2pledger.lab.load.spool import PREPARATION_S, Spool
+from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.trades import Trade
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
@@ -206,15 +206,13 @@ async def test_a_generator_holds_a_bounded_number_of_orders(autojump_clock: trio
     assert max(held) <= 1_300
 
 
-@pytest.mark.parametrize(("seconds", "prepared"), [(1e6, 128), (0.0, 1_000)])
-async def test_a_spool_keeps_the_order_and_signs_the_rest_evenly(tmp_path: Path, seconds: float, prepared: int) -> None:
-    wanted, signed = [replace(order, more=(order.trade,) * (order.id[-1] % 3)) for order in orders(1_000)], []
-    with closing(Spool((signed.append(order) or order for order in wanted), 1_000, tmp_path)) as spool:
-        await spool.prepare(seconds, ahead=100, cpu_s=lambda: len(signed) * PREPARATION_S / 100)
-        assert len(signed) == prepared
-        taken = [next(spool) for _ in range(550)]
-        assert len(signed) == pytest.approx((prepared + 1_000) / 2, abs=1)
-        assert [*taken, *spool] == wanted
+@pytest.mark.parametrize("count", [0, 1, 128, 1_000])
+async def test_a_spool_signs_everything_first_and_keeps_the_order(tmp_path: Path, count: int) -> None:
+    wanted, signed = [replace(order, more=(order.trade,) * (order.id[-1] % 3)) for order in orders(count)], []
+    with closing(Spool(tmp_path)) as spool:
+        await spool.fill(signed.append(order) or order for order in wanted)
+        assert len(signed) == count
+        assert list(spool) == wanted
 
 
 async def test_refusals_are_counted_by_their_reason(autojump_clock: trio.testing.MockClock) -> None:
