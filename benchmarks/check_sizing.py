@@ -1,10 +1,11 @@
 """Checks the answers of ``p2pledger bench size`` against separate runs: on loopback, three continents and narrow links.
 
-For each network, ``bench size`` runs with its defaults. ``bench finality`` then runs twice, with the printed settings
-and another seed. Its median must be within 25 % of the stated one, and it must sustain 80 % of the stated rate for
-``--seconds``. The bottleneck of the narrow links must be bandwidth. The exit code is 1 if a check fails.
+For each network, ``bench size`` runs with its defaults. ``bench finality`` then runs with the printed settings and
+other seeds. The middle one of three medians must be within 25 % of the stated one, and it must sustain 80 % of the
+stated rate for ``--seconds``. The bottleneck of the narrow links must be bandwidth. The exit code is 1 if a check
+fails. Runs whose load generator was late are counted, since they point to a busy machine or host.
 
-It takes about 13 minutes for each network on an idle machine. Finished results in ``--out`` are used again, so
+It takes about 18 minutes for each network on an idle machine. Finished results in ``--out`` are used again, so
 ``--networks loopback --out DIR`` checks the sizing that ``bench size --out DIR/loopback`` has saved.
 """
 
@@ -16,9 +17,10 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from statistics import median
 from typing import Any
 
-from p2pledger.lab.bench.finality import why_not_sustained
+from p2pledger.lab.bench.finality import rows_of, why_not_sustained
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.tables import histogram_of
@@ -29,6 +31,7 @@ NETWORKS = {
     "narrow": "[network]\nlatency_ms = 10\nbandwidth_mbit = 5\n",
 }
 WARMUP_S = 3
+LIGHT_SEEDS = (1000, 1001, 1002)
 
 
 def bench(folder: Path, *words: object) -> Results:
@@ -49,15 +52,17 @@ def check(name: str, out: Path, seconds: int) -> bool:
     if stated["sustained"] is None:
         sys.exit(f"{name}: no rate was sustained")
 
-    def run(rate: int, seconds: int) -> dict[str, Any]:
-        options = f"--arrivals poisson:{rate} --seconds {WARMUP_S + seconds} --warmup {WARMUP_S} --runs 1 --seed 1000"
+    def run(rate: int, seconds: int, seed: int = 1000) -> dict[str, Any]:
+        options = f"--arrivals poisson:{rate} --seconds {WARMUP_S + seconds} --warmup {WARMUP_S} --runs 1 --seed {seed}"
         words = shlex.split(f"finality {options} --no-stages {stated['genesis_options']}")
-        return next(bench(out / f"{name}-{rate}-for-{seconds}", *words, *links).runs())
+        return next(bench(out / f"{name}-{rate}-for-{seconds}-seed-{seed}", *words, *links).runs())
 
     stated_ms, rate = stated["latency"]["p50_ms"], stated["sustained"]["offered_per_s"]
-    light, heavy = run(stated["latency"]["offered_per_s"], 15), run(round(0.8 * rate), seconds)
-    median_ms = (histogram_of(light).percentile_us(0.5) or float("inf")) / 1000
-    faults = [*light["faults"], *heavy["faults"], *why_not_sustained(heavy)]
+    light = [run(stated["latency"]["offered_per_s"], 15, seed) for seed in LIGHT_SEEDS]
+    heavy = run(round(0.8 * rate), seconds)
+    medians_ms = [(histogram_of(each).percentile_us(0.5) or float("inf")) / 1000 for each in light]
+    median_ms, late = median(medians_ms), sum(rows_of([each])[0]["saturated"] for each in light)
+    faults = [*(fault for each in (*light, heavy) for fault in each["faults"]), *why_not_sustained(heavy)]
     if abs(median_ms / stated_ms - 1) > 0.25:
         faults.append("the median differs by more than 25 %")
     if name == "narrow" and stated["bottleneck"] != "bandwidth":
@@ -65,6 +70,7 @@ def check(name: str, out: Path, seconds: int) -> bool:
     print(
         f"{name}: {'; '.join(faults) or 'passed'}\n"
         f"  median: stated {stated_ms:,.1f} ms, found {median_ms:,.1f} ms ({median_ms / stated_ms - 1:+.0%})\n"
+        f"    runs: {', '.join(f'{each:,.1f}' for each in medians_ms)} ms; the generator was late in {late}\n"
         f"  rate: stated {rate:,}, settled {heavy['committed_per_s']:,.0f} of {heavy['offered_per_s']:,.0f} "
         f"for {seconds} s, p99 {histogram_of(heavy).text(0.99)} ms\n"
         f"  bottleneck: {stated['bottleneck']}"
