@@ -254,6 +254,17 @@ def test_a_misread_holding_that_its_row_cannot_correct_gives_a_warning(load):
     assert "0.csv, row 2, column market_value: check this holding" in warning
 
 
+def test_misread_holdings_beyond_the_listed_ones_are_counted(load, monkeypatch):
+    monkeypatch.setattr("p2pledger.services.importing.holdings.MAX_LISTED", 1)
+    isin, listing = instrument("500,")
+    rows = [f"{party},{isin},40000" for party in ("broker-1", "broker-2", "CCDC")]
+    load(listing, "\n".join(["party,ISIN,Qty", *rows]), quantity_type="units").check()
+    priced = "\n".join(["party,ISIN,Qty,Price,Market Value", *(f"{row},98.25,39510" for row in rows)])
+    listed, further = load(priced).check().warnings
+    assert "row 2, column market_value: check this holding" in listed
+    assert further == "further holdings that are already imported, but not confirmed by their rows: 2"
+
+
 def test_a_converted_value_gives_a_warning(load):
     isin, listing = instrument(",")
     rows = f"broker-1,{isin},300,41.20,USD,11000\nbroker-2,{isin},300,41.20,CHF,12360"
