@@ -48,7 +48,8 @@ class SendWindow:
         if self._queue_lock.locked() or not self.free_slots(1):
             async with self._queue_lock:
                 while not self.free_slots(1):
-                    if trio.current_time() < self._closed_until_s:
+                    # The clock must not decide here: the pause may have just ended, with no release left to wake us.
+                    if self._size - self._in_flight >= 1:
                         await trio.sleep_until(self._closed_until_s)
                     else:
                         await self._first_waiter.park()
