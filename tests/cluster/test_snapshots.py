@@ -18,6 +18,7 @@ from p2pledger.cluster.snapshots import World, finish, prepare, put_back, remove
 from p2pledger.engine.storage import writer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from tests.cluster.waiting import wait_at_rest
+from tests.polling import await_until
 from tests.sizes import sized
 
 BOND = "CND100000017@CSDC"
@@ -318,15 +319,22 @@ async def test_a_snapshot_is_restored_with_its_batch_files(tmp_path: Path, monke
     monkeypatch.setattr(writer, "MIN_APPEND_FILE_BYTES", 1)
     async with Cluster(directory=tmp_path, seed=7, processes=False) as cluster:
         ledger = await cluster.ledger("broker-1")
-        await sell(ledger, 1)
+
+        async def sell_and_list_nodes_with_files() -> set[str]:
+            await sell(ledger, 1)
+            return {path.parent.name for path in tmp_path.glob("nodes/*/chain.db-batches-*")}  # noqa: ASYNC240
+
+        # A node begins its files only after chain.db has a final block.
+        await await_until(sell_and_list_nodes_with_files, lambda names: names == set(cluster.nodes))
+        before = await held(ledger)
         saved = await cluster.snapshot()
         files = set(tmp_path.glob("nodes/*/chain.db-batches-*"))  # noqa: ASYNC240
         assert len(files) >= 4
         for quantity in (100, 20):
             await sell(ledger, quantity)
-            assert await held(ledger) == 999_999 - quantity
+            assert await held(ledger) == before - quantity
             await cluster.restore(saved)
-            assert await held(ledger) == 999_999
+            assert await held(ledger) == before
             assert files <= set(tmp_path.glob("nodes/*/chain.db-batches-*"))  # noqa: ASYNC240
     logs = list(tmp_path.glob("nodes/*/node.log"))  # noqa: ASYNC240
     assert not [path for path in logs if "damaged" in path.read_text()]
