@@ -582,7 +582,7 @@ def _final_s(plan: Plan) -> float:
 def _entered(orders: Iterator[Order], books: Books) -> Iterator[Order]:
     """Yield the orders unchanged, and enter each one's trades into ``books`` as if they had settled.
 
-    This happens as the orders are signed, mostly before the measurement. Trades that do not settle are reversed later.
+    This happens as the orders are signed, before the measurement. Trades that do not settle are reversed later.
     """
     for order in orders:
         for trade in (order.trade, *order.more):
