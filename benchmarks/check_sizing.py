@@ -1,11 +1,11 @@
 """Checks the answers of ``p2pledger bench size`` against separate runs: on loopback, three continents and narrow links.
 
 For each network, ``bench size`` runs with its defaults. ``bench finality`` then runs with the printed settings and
-other seeds. The middle one of three medians must be within 25 % of the stated one, and it must sustain 80 % of the
-stated rate for ``--seconds``. The bottleneck of the narrow links must be bandwidth. The exit code is 1 if a check
-fails. Latency runs with a late load generator are counted, since they point to a busy machine or host.
+other seeds. The middle one of three runs' medians must be within 25 % of the stated median. A fourth run must sustain
+80 % of the stated rate for ``--seconds``. The bottleneck of the narrow links must be bandwidth. The exit code is 1 if a
+check fails. The report says in how many of the three runs the load generator was late, a sign of a busy machine.
 
-It takes about 18 minutes for each network on an idle machine. Finished results in ``--out`` are used again, so
+It takes about 17 minutes for each network on an idle machine. Finished results in ``--out`` are used again, so
 ``--networks loopback --out DIR`` checks the sizing that ``bench size --out DIR/loopback`` has saved.
 """
 

@@ -319,14 +319,16 @@ async def test_a_snapshot_is_restored_with_its_batch_files(tmp_path: Path, monke
     monkeypatch.setattr(writer, "MIN_APPEND_FILE_BYTES", 1)
     async with Cluster(directory=tmp_path, seed=7, processes=False) as cluster:
         ledger = await cluster.ledger("broker-1")
+        before = 1_000_000
 
         async def sell_and_list_nodes_with_files() -> set[str]:
+            nonlocal before
             await sell(ledger, 1)
+            before -= 1
             return {path.parent.name for path in tmp_path.glob("nodes/*/chain.db-batches-*")}  # noqa: ASYNC240
 
         # A node begins its files only after chain.db has a final block.
         await await_until(sell_and_list_nodes_with_files, lambda names: names == set(cluster.nodes))
-        before = await held(ledger)
         saved = await cluster.snapshot()
         files = set(tmp_path.glob("nodes/*/chain.db-batches-*"))  # noqa: ASYNC240
         assert len(files) >= 4
