@@ -236,7 +236,7 @@ BY_PACKAGE: Final = {
         "encumbrancers": "market.catalogue",
         "escrow": "market.features.escrow.rules",
         "fails": "market.features.settlement.fails",
-        "instruction_rules": "market.features.settlement.instruction_rules",
+        "instruction_rules": "market.features.settlement.entry.rules",
         "instructions": "market.features.settlement.rows",
         "links": "market.features.links.rules",
         "margin": "market.features.contracts.margin",
@@ -253,6 +253,10 @@ BY_PACKAGE: Final = {
         "servicing": "market.features.corporate_actions.servicing",
         "settlement": "market.features.settlement.settling",
         "takings": "market.features.orders.seizure",
+    },
+    "p2pledger.ledger.market.features.settlement": {
+        "instruction_rules": "market.features.settlement.entry.rules",
+        "reasons": "market.features.settlement.views.reasons",
     },
     "p2pledger.ledger.market.reading": {
         "authority": "market.features.orders.views",
@@ -271,7 +275,7 @@ BY_PACKAGE: Final = {
         "money_supply": "market.features.payments.views",
         "netting": "market.features.netting.views",
         "proposals": "market.features.governance.views",
-        "reasons": "market.features.settlement.reasons",
+        "reasons": "market.features.settlement.views.reasons",
         "recovery": "market.features.recovery.views",
         "repos": "market.features.repo.views",
         "rulebook": "market.features.governance.rulebook_view",
@@ -286,6 +290,10 @@ BY_PACKAGE: Final = {
     "p2pledger.load": {
         "alarm": "lab.load.timer",
         "readings": "lab.load.cluster_queries",
+    },
+    "p2pledger.market.features.settlement": {
+        "instruction_rules": "market.features.settlement.entry.rules",
+        "reasons": "market.features.settlement.views.reasons",
     },
     "p2pledger.network": {
         "allowance": "engine.network.rate_limits",
@@ -427,10 +435,27 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "holds_on": "p2pledger.market.conditions.held:holds_on",
         },
         "p2pledger.market.features.settlement.agreement": {
-            "take_legs": "p2pledger.market.features.settlement.entry:take_legs",
+            "take_legs": "p2pledger.market.features.settlement.entry.legs:take_legs",
+        },
+        "p2pledger.market.features.settlement.matching": {
+            **{
+                name: f"p2pledger.market.features.settlement.matching.terms:{name}"
+                for name in ("MATCHING_FIELDS", "MOST_COUNTERPARTS", "MOST_NEIGHBOURS", "MatchingField", "Statement")
+            },
+            **{
+                name: f"p2pledger.market.features.settlement.legacy.unordered_index:{name}"
+                for name in ("find", "nearest", "strike", "strike_counterpart", "wait")
+            },
+        },
+        "p2pledger.market.features.settlement.views": {
+            name: f"p2pledger.market.features.settlement.views.instruction_views:{name}"
+            for name in (
+                *("concerns", "forecast", "instruction", "instruction_list", "instruction_reasons", "instructions"),
+                "venue_report",
+            )
         },
         "p2pledger.market.features.settlement.rows": {
-            "RULES": "p2pledger.market.features.settlement.instruction_rules:RULES",
+            "RULES": "p2pledger.market.features.settlement.entry.rules:RULES",
             "close": "p2pledger.market.features.settlement.agreement:close",
             "expire_instruction": "p2pledger.market.features.settlement.agreement:expire_instruction",
             "same_party": "p2pledger.market.conditions.parties:same_party",

@@ -49,9 +49,14 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.fails.settings import FailRulesRow
 from p2pledger.market.features.settlement.indexes import NewSide
 from p2pledger.market.features.settlement.market_claims import LateLeg
-from p2pledger.market.features.settlement.match_index import FREE_SEARCH_STEPS, MAX_SIMILAR, USUAL_TOLERANCE_BITS
-from p2pledger.market.features.settlement.matching import MOST_COUNTERPARTS, MOST_NEIGHBOURS
-from p2pledger.market.features.settlement.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
+from p2pledger.market.features.settlement.matching.match_index import (
+    FREE_SEARCH_STEPS,
+    MAX_SIMILAR,
+    USUAL_TOLERANCE_BITS,
+)
+from p2pledger.market.features.settlement.matching.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
+from p2pledger.market.features.settlement.matching.terms import MOST_COUNTERPARTS, MOST_NEIGHBOURS
+from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.queue.floods import FLOOD_SLOT_MS, FLOOD_SPREAD_MS, FLOOD_STEP_MS, FLOOD_TASKS
 from p2pledger.market.features.settlement.queue.rows import (
     DeferredAttempt,
@@ -72,7 +77,6 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
-from p2pledger.market.features.settlement.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked

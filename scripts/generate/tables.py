@@ -18,7 +18,7 @@ from p2pledger.client.access import directory, institution
 from p2pledger.engine.directory import config
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc import health
-from p2pledger.market.features.settlement.reasons import MEANINGS as MEANINGS_OF_CODES
+from p2pledger.market.features.settlement.views.reasons import MEANINGS as MEANINGS_OF_CODES
 from p2pledger.market.reading import readers
 from p2pledger.primitives.chain.parameters import Parameters
 from scripts.generate import DOCS

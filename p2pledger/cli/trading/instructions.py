@@ -371,7 +371,7 @@ def instruction_codes(as_json: JsonOption = False) -> None:
     \b
     Example: p2pledger instruction codes
     """
-    from p2pledger.market.features.settlement.reasons import MEANINGS
+    from p2pledger.market.features.settlement.views.reasons import MEANINGS
 
     if as_json:
         emit("p2pledger.instruction.codes/1", {"codes": dict(MEANINGS)})

@@ -117,7 +117,7 @@ class KeyedAccount(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Rekeying(PartRow):
-    """The position of the pass that indexes a newly registered account's instructions (``settlement/rekeying.py``).
+    """The position of the pass that indexes a newly registered account's instructions (``rekeying.py``).
 
     The key is the account's party and the account, or zeros for the pass over all instructions.
     """

@@ -90,8 +90,8 @@ from p2pledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.market.features.orders.stop import require_open
 from p2pledger.market.features.programs.receipts import runs_in, stored
 from p2pledger.market.features.settlement.fails.reviews import schedule_retries
+from p2pledger.market.features.settlement.matching.trade_keys import forget_trade_keys
 from p2pledger.market.features.settlement.queue.waking import wake_queues
-from p2pledger.market.features.settlement.trade_keys import forget_trade_keys
 from p2pledger.market.features.validators.elastic import count_block
 from p2pledger.market.holdings.backlog import note_backdated
 from p2pledger.market.holdings.due import next_due_ms

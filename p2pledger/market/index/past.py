@@ -27,7 +27,7 @@ from p2pledger.market.conditions.parties import SubAccount, accounts_of
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.features.retention.views import MAY_HAVE_RETIRED
 from p2pledger.market.features.settlement.rows import participants_of, require_instruction
-from p2pledger.market.features.settlement.views import concerns, instruction
+from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction
 from p2pledger.market.index import programs
 from p2pledger.market.index.executions import settled_fills
 from p2pledger.market.index.identifiers import past_identifiers

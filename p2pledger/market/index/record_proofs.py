@@ -14,7 +14,7 @@ from p2pledger.market.features.contracts.views import contract
 from p2pledger.market.features.retention.rows import leaf_of
 from p2pledger.market.features.settlement.fees import hidden_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history import marks
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import belongs, record_named, retired_at, trade_day_at

@@ -9,12 +9,9 @@ from typing import Final
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.approvals.views import requests_of
-from p2pledger.market.features.settlement.affirming import unbooked_key
-from p2pledger.market.features.settlement.breaks import INSTRUCTIONS, Breaks, terms_of
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
-from p2pledger.market.features.settlement.linking import conflicting_trade
-from p2pledger.market.features.settlement.reasons import MEANINGS, Standing
+from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -24,8 +21,11 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.side_views import rejected_sides
-from p2pledger.market.features.settlement.views import concerns, instruction_line
+from p2pledger.market.features.settlement.views.affirming import unbooked_key
+from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS, Breaks, terms_of
+from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction_line
+from p2pledger.market.features.settlement.views.reasons import MEANINGS, Standing
+from p2pledger.market.features.settlement.views.sides import rejected_sides
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.memo import Memo

@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import View
 from p2pledger.market.features.retention.views import explained
-from p2pledger.market.features.settlement.breaks import INSTRUCTIONS
+from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS
 from p2pledger.market.overview import (
     amendments,
     directory,

@@ -10,7 +10,7 @@ enum { MAX_LEGS = 16, MAX_PARTICIPANTS = 16, STATUS_MAX = 24, AFTER_MOVEMENTS = 
 
 /* Events -------------------------------------------------------------------------------------------------------- */
 
-/* status in settlement/reports.py. 0 if it is for Python. */
+/* status in settlement/views/reports.py. 0 if it is for Python. */
 static int status_of(const struct p2l_state *state, const struct p2l_instruction *row, char status[STATUS_MAX])
 {
     struct p2l_instruction principal;

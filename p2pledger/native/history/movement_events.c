@@ -145,7 +145,7 @@ static void add_transfers(struct p2l_events *events, struct p2l_move *moves, siz
     }
 }
 
-/* Instructions (settlement/causes.py) --------------------------------------------------------------------------- */
+/* Instructions (settlement/views/causes.py) --------------------------------------------------------------------- */
 
 struct terms {
     const uint8_t *id;

@@ -368,7 +368,7 @@ static uint64_t find_timeout(const struct p2l_dealings *dealings, const struct p
     return dealings->rules_version >= GATE_UNMATCHED_WAIT_IS_LIMITED && timeout_ms <= row->expires_ms ? timeout_ms : 0;
 }
 
-/* It waits until it expires or times out (settlement/unmatched.py). */
+/* It waits until it expires or times out (entry/unmatched.py). */
 static int keep_waiting(struct p2l_dealings *dealings, struct p2l_instruction *row, const char *reason)
 {
     const uint64_t timeout_ms = find_timeout(dealings, row);
@@ -581,7 +581,7 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
 /* Affirming ----------------------------------------------------------------------------------------------------- */
 
 /* Whether the checks that rules version 8 adds to a counterparty's affirmation have nothing to read
- * (settlement/bare_affirmation.py). */
+ * (matching/bare_affirmation.py). */
 static int is_affirmable(const struct p2l_state *state, struct p2l_instruction *row, const struct p2l_leg *legs,
                          const uint64_t *kinds, int count, int is_separate)
 {
@@ -608,7 +608,7 @@ static int is_affirmable(const struct p2l_state *state, struct p2l_instruction *
 }
 
 /* Removes an affirmed instruction from MATCHING. Python decides if the counterparty may have instructed the same trade
- * (settlement/near_matches.py). */
+ * (matching/near_matches.py). */
 static int strike(struct p2l_journal *journal, struct p2l_instruction *row, uint64_t rules_version, int is_separate)
 {
     struct p2l_own_statement mine;

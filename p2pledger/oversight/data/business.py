@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.causes import given_reference
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, reference_of_side
+from p2pledger.market.features.settlement.views.causes import given_reference
 from p2pledger.market.index.executions import may_read_execution, may_read_trade, trades_at
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.oversight.data.columns import Row

@@ -12,8 +12,8 @@ from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.fees import visible_legs
-from p2pledger.market.features.settlement.reasons import Standing
 from p2pledger.market.features.settlement.rows import IsoReason, require_instruction
+from p2pledger.market.features.settlement.views.reasons import Standing
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.instructions import Instructions

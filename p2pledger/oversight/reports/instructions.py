@@ -18,7 +18,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.indexes import open_instructions
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.successors import made_from

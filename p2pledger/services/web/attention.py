@@ -39,7 +39,7 @@ from p2pledger.market.features.settlement.rows import (
     Settlement,
     require_instruction,
 )
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.features.settlement import break_pairing
+from p2pledger.market.features.settlement.views import break_pairing
 from p2pledger.market.overview import open_trades
 from p2pledger.market.reading import memo
 from p2pledger.market.reading.access import NoView, Reading

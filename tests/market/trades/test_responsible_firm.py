@@ -8,8 +8,8 @@ from p2pledger import core
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.features.settlement.fails import collection
 from p2pledger.market.features.settlement.fails.penalty_rows import IndebtedCustomer
-from p2pledger.market.features.settlement.reports import cash_flows
 from p2pledger.market.features.settlement.rows import legs_of
+from p2pledger.market.features.settlement.views.reports import cash_flows
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit

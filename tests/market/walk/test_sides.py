@@ -2,7 +2,9 @@
 
 import pytest
 
-from p2pledger.market.features.settlement import agreement, placing, rejections
+from p2pledger.market.features.settlement import agreement
+from p2pledger.market.features.settlement.entry import rejections
+from p2pledger.market.features.settlement.matching import placing
 from p2pledger.market.sweep import next_work_ms
 from tests.market.walk.episodes import draw_episode, own_sides
 from tests.market.walk.room import KINDS, SeededDice

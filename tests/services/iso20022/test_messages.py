@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.client.access.consortium import Consortium
-from p2pledger.market.features.settlement.reasons import MEANINGS
+from p2pledger.market.features.settlement.views.reasons import MEANINGS
 from p2pledger.market.index.past import Past
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import genesis_account_id, opened_account_id

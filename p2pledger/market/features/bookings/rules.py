@@ -22,9 +22,9 @@ from p2pledger.market.features.bookings.deals import KEPT_MS, Deal, deals_in, fi
 from p2pledger.market.features.bookings.trade_lists import listed_equals
 from p2pledger.market.features.drafts.rules import DraftObserver, DraftRow, DraftStatus
 from p2pledger.market.features.settlement.agreement import is_live
+from p2pledger.market.features.settlement.entry.repeats import side_prefixes
 from p2pledger.market.features.settlement.indexes import own_reference_subject, side_subjects
-from p2pledger.market.features.settlement.match_index import find_counterpart
-from p2pledger.market.features.settlement.repeats import side_prefixes
+from p2pledger.market.features.settlement.matching.match_index import find_counterpart
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     principal_of,

@@ -16,8 +16,8 @@ from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
+from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, principal_of
-from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
 from p2pledger.market.reading.access import Reading, operations_of, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index

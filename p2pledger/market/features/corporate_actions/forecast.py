@@ -23,7 +23,7 @@ from p2pledger.market.features.corporate_actions.bonds import FIXINGS, BondRow, 
 from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
 from p2pledger.market.features.corporate_actions.views import units_due, unpaid_actions
 from p2pledger.market.features.settlement.indexes import MARKET_CLAIMS
-from p2pledger.market.features.settlement.reports import matched_legs
+from p2pledger.market.features.settlement.views.reports import matched_legs
 from p2pledger.market.reading import days
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.frozen_records import replace

@@ -1,1 +1,20 @@
-"""Settlement instructions, from entry through matching to delivery versus payment."""
+"""Settlement instructions, from entry to finality.
+
+rows.py       an instruction, its legs and its participants
+entry/        the operations that enter, correct, affirm, hold and cancel one
+matching/     which instructions state the same trade
+agreement.py  the steps that both share: participants, the match and the end
+settling.py   lock and settlement
+queue/        failing trades wait on what they lack
+fails/        parts, penalties and outages
+credit/       limits and committed positions
+views/        answers to queries, tasks and statements
+legacy/       code that only earlier rules versions run
+"""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._compat.imports import moved_names
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)

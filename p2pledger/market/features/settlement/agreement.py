@@ -37,7 +37,6 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import holder_of, same_party, signer_of
 from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.conditions.retired import list_cancellation
-from p2pledger.market.features.settlement import match_index, matching
 from p2pledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.market.features.settlement.credit.usage import free_credit, use_limits
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
@@ -45,9 +44,13 @@ from p2pledger.market.features.settlement.fails.outages import extended, note_de
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalties import keep_past_penalties
 from p2pledger.market.features.settlement.fails.waiting import forget_blocked
-from p2pledger.market.features.settlement.firms import exchange_accounts, firms_of, legs_by_firm
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
-from p2pledger.market.features.settlement.late_sides import may_match_late, with_missed_transformations
+from p2pledger.market.features.settlement.legacy import unordered_index
+from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.firms import exchange_accounts, firms_of, legs_by_firm
+from p2pledger.market.features.settlement.matching.late_sides import may_match_late, with_missed_transformations
+from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.matching.trade_keys import key_of, list_trade, unlist
 from p2pledger.market.features.settlement.queue.listing import leave_queue
 from p2pledger.market.features.settlement.rows import (
     REPLACED,
@@ -66,7 +69,6 @@ from p2pledger.market.features.settlement.rows import (
     waiting_reason,
     with_due,
 )
-from p2pledger.market.features.settlement.trade_keys import key_of, list_trade, unlist
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import Gate
@@ -127,15 +129,15 @@ def names_defaulter(books: Books, place: BlockContext, identifier: bytes, row: I
 def stop_waiting(books: Books, identifier: bytes, row: InstructionRow) -> None:
     """Remove an unmatched instruction from MATCHING, whichever rules version put it there."""
     statement = statement_of(books, identifier, row)
-    matching.strike(books, identifier, statement)
+    unordered_index.strike(books, identifier, statement)
     match_index.remove(books, identifier, statement)
 
 
-def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matching.Statement:
+def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> Statement:
     """Return an instruction's terms in the form in which matching compares them."""
     legs = legs_by_firm(row, legs_of(books, identifier))
     by, counterparty = firms_of(row)
-    return matching.Statement.of(
+    return Statement.of(
         by=by,
         counterparty=counterparty,
         reference=row.reference,

@@ -15,10 +15,8 @@ from p2pledger.market.feature import (
     StatusEvents,
     View,
 )
-from p2pledger.market.features.settlement import breaks, indexes, instruction_rules, reports, settling, views
-from p2pledger.market.features.settlement.affirming import affirmation
+from p2pledger.market.features.settlement import indexes, settling
 from p2pledger.market.features.settlement.agreement import expire_instruction
-from p2pledger.market.features.settlement.causes import CAUSES
 from p2pledger.market.features.settlement.credit import rules as credit_rules
 from p2pledger.market.features.settlement.credit import views as credit_views
 from p2pledger.market.features.settlement.credit.commitments import (
@@ -29,6 +27,14 @@ from p2pledger.market.features.settlement.credit.commitments import (
 )
 from p2pledger.market.features.settlement.credit.indexes import CREDIT_BY_ASSET, GRANTED
 from p2pledger.market.features.settlement.credit.usage import UseRow
+from p2pledger.market.features.settlement.entry import rules as instruction_rules
+from p2pledger.market.features.settlement.entry.rejections import Rejection, expire_rejection
+from p2pledger.market.features.settlement.entry.unmatched import (
+    UnmatchedReview,
+    review_unmatched,
+    time_out_unaffirmed,
+    time_out_unmatched,
+)
 from p2pledger.market.features.settlement.fails import rules as fail_rules
 from p2pledger.market.features.settlement.fails import views as fail_views
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffBalance, check_cover_checks, close_day
@@ -45,27 +51,24 @@ from p2pledger.market.features.settlement.fails.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
-from p2pledger.market.features.settlement.match_index import Search
-from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.near_matches import AffirmedSides, forget_affirmed
-from p2pledger.market.features.settlement.own_references import own_sides
+from p2pledger.market.features.settlement.matching.match_index import Search
+from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides, forget_affirmed
+from p2pledger.market.features.settlement.matching.rekeying import rekey_instructions
+from p2pledger.market.features.settlement.matching.searches import reindex_unmatched
+from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.queue.rows import QUEUE_ROWS
 from p2pledger.market.features.settlement.queue.serving import serve_queue
 from p2pledger.market.features.settlement.queue.waking import requeue_blocked_page, requeue_page
-from p2pledger.market.features.settlement.rejections import Rejection, expire_rejection
-from p2pledger.market.features.settlement.rekeying import rekey_instructions
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
-from p2pledger.market.features.settlement.searches import reindex_unmatched
-from p2pledger.market.features.settlement.side_views import side_status
-from p2pledger.market.features.settlement.trade_keys import KeyedInstruction, MatchingUpgrade
-from p2pledger.market.features.settlement.unmatched import (
-    UnmatchedReview,
-    review_unmatched,
-    time_out_unaffirmed,
-    time_out_unmatched,
-)
+from p2pledger.market.features.settlement.views import breaks, reports
+from p2pledger.market.features.settlement.views import instruction_views as views
+from p2pledger.market.features.settlement.views.affirming import affirmation
+from p2pledger.market.features.settlement.views.causes import CAUSES
+from p2pledger.market.features.settlement.views.own_references import own_sides
+from p2pledger.market.features.settlement.views.sides import side_status
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.pacing import Pass
 from p2pledger.market.reading.access import PAGE

@@ -35,7 +35,7 @@ from p2pledger.market.features.settlement.credit.commitments import (
 )
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.waiting import retry_released
-from p2pledger.market.features.settlement.late_sides import may_match_late
+from p2pledger.market.features.settlement.matching.late_sides import may_match_late
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,

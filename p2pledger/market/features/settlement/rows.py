@@ -1,6 +1,6 @@
 """The rows and statuses of a settlement instruction.
 
-See ``agreement.py`` for matching, ``settling.py`` for settlement and ``instruction_rules.py`` for the operations.
+See ``agreement.py`` for matching, ``settling.py`` for settlement and ``entry/`` for the operations.
 
 As in ISO 20022, an instruction has three separate statuses:
 

@@ -24,6 +24,7 @@ from p2pledger.market.features.settlement.fails.blame import take_checks
 from p2pledger.market.features.settlement.fails.parts import write_legs
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.former_legs import FormerLeg, former_legs, put_former_legs
+from p2pledger.market.features.settlement.matching.trade_keys import keep_agreed_legs
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
@@ -32,7 +33,6 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.trade_keys import keep_agreed_legs
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace

@@ -13,7 +13,7 @@ from p2pledger.market.features.contracts.rows import ContractRow, MarginRow
 from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.features.settlement.fees import hidden_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history.marks import OF_INSTRUCTIONS, is_bookkeeping
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import TABLES, Tells

@@ -16,7 +16,7 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history.marks import BOOKKEEPING, IN_TABLE, OF_INSTRUCTIONS
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import contracts_named, instructions_named, is_contract_named

@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
-from p2pledger.market.features.settlement.reports import matched_legs
+from p2pledger.market.features.settlement.views.reports import matched_legs
 from p2pledger.market.holdings.due import Postponed
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.exposure import exposures

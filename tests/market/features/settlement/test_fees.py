@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.settlement.reports import exposure
 from p2pledger.market.features.settlement.rows import Moment
+from p2pledger.market.features.settlement.views.reports import exposure
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.serving.contents import concerns

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.settlement.indexes import NewSide
-from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, AffirmedSides
+from p2pledger.market.features.settlement.matching.near_matches import MAX_COMPARED, AffirmedSides
 from p2pledger.market.features.settlement.rows import Matched
 from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.settlement.reasons import COUNTERPARTY_CODES, MEANINGS
-from p2pledger.market.features.settlement.reports import cash_flows, exposure, matched_legs
 from p2pledger.market.features.settlement.rows import IsoReason
+from p2pledger.market.features.settlement.views.reasons import COUNTERPARTY_CODES, MEANINGS
+from p2pledger.market.features.settlement.views.reports import cash_flows, exposure, matched_legs
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode

@@ -11,14 +11,15 @@ from p2pledger.engine.ledger.rule import WorkMeter
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.settlement import earlier_trades, rekeying
 from p2pledger.market.features.settlement.agreement import statement_of
-from p2pledger.market.features.settlement.match_index import keys_of
-from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.placing import MAX_BARRED
-from p2pledger.market.features.settlement.rejections import Rejection
+from p2pledger.market.features.settlement.entry.rejections import Rejection
+from p2pledger.market.features.settlement.legacy import earlier_trades
+from p2pledger.market.features.settlement.matching import rekeying
+from p2pledger.market.features.settlement.matching.match_index import keys_of
+from p2pledger.market.features.settlement.matching.placing import MAX_BARRED
+from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction
 from p2pledger.market.features.settlement.rows import NOVATED, AffirmationRow, InstructionRow, LegRow
-from p2pledger.market.features.settlement.trade_keys import MAX_CANDIDATES, KeyedInstruction
 from p2pledger.market.overview.views import NoView, view
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.work import MAX_EFFORT

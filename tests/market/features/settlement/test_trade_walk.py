@@ -20,9 +20,9 @@ import pytest
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.features.offers.rules import OfferRow
-from p2pledger.market.features.settlement.match_index import keys_of
-from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.near_matches import AffirmedSides
+from p2pledger.market.features.settlement.matching.match_index import keys_of
+from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides
+from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.queue.rows import QueueTurn
 from p2pledger.market.features.settlement.rows import (

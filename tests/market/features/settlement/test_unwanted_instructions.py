@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.market.features.settlement import unmatched
+from p2pledger.market.features.settlement.entry import unmatched
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Processing, Settlement
 from p2pledger.primitives.market.instructions import Cancel, Leg
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier

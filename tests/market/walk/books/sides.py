@@ -13,9 +13,9 @@ from dataclasses import replace
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Reorganised
+from p2pledger.market.features.settlement.entry.rejections import Rejection
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.market.features.settlement.rejections import Rejection
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Processing
 from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, Leg, Origin
 from p2pledger.primitives.names import AssetKind

@@ -22,6 +22,7 @@ from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
+from p2pledger.market.features.settlement.matching.trade_keys import keep_agreed_legs
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -32,7 +33,6 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.trade_keys import keep_agreed_legs
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id

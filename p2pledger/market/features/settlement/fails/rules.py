@@ -29,7 +29,7 @@ from p2pledger.market.features.settlement.fails.parts import (
 from p2pledger.market.features.settlement.fails.penalty_rows import IndebtedCustomer, Mandate, mandate_id
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of, fail_rules_row
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
-from p2pledger.market.features.settlement.linking import require_no_conflict
+from p2pledger.market.features.settlement.matching.linking import require_no_conflict
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.queue.rules import SetPriorityRule
 from p2pledger.market.features.settlement.queue.waking import requeue_all

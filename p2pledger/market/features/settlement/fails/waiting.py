@@ -30,9 +30,9 @@ from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.parts import has_parts_left, require_consent, trade_of
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
+from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
 from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
-from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX

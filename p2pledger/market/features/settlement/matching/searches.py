@@ -7,13 +7,15 @@ from collections.abc import Callable
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.membership import require_unexpelled
-from p2pledger.market.features.settlement import match_index, matching
 from p2pledger.market.features.settlement.agreement import (
     join,
     names_defaulter,
     statement_of,
 )
-from p2pledger.market.features.settlement.match_index import Search
+from p2pledger.market.features.settlement.legacy import unordered_index
+from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.match_index import Search
+from p2pledger.market.features.settlement.matching.terms import MOST_COUNTERPARTS
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
@@ -40,7 +42,7 @@ def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> in
         return 1
     identifier, statement = first[0][32:], first[1]
     row = require_instruction(books, identifier)
-    matching.strike(books, identifier, statement)
+    unordered_index.strike(books, identifier, statement)
     if not _join_waiting(
         books, place, identifier, row, lambda: match_index.take_counterpart(books, place, identifier, statement)
     ):
@@ -58,7 +60,7 @@ def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
     identifier, row = search.instruction, books.row(InstructionRow, search.instruction)
     rest, cost = None, 1
     if row is not None and row.is_open and row.matched is Matched.UNMATCHED and not row.conflict:
-        statement, cost = statement_of(books, identifier, row), row.leg_count + matching.MOST_COUNTERPARTS // 8
+        statement, cost = statement_of(books, identifier, row), row.leg_count + MOST_COUNTERPARTS // 8
         found, rest = match_index.next_page(books, statement, search)
         if found is not None and _join_waiting(books, place, identifier, row, lambda: found[0][32:]):
             match_index.remove(books, found[0][32:], found[1])

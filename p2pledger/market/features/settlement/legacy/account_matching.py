@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.market.features.settlement import match_index, matching
 from p2pledger.market.features.settlement.agreement import (
     join,
     statement_of,
     wait_for_counterpart,
 )
+from p2pledger.market.features.settlement.legacy import unordered_index
+from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
 )
@@ -22,14 +23,14 @@ def match_by_account(books: Books, place: BlockContext, identifier: bytes, row: 
     is_ordered = place.has(Gate.ORDERED_MATCHING)
     if is_ordered:
         found = match_index.take_counterpart(books, place, identifier, statement)
-    elif (found := matching.find(books, statement)) is not None:
-        matching.strike_counterpart(books, found, statement)
+    elif (found := unordered_index.find(books, statement)) is not None:
+        unordered_index.strike_counterpart(books, found, statement)
     if found is not None:
         join(books, place, identifier, row, found)
         return
-    (match_index.add if is_ordered else matching.wait)(books, identifier, statement)
+    (match_index.add if is_ordered else unordered_index.wait)(books, identifier, statement)
     if is_ordered:
         neighbour = match_index.nearest(books, statement, ends_at_large=place.has(Gate.SIMPLE_DEALINGS))
     else:
-        neighbour = matching.nearest(books, statement)
+        neighbour = unordered_index.nearest(books, statement)
     wait_for_counterpart(books, place, identifier, row, neighbour)

@@ -29,7 +29,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, WorkMeter
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.matching import (
+from p2pledger.market.features.settlement.matching.terms import (
     MATCHING_FIELDS,
     MOST_COUNTERPARTS,
     MOST_NEIGHBOURS,

@@ -21,20 +21,20 @@ from p2pledger.market.features.settlement.agreement import (
     is_live,
     stop_waiting,
 )
-from p2pledger.market.features.settlement.earlier_trades import list_existing_trade
 from p2pledger.market.features.settlement.fails.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
-from p2pledger.market.features.settlement.linking import sides_with
-from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.placing import place_again, place_instruction
-from p2pledger.market.features.settlement.rows import (
-    InstructionRow,
-    require_instruction,
-)
-from p2pledger.market.features.settlement.trade_keys import (
+from p2pledger.market.features.settlement.legacy.earlier_trades import list_existing_trade
+from p2pledger.market.features.settlement.matching.linking import sides_with
+from p2pledger.market.features.settlement.matching.placing import place_again, place_instruction
+from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.matching.trade_keys import (
     SIDE,
     MatchingUpgrade,
     key_of,
+)
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    require_instruction,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import key_parts

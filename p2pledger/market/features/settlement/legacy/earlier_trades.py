@@ -20,13 +20,7 @@ from p2pledger.market.features.settlement.indexes import (
     REFERENCES,
     reference_subject,
 )
-from p2pledger.market.features.settlement.rows import (
-    InstructionRow,
-    legs_of,
-    principal_of,
-    require_instruction,
-)
-from p2pledger.market.features.settlement.trade_keys import (
+from p2pledger.market.features.settlement.matching.trade_keys import (
     KeyedInstruction,
     MatchingUpgrade,
     TradeKey,
@@ -35,6 +29,12 @@ from p2pledger.market.features.settlement.trade_keys import (
     key_of,
     list_side,
     list_trade,
+)
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    legs_of,
+    principal_of,
+    require_instruction,
 )
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SEARCH_STEP_WORK

@@ -15,7 +15,6 @@ from p2pledger.market.feature import (
     Receivable,
     direction,
 )
-from p2pledger.market.features.settlement.breaks import Breaks, rival_name, rival_warning
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.credit.views import limit_tasks
@@ -31,7 +30,6 @@ from p2pledger.market.features.settlement.indexes import (
 )
 from p2pledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.market.features.settlement.queue.views import cover_deadline_ms, priority_text, serving_order
-from p2pledger.market.features.settlement.reasons import Standing, moved_text
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -44,8 +42,10 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.features.settlement.shortfalls import is_funded_net, needed_free
-from p2pledger.market.features.settlement.side_views import rejection_tasks
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.breaks import Breaks, rival_name, rival_warning
+from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.features.settlement.views.reasons import Standing, moved_text
+from p2pledger.market.features.settlement.views.sides import rejection_tasks
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.frozen import frozen_amount

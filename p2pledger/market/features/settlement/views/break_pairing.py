@@ -14,16 +14,16 @@ from operator import attrgetter
 from typing import Any, Final
 
 from p2pledger.market.features.settlement.agreement import statement_of
-from p2pledger.market.features.settlement.firms import legs_by_firm, with_firms
-from p2pledger.market.features.settlement.match_index import waiting_counterparts
-from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.near_matches import (
+from p2pledger.market.features.settlement.matching.firms import legs_by_firm, with_firms
+from p2pledger.market.features.settlement.matching.match_index import waiting_counterparts
+from p2pledger.market.features.settlement.matching.near_matches import (
     Side,
     affirmed_rivals,
     differing_fields,
     distance,
     rival_group,
 )
+from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     legs_of,

@@ -17,7 +17,7 @@ from p2pledger.market.features.settlement.indexes import (
     own_reference_subject,
     side_subjects,
 )
-from p2pledger.market.features.settlement.match_index import MAX_SIMILAR
+from p2pledger.market.features.settlement.matching.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,

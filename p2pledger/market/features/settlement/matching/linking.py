@@ -17,11 +17,23 @@ from p2pledger.market.features.settlement.agreement import (
     require_able_to_trade,
 )
 from p2pledger.market.features.settlement.credit.usage import use_limits
-from p2pledger.market.features.settlement.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.entry.holds import pass_holds
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
 from p2pledger.market.features.settlement.fails.parts import pass_consent
-from p2pledger.market.features.settlement.firms import restate
-from p2pledger.market.features.settlement.holds import pass_holds
+from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.matching.firms import restate
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    BOTH_FIRMS,
+    KeyedInstruction,
+    TradeKey,
+    charge,
+    find_listing,
+    key_of,
+    list_side,
+    list_trade,
+    listed,
+    unbooked_firms,
+)
 from p2pledger.market.features.settlement.real_time import with_earlier_attempt
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
@@ -38,18 +50,6 @@ from p2pledger.market.features.settlement.rows import (
     require_participant,
     require_revocable,
     with_due,
-)
-from p2pledger.market.features.settlement.trade_keys import (
-    BOTH_FIRMS,
-    KeyedInstruction,
-    TradeKey,
-    charge,
-    find_listing,
-    key_of,
-    list_side,
-    list_trade,
-    listed,
-    unbooked_firms,
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK

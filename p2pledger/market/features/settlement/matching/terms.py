@@ -16,10 +16,7 @@ Each side instructs the terms as it understands them, and the fields below are c
 
 Legs are compared as sorted lists, so their order is irrelevant.
 
-``match_index.py`` finds the counterpart. The functions here do so before ``Gate.ORDERED_MATCHING``, when an unmatched
-instruction is indexed under two digests. One covers the mandatory fields; of its first 256 rows the nearest cash amount
-wins, then an identical reference, then the smaller identifier. The other covers only the parties, and finds near
-matches, so that both sides learn which field differs.
+``match_index.py`` finds the counterpart.
 
 The core compares the same rows in the same way (``native/market/matching.c``): keep both in sync.
 """
@@ -31,7 +28,6 @@ from functools import lru_cache
 from operator import attrgetter
 from typing import ClassVar, Final, Self
 
-from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.features.settlement.rows import LegRow
 from p2pledger.primitives.codec import encode
@@ -39,19 +35,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import AssetKind
-
-__all__ = [
-    "MATCHING_FIELDS",
-    "MOST_COUNTERPARTS",
-    "MOST_NEIGHBOURS",
-    "MatchingField",
-    "Statement",
-    "find",
-    "nearest",
-    "strike",
-    "strike_counterpart",
-    "wait",
-]
 
 MOST_COUNTERPARTS: Final = 256
 """The limit on counterparts, equal in all mandatory fields, among which the best is sought."""
@@ -172,51 +155,3 @@ class Statement(TableRow):
 @lru_cache(maxsize=16)  # One operation asks for the same few digests several times.
 def _digest(values: tuple[object, ...]) -> bytes:
     return tagged_hash(MATCHING_TAG, encode(values))
-
-
-def find(books: Books, mine: Statement) -> bytes | None:
-    """Return the counterparty's matching instruction, or None."""
-    best: tuple[int, bool, bytes] | None = None
-    for looked_at, (key, other) in enumerate(books.rows(Statement, mine.exact_digest(reverse=True))):
-        if looked_at == MOST_COUNTERPARTS:
-            break
-        if mine.agrees(other, "amounts") and mine.agrees(other, "reference"):
-            apart = sum(abs(one - two) for one, two in zip(mine.amounts, other.amounts, strict=True))
-            found = apart, mine.reference != other.reference, key[32:]
-            best = found if best is None else min(best, found)
-            if best[:2] == (0, False):
-                break  # Later identifiers cannot be better.
-    return None if best is None else best[2]
-
-
-def nearest(books: Books, mine: Statement) -> tuple[bytes, str] | None:
-    """Return the counterparty's waiting instruction that agrees in most fields, with an ISO reason; None if none waits.
-
-    The reason is that of the first field that differs.
-    """
-    best: tuple[int, bytes, str] | None = None
-    for looked_at, (key, other) in enumerate(books.rows(Statement, mine.parties_digest(reverse=True))):
-        if looked_at == MOST_NEIGHBOURS:
-            break
-        differing = [field for field in MATCHING_FIELDS if not mine.agrees(other, field.name)]
-        if differing and (best is None or len(differing) < best[0]):
-            best = len(differing), key[32:], differing[0].iso_reason
-    return None if best is None else best[1:]
-
-
-def wait(books: Books, identifier: bytes, mine: Statement) -> None:
-    """Add an unmatched instruction to MATCHING, where its counterpart will look for it."""
-    for digest in mine.digests():
-        books.put(Statement, digest + identifier, mine)
-
-
-def strike(books: Books, identifier: bytes, mine: Statement) -> None:
-    """Remove an instruction from MATCHING, because it is matched or cancelled."""
-    for digest in mine.digests():
-        books.put(Statement, digest + identifier, None)
-
-
-def strike_counterpart(books: Books, identifier: bytes, mine: Statement) -> None:
-    """Remove the counterpart that ``find`` has found from MATCHING. Its mandatory fields equal those of ``mine``."""
-    for digest in mine.digests(reverse=True):
-        books.put(Statement, digest + identifier, None)

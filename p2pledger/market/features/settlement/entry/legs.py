@@ -14,7 +14,6 @@ from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.restrictions import require_deliverable
 from p2pledger.market.conditions.venues import require_on
-from p2pledger.market.features.settlement.account_matching import match_by_account
 from p2pledger.market.features.settlement.agreement import (
     IN_DEFAULT,
     has_authorised,
@@ -26,10 +25,16 @@ from p2pledger.market.features.settlement.agreement import (
 )
 from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import use_commitments
-from p2pledger.market.features.settlement.earlier_trades import list_from_former_keys
-from p2pledger.market.features.settlement.late_sides import may_match_late, require_present_units
-from p2pledger.market.features.settlement.linking import is_on_party_trade, sides_with
-from p2pledger.market.features.settlement.placing import place_again, place_instruction
+from p2pledger.market.features.settlement.legacy.account_matching import match_by_account
+from p2pledger.market.features.settlement.legacy.earlier_trades import list_from_former_keys
+from p2pledger.market.features.settlement.matching.late_sides import may_match_late, require_present_units
+from p2pledger.market.features.settlement.matching.linking import is_on_party_trade, sides_with
+from p2pledger.market.features.settlement.matching.placing import place_again, place_instruction
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    MAX_CANDIDATES,
+    SIDE,
+    key_of,
+)
 from p2pledger.market.features.settlement.rows import (
     MAX_UNMATCHED_DAYS,
     REPEATS_TRADE,
@@ -46,11 +51,6 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     put_instruction,
     settlement_day,
-)
-from p2pledger.market.features.settlement.trade_keys import (
-    MAX_CANDIDATES,
-    SIDE,
-    key_of,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate

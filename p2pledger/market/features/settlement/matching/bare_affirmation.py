@@ -10,7 +10,6 @@ from collections.abc import Iterable
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement import match_index
 from p2pledger.market.features.settlement.agreement import (
     carry,
     is_live,
@@ -20,11 +19,19 @@ from p2pledger.market.features.settlement.agreement import (
     stop_waiting,
     terminate,
 )
-from p2pledger.market.features.settlement.earlier_trades import list_from_former_keys
 from p2pledger.market.features.settlement.fails.parts import PartialConsent, pass_consent
-from p2pledger.market.features.settlement.late_sides import require_present_units
-from p2pledger.market.features.settlement.linking import sides_with
-from p2pledger.market.features.settlement.near_matches import differing_fields, find_own_side, record_affirmed
+from p2pledger.market.features.settlement.legacy.earlier_trades import list_from_former_keys
+from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.late_sides import require_present_units
+from p2pledger.market.features.settlement.matching.linking import sides_with
+from p2pledger.market.features.settlement.matching.near_matches import differing_fields, find_own_side, record_affirmed
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    ON_VENUE_TRADE,
+    SIDE,
+    TradeKey,
+    key_of,
+    unbooked_firms,
+)
 from p2pledger.market.features.settlement.rows import (
     SUPERSEDED,
     InstructionRow,
@@ -34,13 +41,6 @@ from p2pledger.market.features.settlement.rows import (
     principal_of,
     require_instruction,
     require_participant,
-)
-from p2pledger.market.features.settlement.trade_keys import (
-    ON_VENUE_TRADE,
-    SIDE,
-    TradeKey,
-    key_of,
-    unbooked_firms,
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import (

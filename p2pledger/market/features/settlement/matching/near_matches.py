@@ -23,10 +23,10 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement import match_index
 from p2pledger.market.features.settlement.agreement import statement_of
-from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, Statement
-from p2pledger.market.features.settlement.repeats import has_terms, settled_in_parts
+from p2pledger.market.features.settlement.entry.repeats import has_terms, settled_in_parts
+from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS, Statement
 from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, Processing, legs_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK

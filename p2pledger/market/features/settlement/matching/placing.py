@@ -12,7 +12,6 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.features.settlement import match_index
 from p2pledger.market.features.settlement.agreement import (
     join,
     require_able_to_trade,
@@ -20,11 +19,20 @@ from p2pledger.market.features.settlement.agreement import (
     stop_waiting,
     wait_for_counterpart,
 )
-from p2pledger.market.features.settlement.earlier_trades import list_from_former_keys
-from p2pledger.market.features.settlement.firms import with_firms
-from p2pledger.market.features.settlement.linking import attach_to_trade, attach_without_refusal
-from p2pledger.market.features.settlement.matching import Statement
-from p2pledger.market.features.settlement.rejections import can_be_resent, end_rejection, reject
+from p2pledger.market.features.settlement.entry.rejections import can_be_resent, end_rejection, reject
+from p2pledger.market.features.settlement.entry.unmatched import with_expiry
+from p2pledger.market.features.settlement.legacy.earlier_trades import list_from_former_keys
+from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.firms import with_firms
+from p2pledger.market.features.settlement.matching.linking import attach_to_trade, attach_without_refusal
+from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    SIDE,
+    KeyedInstruction,
+    charge,
+    key_of,
+    list_side,
+)
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -33,14 +41,6 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.trade_keys import (
-    SIDE,
-    KeyedInstruction,
-    charge,
-    key_of,
-    list_side,
-)
-from p2pledger.market.features.settlement.unmatched import with_expiry
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 

@@ -24,14 +24,15 @@ from typing import Final
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import same_party
-from p2pledger.market.features.settlement import match_index
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
 from p2pledger.market.features.settlement.fees import visible_legs
-from p2pledger.market.features.settlement.firms import legs_by_firm, sorted_numbers
-from p2pledger.market.features.settlement.linking import conflicting_trade
-from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, nearest
+from p2pledger.market.features.settlement.legacy.unordered_index import nearest
+from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.firms import legs_by_firm, sorted_numbers
+from p2pledger.market.features.settlement.matching.linking import conflicting_trade
+from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS
 from p2pledger.market.features.settlement.queue.views import priority_text
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,

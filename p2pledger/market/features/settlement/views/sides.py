@@ -7,9 +7,16 @@ from heapq import merge
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.features.settlement.bare_affirmation import booked_trade
-from p2pledger.market.features.settlement.linking import conflicting_trade
-from p2pledger.market.features.settlement.rejections import Rejection, can_be_resent
+from p2pledger.market.features.settlement.entry.rejections import Rejection, can_be_resent
+from p2pledger.market.features.settlement.matching.bare_affirmation import booked_trade
+from p2pledger.market.features.settlement.matching.linking import conflicting_trade
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    ON_VENUE_TRADE,
+    SIDE,
+    key_of_legs,
+    listed,
+    unbooked_trades,
+)
 from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
     InstructionRow,
@@ -21,8 +28,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     split_identifiers,
 )
-from p2pledger.market.features.settlement.trade_keys import ON_VENUE_TRADE, SIDE, key_of_legs, listed, unbooked_trades
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import Fields

@@ -17,23 +17,23 @@ from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.indexes import REFERENCES
-from p2pledger.market.features.settlement.linking import is_between_firms
-from p2pledger.market.features.settlement.own_references import (
+from p2pledger.market.features.settlement.matching.linking import is_between_firms
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    TradeKey,
+    find_listing,
+    key_of,
+    unbooked_firms,
+)
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.features.settlement.views.own_references import (
     day_of_scope,
     derived_identifiers,
     find_sides,
     has_retired_side,
     spelling_subjects,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
-from p2pledger.market.features.settlement.side_views import state_of
-from p2pledger.market.features.settlement.trade_keys import (
-    TradeKey,
-    find_listing,
-    key_of,
-    unbooked_firms,
-)
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import is_money
 from p2pledger.primitives.chain.versions import Gate

@@ -10,14 +10,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import statement_of
-from p2pledger.market.features.settlement.break_pairing import FIGURES, Pairing, pair_breaks
 from p2pledger.market.features.settlement.fees import visible_legs
-from p2pledger.market.features.settlement.firms import firms_of
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, open_instructions
-from p2pledger.market.features.settlement.linking import conflicting_trade, is_between_firms
-from p2pledger.market.features.settlement.match_index import waiting_counterparts
-from p2pledger.market.features.settlement.matching import MATCHING_FIELDS
-from p2pledger.market.features.settlement.near_matches import MAX_COMPARED, affirmed_rivals, rival_group
+from p2pledger.market.features.settlement.matching.firms import firms_of
+from p2pledger.market.features.settlement.matching.linking import conflicting_trade, is_between_firms
+from p2pledger.market.features.settlement.matching.match_index import waiting_counterparts
+from p2pledger.market.features.settlement.matching.near_matches import MAX_COMPARED, affirmed_rivals, rival_group
+from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS
+from p2pledger.market.features.settlement.matching.trade_keys import find_listing, key_of
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
     InstructionRow,
@@ -27,9 +27,9 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.side_views import repeated_trade
-from p2pledger.market.features.settlement.trade_keys import find_listing, key_of
-from p2pledger.market.features.settlement.views import concerns
+from p2pledger.market.features.settlement.views.break_pairing import FIGURES, Pairing, pair_breaks
+from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.features.settlement.views.sides import repeated_trade
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import page_of
 from p2pledger.market.reading.days import calendar_of

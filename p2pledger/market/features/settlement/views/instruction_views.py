@@ -21,7 +21,6 @@ from p2pledger.market.features.settlement.indexes import (
     outcome_of,
     reference_subject,
 )
-from p2pledger.market.features.settlement.reasons import Standing
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -36,6 +35,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.market.features.settlement.shortfalls import short_of_legs
+from p2pledger.market.features.settlement.views.reasons import Standing
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
@@ -56,16 +56,6 @@ from p2pledger.primitives.responses.views import (
     VenueAsset,
     VenueReport,
 )
-
-__all__ = [
-    "concerns",
-    "forecast",
-    "instruction",
-    "instruction_list",
-    "instruction_reasons",
-    "instructions",
-    "venue_report",
-]
 
 _MAX_SEARCHED: Final = 10_000
 """The limit on instructions that are scanned for one page in a closed network, unless the reader names its own

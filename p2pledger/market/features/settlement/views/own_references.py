@@ -9,7 +9,7 @@ from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.features.settlement.indexes import REFERENCES, own_reference_subject, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.market.features.settlement.side_views import status_of
+from p2pledger.market.features.settlement.views.sides import status_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.instructions import Instruct, message_salt, normalise_reference, own_reference_salt

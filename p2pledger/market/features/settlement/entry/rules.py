@@ -26,25 +26,27 @@ from p2pledger.market.features.settlement.agreement import (
     terminate,
     with_participant,
 )
-from p2pledger.market.features.settlement.bare_affirmation import match_affirmed
 from p2pledger.market.features.settlement.credit.usage import use_limits
-from p2pledger.market.features.settlement.entry import take_legs
-from p2pledger.market.features.settlement.entry_dates import (
+from p2pledger.market.features.settlement.entry.dates import (
     is_too_late_to_match,
     may_be_late,
     may_be_overdue,
     require_before_cut_off,
     require_timely,
 )
+from p2pledger.market.features.settlement.entry.holds import holders_of_firm, set_hold
+from p2pledger.market.features.settlement.entry.legs import take_legs
+from p2pledger.market.features.settlement.entry.rejections import can_be_resent, end_rejection, reject
+from p2pledger.market.features.settlement.entry.repeats import require_no_repeat
+from p2pledger.market.features.settlement.entry.unmatched import with_expiry
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
 from p2pledger.market.features.settlement.fees import digest_for
 from p2pledger.market.features.settlement.former_legs import agreed_legs
-from p2pledger.market.features.settlement.holds import holders_of_firm, set_hold
 from p2pledger.market.features.settlement.indexes import NewSide, side_subject
-from p2pledger.market.features.settlement.linking import require_no_conflict, states_all_deliveries
+from p2pledger.market.features.settlement.matching.bare_affirmation import match_affirmed
+from p2pledger.market.features.settlement.matching.linking import require_no_conflict, states_all_deliveries
+from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade, unlist
 from p2pledger.market.features.settlement.real_time import with_earlier_attempt
-from p2pledger.market.features.settlement.rejections import can_be_resent, end_rejection, reject
-from p2pledger.market.features.settlement.repeats import require_no_repeat
 from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
     REJECTED_BY_PARTICIPANT,
@@ -70,8 +72,6 @@ from p2pledger.market.features.settlement.rows import (
     require_revocable,
     settlement_day,
 )
-from p2pledger.market.features.settlement.trade_keys import MatchingUpgrade, unlist
-from p2pledger.market.features.settlement.unmatched import with_expiry
 from p2pledger.market.features.settlement.unusual import has_unusual_legs
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

@@ -15,8 +15,13 @@ from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.settlement.agreement import (
     terminate,
 )
+from p2pledger.market.features.settlement.entry.holds import holders_of_firm
 from p2pledger.market.features.settlement.fails.outages import extended
-from p2pledger.market.features.settlement.holds import holders_of_firm
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    key_of,
+    list_side,
+    unlist,
+)
 from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
     MAX_UNMATCHED_DAYS,
@@ -30,11 +35,6 @@ from p2pledger.market.features.settlement.rows import (
     affirmation_key,
     participants_of,
     require_instruction,
-)
-from p2pledger.market.features.settlement.trade_keys import (
-    key_of,
-    list_side,
-    unlist,
 )
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.primitives.chain.versions import Gate

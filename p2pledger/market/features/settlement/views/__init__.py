@@ -1,0 +1,21 @@
+"""What readers learn about instructions. Nothing here changes the state.
+
+instruction_views.py  details, lists, forecasts and a venue's report
+reasons.py            the reason for a status, from each reader's perspective
+sides.py              the state of a side, and its tasks
+own_references.py     finds a firm's bookings
+affirming.py          builds the operation that affirms with an own reference
+breaks.py             shows how two firms' unmatched instructions differ
+break_pairing.py      pairs those instructions
+reports.py            entries in tasks, statements, exposure and the cash ladder
+causes.py             the business causes of movements
+"""
+
+from typing import TYPE_CHECKING
+
+from p2pledger._compat.imports import moved_names
+
+__all__: list[str] = []
+
+if not TYPE_CHECKING:
+    __getattr__ = moved_names(__name__)
