@@ -493,7 +493,28 @@ static const struct field FIELDS_50_1[] = {
             {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_TEXT, 0, 0, 35},
 };
-static const struct schema SCHEMAS_50[] = {{FIELDS_50_0, 1, 11, 0}, {FIELDS_50_1, 7, 12, 1}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_50_2[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_TEXT, 0, 0, 35},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 2048},
+    {FIELD_LIST, 5, 0, 600},
+        {FIELD_RECORD, 0, 0, 4},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 35},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_50[] = {{FIELDS_50_0, 1, 11, 0}, {FIELDS_50_1, 7, 12, 1}, {FIELDS_50_2, 9, 14, 2}, {NULL, 0, 0, 0}};
 
 /* add_legs */
 static const struct field FIELDS_51_0[] = {
@@ -1437,7 +1458,24 @@ static const struct field FIELDS_135_1[] = {
             {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
 };
-static const struct schema SCHEMAS_135[] = {{FIELDS_135_0, 7, 7, 0}, {FIELDS_135_1, 8, 8, 1}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_135_2[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 0, 35},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_LIST, 5, 1, 16},
+        {FIELD_RECORD, 0, 0, 4},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_135[] = {{FIELDS_135_0, 7, 7, 0}, {FIELDS_135_1, 8, 8, 1}, {FIELDS_135_2, 9, 10, 2}, {NULL, 0, 0, 0}};
 
 /* set_priority */
 static const struct field FIELDS_136_0[] = {

@@ -28,7 +28,7 @@ static void copy_legs(const struct p2l_leg *legs, int count, struct p2l_leg_copi
 {
     for (int i = 0; i < count; i++) {
         const uint8_t *bytes = memcpy(out->bytes[i], legs[i].fields.data, legs[i].fields.size);
-        out->legs[i] = (struct p2l_leg){bytes + 2, bytes + 36, bytes + 70, legs[i].amount, {bytes, legs[i].fields.size}};
+        out->legs[i] = (struct p2l_leg){bytes + 2, bytes + 36, bytes + 70, legs[i].amount, {bytes, legs[i].fields.size}, 0};
     }
 }
 

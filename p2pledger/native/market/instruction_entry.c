@@ -3,6 +3,7 @@
 #include "market/queue.h"
 #include "market/trades.h"
 
+#include "market/charges.h"
 #include "market/concerns.h"
 #include "market/credit.h"
 #include "market/firms.h"
@@ -159,10 +160,16 @@ static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row,
         if (!p2l_leg_read(&reader, leg) || !check_leg(dealings, leg, i, from_venue, &kinds[i]) ||
             (kinds[i] == KIND_SECURITY && (!has_present_units(journal->state, leg->asset, row->trade_day) ||
                                            (from_venue && p2l_venue_is_on(dealings->conditions, row->by, leg->asset) != 1))) ||
-            !p2l_leg_write(journal, row->id, i, leg) || !add_giver(journal, row, leg->giver, from_venue))
+            !add_giver(journal, row, leg->giver, from_venue))
             return 0;
         p2l_digest_add(row->legs_digest, leg);
     }
+    if (dealings->rules_version >= GATE_LABELLED_CHARGES &&
+        !p2l_charges_label(journal->state, legs, kinds, (int)operation->there, from_venue ? row->by : operation->venue))
+        return 0;
+    for (uint32_t i = 0; i < operation->there; i++)
+        if (!p2l_leg_write(journal, row->id, i, &legs[i]))
+            return 0;
     row->legs_there = operation->there;
     return 1;
 }

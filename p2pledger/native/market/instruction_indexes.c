@@ -202,13 +202,10 @@ static int note_open(struct update *update, const struct p2l_state *state, const
             return 0;
     p2l_cursor_open(&cursor, state, LEGS, id, 32, NULL);
     while (p2l_cursor_next(&cursor, &key, &value)) {
-        struct p2l_reader reader = p2l_reader_over(value);
-        const uint8_t *giver, *taker, *asset;
-        if (!p2l_read_versioned(&reader, 5) || !p2l_read_bytes(&reader, 32, &giver) ||
-            !p2l_read_bytes(&reader, 32, &taker) || !p2l_read_bytes(&reader, 16, &asset) ||
-            !note(update, INDEX_OPEN_INSTRUCTIONS, giver, id, adds) ||
-            !note(update, INDEX_OPEN_INSTRUCTIONS, taker, id, adds) ||
-            (is_listed && !note_security(update, state, INDEX_INSTRUCTIONS_BY_ASSET, asset, id, adds)))
+        struct p2l_leg leg;
+        if (!p2l_leg_decode(value, &leg) || !note(update, INDEX_OPEN_INSTRUCTIONS, leg.giver, id, adds) ||
+            !note(update, INDEX_OPEN_INSTRUCTIONS, leg.taker, id, adds) ||
+            (is_listed && !note_security(update, state, INDEX_INSTRUCTIONS_BY_ASSET, leg.asset, id, adds)))
             return 0;
     }
     drop_repeated(by_account, accounts_start);

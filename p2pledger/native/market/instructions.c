@@ -12,6 +12,16 @@ static void make_id(const uint8_t by[32], const uint8_t salt[16], uint8_t id[32]
     p2l_sha256_tagged("p2pl.ob1", named, sizeof named, id);
 }
 
+static int read_switch(struct p2l_reader *reader, int *on)
+{
+    uint8_t head;
+    if (!p2l_read_head(reader, &head) || (head != 0xc2 && head != 0xc3))
+        return 0;
+    reader->position++;
+    *on = head == 0xc3;
+    return 1;
+}
+
 int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_instruct *operation)
 {
     struct p2l_leg leg;
@@ -39,7 +49,15 @@ int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2
     if (field_count > 11 && !p2l_read_text(reader, 0, P2L_OWN_REFERENCE_MAX, &bytes))
         return 0;
     operation->own_reference = (struct p2l_span){bytes, (size_t)(reader->data + reader->position - bytes)};
-    return 1;
+    operation->venue = NULL;
+    operation->is_otc = 0;
+    if (field_count <= 12)
+        return 1;
+    if (!p2l_read_binary(reader, 0, 32, &bytes))
+        return 0;
+    if (reader->data + reader->position - bytes == 32)
+        operation->venue = bytes;
+    return read_switch(reader, &operation->is_otc);
 }
 
 static void copy_in_upper_case(uint8_t *out, struct p2l_span text)
@@ -139,17 +157,10 @@ int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct
     row->is_principal = 1;
     row->own_reference_size = operation->own_reference.size;
     memcpy(row->own_reference, operation->own_reference.data, row->own_reference_size);
+    if (operation->venue != NULL)
+        memcpy(row->venue, operation->venue, row->venue_size = 32);
+    row->is_otc = operation->is_otc;
     return copy_terms(row, terms, 34 + operation->terms.size);
-}
-
-static int read_switch(struct p2l_reader *reader, int *on)
-{
-    uint8_t head;
-    if (!p2l_read_head(reader, &head) || (head != 0xc2 && head != 0xc3))
-        return 0;
-    reader->position++;
-    *on = head == 0xc3;
-    return 1;
 }
 
 static int read_moment(struct p2l_reader *reader, struct p2l_moment *moment)
@@ -188,6 +199,13 @@ static int read_firms_and_links(struct p2l_reader *reader, struct p2l_instructio
            copy_binary(reader, sizeof row->links, row->links, &row->links_size) && p2l_read_binary(reader, 0, 0, &conflict);
 }
 
+/* The last fields of the sixth schema. A trade with added charges is left to Python. */
+static int read_place_and_clients(struct p2l_reader *reader, struct p2l_instruction *row)
+{
+    return copy_binary(reader, sizeof row->venue, row->venue, &row->venue_size) && read_switch(reader, &row->is_otc) &&
+           copy_binary(reader, sizeof row->clients, row->clients, &row->clients_size) && p2l_read_fields(reader, 0);
+}
+
 /* The last fields of the fourth schema. A transformed instruction is left to Python. */
 static int read_own_side(struct p2l_reader *reader, struct p2l_instruction *row)
 {
@@ -214,7 +232,7 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
     reader = p2l_reader_over(value);
     if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
         !((version == 1 && count == 33) || (version == 2 && count == 34) || (version == 4 && count == 38) ||
-          (version == 5 && count == 42)))
+          (version == 5 && count == 42) || (version == 6 && count == 46)))
         return 0;
     if (!copy_terms(row, reader.data + reader.position, reader.end - reader.position))
         return 0;
@@ -243,7 +261,7 @@ int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], st
            p2l_read_uint(&reader, &row->calendar_version) &&
            (version == 1 || copy_text(&reader, sizeof row->moved, row->moved, &row->moved_size)) &&
            (version < 4 || read_own_side(&reader, row)) && (version < 5 || read_firms_and_links(&reader, row)) &&
-           reader.position == reader.end;
+           (version < 6 || read_place_and_clients(&reader, row)) && reader.position == reader.end;
 }
 
 /* Writes numbers one behind the other; where the next one goes. */
@@ -282,7 +300,8 @@ static uint8_t *write_binary(uint8_t *out, const uint8_t *bytes, size_t size)
 
 static int write_row(struct p2l_journal *journal, const struct p2l_instruction *row)
 {
-    const int has_fifth_schema = row->firms_size + row->stated_digest_size + row->links_size > 0;
+    const int has_sixth_schema = row->venue_size + row->clients_size > 0 || row->is_otc;
+    const int has_fifth_schema = has_sixth_schema || row->firms_size + row->stated_digest_size + row->links_size > 0;
     uint8_t value[P2L_INSTRUCTION_MAX] = {0xdc, 0, 33, 1}, *out = value + 4;
     memcpy(out, row->terms, row->terms_size);
     out += row->terms_size;
@@ -328,6 +347,14 @@ static int write_row(struct p2l_journal *journal, const struct p2l_instruction *
         out = write_binary(out, row->links, row->links_size);
         *out++ = 0xc4;
         *out++ = 0; /* conflict */
+    }
+    if (has_sixth_schema) {
+        value[2] = 46;
+        value[3] = 6;
+        out = write_binary(out, row->venue, row->venue_size);
+        *out++ = row->is_otc ? 0xc3 : 0xc2;
+        out = write_binary(out, row->clients, row->clients_size);
+        *out++ = 0x90; /* added_charges */
     }
     return p2l_journal_put(journal, INSTRUCTIONS, row->id, value, (size_t)(out - value));
 }
@@ -414,7 +441,16 @@ static int read_fields(struct p2l_reader *reader, struct p2l_leg *leg)
         !p2l_read_bytes(reader, 16, &leg->asset) || !p2l_read_uint(reader, &leg->amount))
         return 0;
     leg->fields = (struct p2l_span){reader->data + start, reader->position - start};
+    leg->is_charge = 0;
     return 1;
+}
+
+int p2l_leg_decode(struct p2l_span row, struct p2l_leg *leg)
+{
+    struct p2l_reader reader = p2l_reader_over(row);
+    uint64_t count, version;
+    return p2l_read_array(&reader, &count) && p2l_read_uint(&reader, &version) && version >= 1 && version <= 2 &&
+           count == 4 + version && read_fields(&reader, leg) && (version == 1 || read_switch(&reader, &leg->is_charge));
 }
 
 int p2l_leg_read(struct p2l_reader *reader, struct p2l_leg *leg)
@@ -452,10 +488,11 @@ static void leg_key(const uint8_t instruction[32], uint32_t index, uint8_t key[3
 
 int p2l_leg_write(struct p2l_journal *journal, const uint8_t instruction[32], uint32_t index, const struct p2l_leg *leg)
 {
-    uint8_t key[36], row[2 + P2L_LEG_MAX] = {0x95, 1};
+    uint8_t key[36], row[2 + P2L_LEG_MAX + 1] = {leg->is_charge ? 0x96 : 0x95, leg->is_charge ? 2 : 1};
     leg_key(instruction, index, key);
     memcpy(row + 2, leg->fields.data, leg->fields.size);
-    return p2l_journal_put(journal, LEGS, key, row, 2 + leg->fields.size);
+    row[2 + leg->fields.size] = 0xc3;
+    return p2l_journal_put(journal, LEGS, key, row, 2 + leg->fields.size + (size_t)leg->is_charge);
 }
 
 int p2l_legs_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_leg *legs, int most)
@@ -463,12 +500,10 @@ int p2l_legs_of(const struct p2l_state *state, const uint8_t instruction[32], st
     uint8_t key[36];
     for (int count = 0;; count++) {
         struct p2l_span row;
-        struct p2l_reader reader;
         leg_key(instruction, (uint32_t)count, key);
         if (!p2l_state_get(state, LEGS, key, &row))
             return count;
-        reader = p2l_reader_over(row);
-        if (count == most || !p2l_read_versioned(&reader, 5) || !read_fields(&reader, &legs[count]))
+        if (count == most || !p2l_leg_decode(row, &legs[count]))
             return -1;
     }
 }

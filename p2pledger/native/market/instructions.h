@@ -18,6 +18,8 @@ struct p2l_instruct {
     uint64_t leg_count, there; /* announced, and brought */
     struct p2l_span legs;      /* these, one behind the other */
     struct p2l_span own_reference;
+    const uint8_t *venue;      /* NULL if it names none */
+    int is_otc;
     uint8_t id[32];            /* of the instruction that it makes */
 };
 /* Reads the fields behind the operation's code. */
@@ -44,7 +46,10 @@ struct p2l_moment {
 /* A row of INSTRUCTIONS. Its pointers point into `terms`, so it is never copied. A longer `moved` is left to Python. */
 enum { P2L_TERMS_MAX = 34 + 1 + 34 + 37 + 5 + 5 + 17 + 9 + 3, P2L_RULE_MAX = 64, P2L_CLOSURES_MAX = 255 };
 enum { P2L_OWN_REFERENCE_MAX = 35, P2L_FIRMS_MAX = 64 + 2 * P2L_LEGS_MAX, P2L_FIFTH_SCHEMA_MAX = 2 + P2L_FIRMS_MAX + 34 + 66 + 2 };
-enum { P2L_INSTRUCTION_MAX = 640 + 2 + P2L_CLOSURES_MAX + 3 + P2L_OWN_REFERENCE_MAX + 66 + 9 + P2L_FIFTH_SCHEMA_MAX };
+enum { P2L_CLIENTS_MAX = 4 * 32, P2L_SIXTH_SCHEMA_MAX = 34 + 1 + 2 + P2L_CLIENTS_MAX + 1 };
+enum {
+    P2L_INSTRUCTION_MAX = 640 + 2 + P2L_CLOSURES_MAX + 3 + P2L_OWN_REFERENCE_MAX + 66 + 9 + P2L_FIFTH_SCHEMA_MAX + P2L_SIXTH_SCHEMA_MAX
+};
 struct p2l_instruction {
     uint8_t id[32], terms[P2L_TERMS_MAX]; /* from who made it to the number of its legs, as they are written */
     size_t terms_size;
@@ -70,6 +75,9 @@ struct p2l_instruction {
     uint64_t first_trade_day;
     size_t firms_size, stated_digest_size, links_size;
     uint8_t firms[P2L_FIRMS_MAX], stated_digest[32], links[64];
+    size_t venue_size, clients_size;
+    uint8_t venue[32], clients[P2L_CLIENTS_MAX];
+    int is_otc;
     uint8_t moved[P2L_CLOSURES_MAX]; /* the closed days that postponed it, as text */
 };
 /* The row that such an operation begins; 0 if its terms are too long for one. */
@@ -94,8 +102,11 @@ struct p2l_leg {
     const uint8_t *giver, *taker, *asset;
     uint64_t amount;
     struct p2l_span fields; /* these, as they are written: the first P2L_LEG_SIDES bytes say who gives whom what */
+    int is_charge;          /* 0 in an operation, which has no labels */
 };
 int p2l_leg_read(struct p2l_reader *reader, struct p2l_leg *leg);
+/* Reads a row of LEGS. */
+int p2l_leg_decode(struct p2l_span row, struct p2l_leg *leg);
 int p2l_leg_write(struct p2l_journal *journal, const uint8_t instruction[32], uint32_t index, const struct p2l_leg *leg);
 /* Orders legs by deliverer, receiver, asset and amount. */
 int p2l_leg_is_before(const struct p2l_leg *one, const struct p2l_leg *other);

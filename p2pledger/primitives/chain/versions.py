@@ -185,6 +185,13 @@ class Gate(Enum):
     REPO_CHANGES_SHARE_VALUATION = 8, "Changes under a large master agreement are valued together, minutes later."
     PRIVATE_OPENING_HOLDINGS = 8, "A stranger cannot confirm a guess of an imported opening holding or a posted draft."
 
+    LABELLED_CHARGES = 9, "A trade tells its charges from its principal legs, and only those legs decide its course."
+
+    PLACE_OF_TRADE = (
+        9,
+        "A side can name its place of trade, and the order in which instructions arrive changes nothing.",
+    )
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

@@ -143,7 +143,11 @@ class Instruct(Operation):
     legs: Annotated[tuple[Leg, ...], within(0, _MAX_LEGS_PER_OPERATION)]
     """The movements; the giver delivers to the taker."""
     own_reference: Annotated[str, within(0, 35), since(7)] = ""
-    """The sender's own reference, which matching ignores. A repeat of it is refused."""
+    """The sender's own reference, which matching ignores. A repeat of it is refused; correct that side instead."""
+    venue: Annotated[Account, OPTIONAL, since(9)] = b""
+    """The venue at which a side's trade was made. The side is linked to that venue's report, or waits for it."""
+    otc: Annotated[bool, since(9)] = False
+    """Declares that a side's trade was made at no venue, even if a venue has reported an equal one."""
 
     @property
     def id(self) -> bytes:
@@ -225,6 +229,10 @@ class CorrectInstruction(Operation):
     """All movements; the giver delivers to the taker."""
     counterparty: Annotated[Account, OPTIONAL, since(8)] = b""
     """Another counterparty. If omitted, it stays."""
+    venue: Annotated[Account, OPTIONAL, since(9)] = b""
+    """The venue at which the trade was made. Without this and ``otc``, the place of trade stays."""
+    otc: Annotated[bool, since(9)] = False
+    """Declares that the trade was made at no venue."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -513,6 +513,8 @@ class Operations(Generic[_T]):
         calendar: _Number | None = None,
         legs: str | Sequence[_Record] | None = None,
         counterparty: str | bytes | None = None,
+        venue: str | bytes | None = None,
+        otc: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Restates an unmatched or rejected instruction, and matches it again."""
@@ -903,6 +905,8 @@ class Operations(Generic[_T]):
         leg_count: _Number | None = None,
         legs: str | Sequence[_Record] | None = None,
         own_reference: _Number | None = None,
+        venue: str | bytes | None = None,
+        otc: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Enters a settlement instruction, with all or the first of its legs."""

@@ -181,6 +181,8 @@ class LegRow(TableRow):
     taker: bytes
     asset: bytes
     amount: int
+    is_charge: Annotated[bool, since(9)] = False
+    """Whether the leg is a fee, tax, commission or rebate (``charges.py``), and not a principal leg."""
 
 
 def leg_key(instruction: bytes, index: int) -> bytes:
@@ -200,6 +202,8 @@ class AffirmationRow(TableRow):
     affirmed: bool = False
     held: bool = False
     cancels: bool = False
+    held_for: Annotated[bytes, since(9)] = b""
+    """The conflicting side that has passed its hold to this trade, and takes it back when it is corrected."""
 
 
 def affirmation_key(instruction: bytes, account: bytes) -> bytes:
@@ -271,6 +275,19 @@ class InstructionRow(TableRow):
     """The identifiers of up to two sides that are linked to this trade, joined. They follow it as its pair does."""
     conflict: Annotated[bytes, since(8)] = b""
     """The trade that this side's common reference names, if their terms differ. The side cannot match meanwhile."""
+    venue: Annotated[bytes, since(9)] = b""
+    """The venue that a side names, or whose report is linked to a pair. Empty in a venue's own instruction."""
+    otc: Annotated[bool, since(9)] = False
+    """Whether the side or pair is declared to be made at no venue."""
+    clients: Annotated[bytes, since(9)] = b""
+    """The other firm's accounts that a side has stated, apart from its main account; joined in ascending order."""
+    added_charges: Annotated[tuple[LegRow, ...], since(9)] = ()
+    """The charges that a trade's other instructions state, and that are not among its own legs."""
+
+    @property
+    def place_of_trade(self) -> bytes:
+        """The venue at which the trade was made; empty if there is none, or if nobody has said."""
+        return self.by if self.origin is Origin.VENUE else self.venue
 
     @property
     def is_bilateral(self) -> bool:

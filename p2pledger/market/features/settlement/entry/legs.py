@@ -23,6 +23,7 @@ from p2pledger.market.features.settlement.agreement import (
     terminate,
     with_participant,
 )
+from p2pledger.market.features.settlement.charges import label_charges
 from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import use_commitments
 from p2pledger.market.features.settlement.legacy.account_matching import match_by_account
@@ -102,9 +103,18 @@ def take_legs(books: Books, place: BlockContext, identifier: bytes, row: Instruc
     if row.legs_there == row.leg_count:
         if from_venue and len(legs) < row.leg_count and place.has(Gate.REVOKED_AUTHORITY_ENDS):
             row = _without_authority(books, identifier, row, only_revoked=True)
+        if place.has(Gate.LABELLED_CHARGES):
+            write_labels(books, identifier, row)
         _enter(books, place, identifier, row)
     else:
         put_instruction(books, identifier, row)
+
+
+def write_labels(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Mark the charges among a complete instruction's legs."""
+    for index, leg in enumerate(label_charges(books, legs_of(books, identifier), row.place_of_trade)):
+        if leg.is_charge:
+            books.put(LegRow, leg_key(identifier, index), leg)
 
 
 def _enter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:

@@ -186,6 +186,8 @@ def _begin(books: Books, place: BlockContext, identifier: bytes, operation: Inst
         calendar_version=calendar.version,
         moved=moved,
         own_reference=operation.own_reference,
+        venue=operation.venue,
+        otc=operation.otc,
     )
     if operation.own_reference:
         books.put(NewSide, NewSide.key(side_subject(operation), identifier), NewSide())

@@ -1,0 +1,85 @@
+/* Tells a trade's charges from its principal legs; see charges.h. */
+
+#include "market/charges.h"
+
+#include "market/conditions.h"
+
+enum { DELIVERER, RECEIVER };
+
+/* The firms at the ends of each leg, or the accounts in a trade within one firm. */
+struct ends {
+    const uint8_t *of[P2L_LEGS_MAX][2];
+    const uint64_t *kinds;
+    int count;
+};
+
+static int is_same(const uint8_t *one, const uint8_t *other)
+{
+    return one != NULL && other != NULL && memcmp(one, other, 32) == 0;
+}
+
+static int is_end_of_delivery(const struct ends *ends, const uint8_t *party, int end)
+{
+    for (int i = 0; i < ends->count; i++)
+        if (ends->kinds[i] != KIND_MONEY && is_same(ends->of[i][end], party))
+            return 1;
+    return 0;
+}
+
+static int is_trader(const struct ends *ends, const uint8_t *party)
+{
+    return is_end_of_delivery(ends, party, DELIVERER) || is_end_of_delivery(ends, party, RECEIVER);
+}
+
+static int pays_an_agent(const struct ends *ends, const uint8_t *payer)
+{
+    for (int i = 0; i < ends->count; i++)
+        if (is_same(ends->of[i][DELIVERER], payer) && !is_same(ends->of[i][RECEIVER], payer) &&
+            is_trader(ends, ends->of[i][RECEIVER]))
+            return 0;
+    return is_end_of_delivery(ends, payer, RECEIVER);
+}
+
+static int is_charge(const struct ends *ends, const uint8_t *payer, const uint8_t *payee, const uint8_t *venue)
+{
+    if (!is_trader(ends, payer))
+        return is_same(payer, venue) && is_trader(ends, payee);
+    if (is_trader(ends, payee))
+        return is_same(payee, payer);
+    return !pays_an_agent(ends, payer) || is_same(payee, venue);
+}
+
+/* Whether one leg delivers a security and the other pays for it between the same accounts, as in most trades. */
+static int is_plain_exchange(const struct p2l_leg *legs, int count)
+{
+    return count == 2 && is_same(legs[0].giver, legs[1].taker) && is_same(legs[0].taker, legs[1].giver);
+}
+
+int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const uint64_t *kinds, int count,
+                      const uint8_t *venue)
+{
+    struct ends ends = {.kinds = kinds, .count = count};
+    const uint8_t *first_firm = NULL;
+    int is_within_firm = 1;
+    if (is_plain_exchange(legs, count))
+        return 1;
+    for (int i = 0; i < count; i++) {
+        if (!p2l_holder_of(state, legs[i].giver, &ends.of[i][DELIVERER]) ||
+            !p2l_holder_of(state, legs[i].taker, &ends.of[i][RECEIVER]))
+            return 0;
+        if (kinds[i] == KIND_MONEY)
+            continue;
+        if (first_firm == NULL)
+            first_firm = ends.of[i][DELIVERER];
+        is_within_firm &= is_same(first_firm, ends.of[i][DELIVERER]) && is_same(first_firm, ends.of[i][RECEIVER]);
+    }
+    for (int i = 0; is_within_firm && i < count; i++) {
+        ends.of[i][DELIVERER] = legs[i].giver;
+        ends.of[i][RECEIVER] = legs[i].taker;
+    }
+    if (venue != NULL && !is_within_firm && !p2l_holder_of(state, venue, &venue))
+        return 0;
+    for (int i = 0; i < count; i++)
+        legs[i].is_charge = kinds[i] == KIND_MONEY && is_charge(&ends, ends.of[i][DELIVERER], ends.of[i][RECEIVER], venue);
+    return 1;
+}
