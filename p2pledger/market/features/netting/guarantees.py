@@ -33,6 +33,7 @@ from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.netting.debts import carry, open_claim
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
+from p2pledger.market.features.settlement.added_charges import collect_added_charges
 from p2pledger.market.features.settlement.agreement import end_fail, terminate
 from p2pledger.market.features.settlement.fails.parts import link_piece
 from p2pledger.market.features.settlement.former_legs import agreed_legs
@@ -163,6 +164,7 @@ def novate_within_caps(
     end_fail(books, place, trade.identifier, trade.row)
     sides = novate(books, market, trade, own_references=True)
     list_cancellation(books, place, trade.identifier, trade.row.trade_day)
+    collect_added_charges(books, place, trade.identifier)
     for account, side in sides.items():
         link_piece(books, side.identifier, trade.identifier)
         set_cost(books, market, account, side.identifier, costs.get(account, 0))

@@ -129,6 +129,7 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
             pair=b"",
             links=b"",
             stated_digest=b"",
+            added_charges=(),
             due_kind=0,
         )
         side = with_participant(books, identifier, side, central, affirmed=True)

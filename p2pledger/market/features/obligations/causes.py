@@ -26,6 +26,8 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
         return Explanation(BusinessCause.MARKET_CLAIM, "", action_text(action), debt.reference, other)
     if debt.cause is DebtCause.INCOME and action is not None:
         return Explanation(INCOME_CAUSES[action.terms.kind], "", action_text(action), debt.reference, other)
+    if debt.cause is DebtCause.CHARGE:
+        return Explanation(BusinessCause.FEE, "", "charge paid late", debt.reference, other)
     reference = block.own_reference(debt.reference) if account in (debt.debtor, debt.creditor) else ""
     return Explanation(
         BusinessCause.OBLIGATION_PAYMENT, reference, f"{debt.cause.name.lower()} debt", identifier, other

@@ -36,6 +36,7 @@ from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import since
 
 
+@added_in(9, "CHARGE")
 @added_in(6, "HELD")
 class DebtCause(IntEnum):
     """Why a debt arose. The numbers are stored in rows."""
@@ -48,6 +49,7 @@ class DebtCause(IntEnum):
     PENALTY = 5
     COLLATERAL = 6
     HELD = 7
+    CHARGE = 8
 
 
 @dataclass(frozen=True, slots=True)

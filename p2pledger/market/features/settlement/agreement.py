@@ -37,6 +37,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import holder_of, same_party, signer_of
 from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.conditions.retired import list_cancellation
+from p2pledger.market.features.settlement.added_charges import collect_added_charges
 from p2pledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.market.features.settlement.credit.usage import free_credit, use_limits
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
@@ -292,6 +293,7 @@ def terminate(
     end_fail(books, place, identifier, row)
     close(books, identifier, row, processing, reason, rule)
     list_cancellation(books, place, identifier, row.trade_day)
+    collect_added_charges(books, place, identifier)
 
 
 def close(

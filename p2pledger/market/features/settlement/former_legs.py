@@ -78,7 +78,7 @@ def cut_former_legs(
     for each in former_legs(books, identifier, row):
         leg, amount = each.leg, each.leg.amount * quantity // whole
         giver, taker = heirs.get(leg.giver, leg.giver), heirs.get(leg.taker, leg.taker)
-        passed.append(replace(each, leg=LegRow(giver, taker, leg.asset, amount)))
+        passed.append(replace(each, leg=replace(leg, giver=giver, taker=taker, amount=amount)))
         kept.append(replace(each, leg=replace(leg, amount=leg.amount - amount)))
     put_former_legs(books, piece, passed)
     put_former_legs(books, identifier, kept)

@@ -49,6 +49,7 @@ from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.reorganisations import Closure, Involved
 from p2pledger.market.conditions.trades import check_trade
 from p2pledger.market.conditions.venues import require_on
+from p2pledger.market.features.settlement.added_charges import pay_or_owe_charges
 from p2pledger.market.features.settlement.agreement import terminate
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.market.features.settlement.credit.usage import draw_commitments, free_credit
@@ -346,7 +347,15 @@ def settle_instruction(
 def mark_settled(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
-    """Make an instruction final after its units have moved: note its market claims, remove its task, and write its row.
+    """Make an instruction final after all its legs have moved, and pay or owe its added charges. It never refuses."""
+    mark_final(books, place, identifier, row, legs)
+    pay_or_owe_charges(books, place, identifier, row.added_charges)
+
+
+def mark_final(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+) -> None:
+    """Note a settled instruction's market claims, remove its task, and write its row.
 
     Every way of settling ends here. It never refuses.
     """

@@ -26,6 +26,7 @@ from p2pledger.market.features.settlement.agreement import (
     terminate,
     with_participant,
 )
+from p2pledger.market.features.settlement.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.entry.dates import (
     is_too_late_to_match,
@@ -409,7 +410,8 @@ class CancelRule:
                 counterparty is named or a venue sent it. From rules version 4 on, the sides of a venue's failing trade
                 do not need the venue. From version 7 on, a participant that has not affirmed rejects it alone, unless
                 its own party has sent or matched it. From version 8 on, so does either party of a matched trade while
-                a deliverer outside its firm has not affirmed
+                a deliverer outside its firm has not affirmed. From version 9 on, an account that only pays or receives
+                a charge is not needed
     signed by   by
     needs       an instruction that is not locked
     changes     the participant's request is recorded; the last required one cancels the instruction
@@ -450,8 +452,7 @@ class CancelRule:
             return
         books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
         row = replace(row, cancels=row.cancels + 1, reason=IsoReason.CANI)
-        required = 2 if row.is_bilateral else row.participants
-        if row.cancels == required or _sides_cancel(books, place, identifier, row):
+        if _all_cancel(books, identifier, row) or _sides_cancel(books, place, identifier, row):
             terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI)
         else:
             put_instruction(books, identifier, row)
@@ -474,13 +475,24 @@ def _may_withdraw(books: Books, place: BlockContext, identifier: bytes, row: Ins
     return account in (row.by, row.counterparty) and bool(undecided - {holder_of(books, account)})
 
 
+def _all_cancel(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+    """Return whether both parties want to cancel, or else all participants but those that only pay charges."""
+    if row.is_bilateral:
+        return row.cancels == 2
+    legs = legs_of(books, identifier)
+    payers = {leg.giver for leg in charges_of(legs)} - {leg.giver for leg in principal_legs(legs)}
+    others = payers - {row.by, row.counterparty}
+    not_needed = sum(account in others and not said.cancels for account, said in participants_of(books, identifier))
+    return row.cancels + not_needed == row.participants
+
+
 def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Return whether all sides of a venue's failing trade want to cancel. A venue that only takes a fee is no side."""
     if not place.has(Gate.SIDES_CANCEL_VENUE_TRADE):
         return False
     if row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:
         return False
-    legs = legs_of(books, identifier)
+    legs = principal_legs(legs_of(books, identifier))
     sides = {leg.giver for leg in legs} | {leg.taker for leg in legs if not same_party(books, leg.taker, row.by)}
     said = (books.row(AffirmationRow, affirmation_key(identifier, side)) for side in sides)
     return len(sides) > 1 and all(each is not None and each.cancels for each in said)

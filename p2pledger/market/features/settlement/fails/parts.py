@@ -244,7 +244,7 @@ def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int,
         whole, piece = require_instruction(books, source), part_id(source, number)
         name = (whole.name or source.hex()[:8]).encode()[: _REFERENCE_BYTES - len(suffix)].decode(errors="ignore")
         pair = whole.pair and part_id(whole.pair, number)
-        whole = replace(whole, links=b"", stated_digest=b"")
+        whole = replace(whole, links=b"", stated_digest=b"", added_charges=())
         write_legs(
             books,
             piece,

@@ -38,7 +38,6 @@ from p2pledger.market.features.settlement.rows import (
     ALLOCATED,
     InstructionRow,
     IsoReason,
-    LegRow,
     Matched,
     Processing,
     Settlement,
@@ -251,7 +250,7 @@ class AllocateBlockRule:
             numbers, whole = rest.numbers_in_piece(allocation.quantity), rest.delivery.amount
             cut, rest = rest.cut(allocation.quantity)
             swap = {operation.account: allocation.account}
-            legs = [LegRow(swap.get(x.giver, x.giver), swap.get(x.taker, x.taker), x.asset, x.amount) for x in cut]
+            legs = [replace(x, giver=swap.get(x.giver, x.giver), taker=swap.get(x.taker, x.taker)) for x in cut]
             piece = add_piece(books, identifier, row, number, legs)
             pass_credit(books, identifier, row, piece, numbers)
             cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
@@ -282,10 +281,12 @@ class AllocateBlockRule:
         if sum(quantities) != delivery.amount:
             wanted = amount_text(delivery.amount, require_asset(books, delivery.asset).decimals)
             raise Refused(Reason.BAD_PART, f"allocations must add up to {wanted}")
-        facing = [leg.taker for leg in trade.legs if leg.giver == account]
-        facing += [leg.giver for leg in trade.legs if leg.taker == account]
-        if any(same_party(books, each.account, other) for each in operation.allocations for other in facing):
-            raise Refused(Reason.SELF_TRADE)
+        for leg in (each for each in trade.legs if account in (each.giver, each.taker)):
+            other = leg.taker if leg.giver == account else leg.giver
+            for heir in (each.account for each in operation.allocations):
+                # A customer may pay a commission to its own broker.
+                if heir == other or (not leg.is_charge and same_party(books, heir, other)):
+                    raise Refused(Reason.SELF_TRADE)
         if row.by not in operation.agreed_by and any(giver == account for giver, _ in committed_to(books, block, row)):
             raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
         silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]

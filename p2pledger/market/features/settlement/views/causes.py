@@ -28,6 +28,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text
 
 _MADE_REFERENCE: Final = re.compile(r"([0-9a-f]{8})(/[0-9]+)+")
+_FEE: Final = BusinessCause.FEE, BusinessCause.FEE
 
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
@@ -66,6 +67,8 @@ class _Terms:
 
     def __init__(self, block: ExecutedBlock, identifier: bytes) -> None:
         legs = _legs_with_causes(block, identifier)
+        row = block.after.row(InstructionRow, identifier)
+        legs += [(Delivery(x.giver, x.taker, x.asset), _FEE) for x in (row.added_charges if row else ())]
         self.references: dict[bytes, str] = {}
         self._pending: dict[tuple[Delivery, bool], list[BusinessCause]] = {}
         for leg, causes in reversed(legs):
