@@ -12,7 +12,7 @@ from p2pledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.contracts.views import contract
 from p2pledger.market.features.retention.rows import leaf_of
-from p2pledger.market.features.settlement.fees import hidden_legs
+from p2pledger.market.features.settlement.fees import hidden_legs, visible_added_charges
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history import marks
@@ -140,6 +140,7 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
         is_half = pair is not None and pair.pair == key  # A linked side's row has no digest of its trade.
         sides = [(key, row), *([(row.pair, pair)] if pair and is_half else [])]
         has_hidden = any(hidden_legs(scope, books, each, legs_of(books, name)) for name, each in sides)
+        has_hidden |= any(visible_added_charges(scope, books, name, x) != list(x.added_charges) for name, x in sides)
         return concerns(read, key, row) and not has_hidden
     if isinstance(row, ContractRow):  # Its terms name the parties.
         try:

@@ -111,13 +111,18 @@ class ExecutedBlock:
         """Return a row after the block, or before it if the block deleted it."""
         return self.after.row(kind, key) or self.before.row(kind, key)
 
-    def _causes_of(self, legs: tuple[Delivery, ...], venue: bytes = b"") -> dict[Delivery, LegCauses]:
-        """Return the business causes of legs that settle together. ``venue``, if given, instructed them."""
+    def _causes_of(
+        self, legs: tuple[Delivery, ...], venue: bytes = b"", charges: tuple[int, ...] = ()
+    ) -> dict[Delivery, LegCauses]:
+        """Return the business causes of legs that settle together. ``venue``, if given, instructed them.
+
+        ``charges`` are the numbers of the legs that are labelled so. Without any, the fees are inferred.
+        """
         party = self.party
         # A venue that trades for its own account pays or receives a price.
         prices = {(party(leg.taker), party(leg.giver)) for leg in legs if not self.is_money(leg.asset)}
-        charged = fee_legs(party, self.is_money, venue, legs)
-        fees = {at for at in charged if (party(legs[at].giver), party(legs[at].taker)) not in prices}
+        charged = charges or fee_legs(party, self.is_money, venue, legs)
+        fees = {at for at in charged if charges or (party(legs[at].giver), party(legs[at].taker)) not in prices}
         dealt = [leg for at, leg in enumerate(legs) if at not in fees and party(leg.giver) != party(leg.taker)]
         money, securities = ([leg for leg in dealt if self.is_money(leg.asset) is kind] for kind in (True, False))
         payers, payees, sellers, buyers = (

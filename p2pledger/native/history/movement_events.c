@@ -56,7 +56,7 @@ static int classify(struct deal *deal, const struct p2l_state *state, const uint
     const int count = deal->count;
     uint64_t giver[MAX_LEGS], taker[MAX_LEGS], givers = 0, traders = 0, of_venue = 0;
     uint64_t giving[2] = {0}, taking[2] = {0}; /* securities and money, without fees and internal transfers */
-    int pays[MAX_LEGS];
+    int pays[MAX_LEGS], has_labels = 0;
     deal->party_count = 0;
     deal->fees = 0;
     if (venue != NULL && (of_venue = party_bit(deal, state, venue)) == 0)
@@ -67,6 +67,7 @@ static int classify(struct deal *deal, const struct p2l_state *state, const uint
         if (giver[i] == 0 || taker[i] == 0 || (pays[i] = p2l_is_money(state, deal->legs[i].asset)) < 0)
             return 0;
         givers |= giver[i];
+        has_labels |= deal->legs[i].is_charge;
     }
     for (int i = 0; i < count; i++)
         traders |= taker[i] & givers ? giver[i] : 0;
@@ -75,7 +76,7 @@ static int classify(struct deal *deal, const struct p2l_state *state, const uint
                      ((giver[i] | taker[i]) & of_venue || (giver[i] & traders && !(taker[i] & givers)));
         for (int other = 0; is_fee && other < count; other++)
             is_fee = pays[other] || taker[other] != giver[i] || giver[other] != taker[i];
-        if (is_fee) {
+        if (has_labels ? deal->legs[i].is_charge && giver[i] != taker[i] : is_fee) {
             deal->fees |= UINT32_C(1) << i;
         } else if (giver[i] != taker[i]) {
             giving[pays[i]] |= giver[i];

@@ -83,3 +83,83 @@ int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const
         legs[i].is_charge = kinds[i] == KIND_MONEY && is_charge(&ends, ends.of[i][DELIVERER], ends.of[i][RECEIVER], venue);
     return 1;
 }
+
+/* Funding ------------------------------------------------------------------------------------------------------- */
+
+static int has_same_asset(const struct p2l_leg *one, const struct p2l_leg *other)
+{
+    return memcmp(one->asset, other->asset, 16) == 0;
+}
+
+int p2l_principal_legs(const struct p2l_leg *legs, int count, struct p2l_leg *principal)
+{
+    int found = 0;
+    for (int i = 0; i < count; i++)
+        if (!legs[i].is_charge)
+            principal[found++] = legs[i];
+    return found;
+}
+
+/* The proceeds that are left for the payer of charge `at`, after the principal legs and the earlier charges. */
+static int find_proceeds(const struct p2l_leg *legs, int count, int at, const uint64_t *from_proceeds, uint64_t *left)
+{
+    uint64_t received = 0, spent = 0;
+    for (int i = 0; i < count; i++) {
+        if ((legs[i].is_charge && i >= at) || !has_same_asset(&legs[i], &legs[at]))
+            continue;
+        if (is_same(legs[i].giver, legs[at].giver))
+            spent += from_proceeds[i];
+        if (!is_same(legs[i].taker, legs[at].giver))
+            continue;
+        if (received > UINT64_MAX - legs[i].amount)
+            return 0;
+        received += legs[i].amount;
+    }
+    *left = received - spent;
+    return 1;
+}
+
+int p2l_funding_find(const struct p2l_leg *legs, int count, struct p2l_funding *funding)
+{
+    funding->count = 0;
+    for (int i = 0; i < count; i++) {
+        funding->from_proceeds[i] = 0;
+        if (!legs[i].is_charge) {
+            funding->numbers[funding->count] = i;
+            funding->legs[funding->count++] = legs[i];
+        }
+    }
+    funding->principal_count = funding->count;
+    for (int i = 0; i < count; i++) {
+        uint64_t left;
+        if (!legs[i].is_charge)
+            continue;
+        if (!find_proceeds(legs, count, i, funding->from_proceeds, &left))
+            return 0;
+        funding->from_proceeds[i] = left < legs[i].amount ? left : legs[i].amount;
+        if (left < legs[i].amount) {
+            funding->numbers[funding->count] = i;
+            funding->legs[funding->count] = legs[i];
+            funding->legs[funding->count++].amount -= left;
+        }
+    }
+    return count >= 0;
+}
+
+int p2l_may_have_split_price(const struct p2l_leg *legs, int count, const uint8_t *venue)
+{
+    for (int i = 0; i < count; i++) {
+        uint64_t sums[2] = {0, 0}; /* of the principal legs and of the charges, in the money of this charge */
+        for (int k = 0; k < count && legs[i].is_charge; k++) {
+            uint64_t *sum = &sums[legs[k].is_charge];
+            if (!has_same_asset(&legs[k], &legs[i]) || (legs[k].is_charge && is_same(legs[k].taker, venue)))
+                continue;
+            if (*sum > UINT64_MAX - legs[k].amount)
+                return 1;
+            *sum += legs[k].amount;
+        }
+        if (sums[1] > sums[0])
+            return 1;
+    }
+    return 0;
+}

@@ -2,6 +2,7 @@
 
 #include "market/credit.h"
 
+#include "market/charges.h"
 #include "market/matching.h"
 
 enum { LIMIT_KINDS = LIMIT_TRUST + 1, FURTHER_MAX = 5, LIMITS_MAX = LIMIT_KINDS + FURTHER_MAX };
@@ -160,14 +161,17 @@ static int affirm_covered(struct p2l_journal *journal, struct p2l_instruction *r
     return 1;
 }
 
-int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_leg *legs,
-                        int count)
+int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_leg *all, int count)
 {
     struct p2l_journal *journal = &dealings->journal;
+    struct p2l_funding funding;
+    const struct p2l_leg *legs = funding.legs;
     int is_covered[P2L_LEGS_MAX] = {0};
     if (!p2l_has_credit(journal->state))
         return 1;
-    for (int i = 0; i < count; i++) {
+    if (!p2l_funding_find(all, count, &funding))
+        return 0;
+    for (int i = 0; i < funding.count; i++) {
         struct p2l_credit position;
         struct use use;
         if (read_for(journal->state, COMMITMENT, row, &legs[i], &position) < 0)
@@ -175,7 +179,7 @@ int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *r
         if (dealings->time_ms >= position.ends_ms)
             continue;
         is_covered[i] = legs[i].amount <= p2l_credit_available(&position);
-        if ((position.binds && !is_covered[i]) || read_use(journal->state, row->id, i, &use) != 0)
+        if ((position.binds && !is_covered[i]) || read_use(journal->state, row->id, funding.numbers[i], &use) != 0)
             return 0;
         use.committed = is_covered[i] ? legs[i].amount : p2l_credit_available(&position);
         is_covered[i] &= position.binds || dealings->rules_version < GATE_REVOKED_AUTHORITY_ENDS;
@@ -183,7 +187,7 @@ int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *r
         if (use.committed > 0 && !(add_used(journal, &position, use.committed) && write_use(journal, &use)))
             return 0;
     }
-    return affirm_covered(journal, row, legs, is_covered, count);
+    return affirm_covered(journal, row, legs, is_covered, funding.count);
 }
 
 static int leg_fits(struct p2l_dealings *dealings, const struct p2l_credit *limit, int index, uint64_t amount)
@@ -201,21 +205,25 @@ int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *
 {
     struct p2l_journal *journal = &dealings->journal;
     struct p2l_leg legs[P2L_LEGS_MAX];
+    struct p2l_funding funding;
     const int by_firm = dealings->rules_version >= GATE_FIRMS_ARE_RESPONSIBLE;
     int count;
     if (row->affirmed != row->participants || !p2l_has_credit(journal->state))
         return 1;
     count = p2l_legs_of(journal->state, row->id, legs, P2L_LEGS_MAX);
+    if (!p2l_funding_find(legs, count, &funding))
+        return 0;
     for (int i = 0; i < count; i++) {
         struct use use;
         uint8_t keys[LIMITS_MAX][P2L_CREDIT_KEY];
         const int key_count = limits_over(journal->state, &legs[i], row->by, by_firm, keys);
         int uses_any = 0;
-        if (key_count == 0 || read_use(journal->state, row->id, i, &use) < 0 || use.further_count > 0)
+        if (key_count == 0 || read_use(journal->state, row->id, i, &use) < 0 || use.further_count > 0 ||
+            use.committed > legs[i].amount - funding.from_proceeds[i])
             return 0;
         for (int at = 0; at < key_count; at++) {
             const unsigned kind = keys[at][0];
-            const uint64_t amount = legs[i].amount - (kind == LIMIT_CREDIT ? use.committed : 0);
+            const uint64_t amount = legs[i].amount - (kind == LIMIT_CREDIT ? use.committed + funding.from_proceeds[i] : 0);
             struct p2l_credit limit;
             struct p2l_affirmation said;
             if (amount == 0 || (kind == LIMIT_VENUE && row->origin != ORIGIN_VENUE))
@@ -238,7 +246,7 @@ int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *
         if (uses_any && !write_use(journal, &use))
             return 0;
     }
-    return count >= 0;
+    return 1;
 }
 
 static int draw(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *leg,

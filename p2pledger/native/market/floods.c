@@ -250,11 +250,12 @@ static int put_queued_trade(struct p2l_dealings *dealings, const uint8_t id[32],
 }
 
 /* _short_leg; 0 if a row cannot be read, or committed units may cover the leg. */
-static int find_short_leg(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs, int count,
-                          const struct p2l_leg **short_leg)
+static int find_short_leg(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_funding *funding,
+                          int count, const struct p2l_leg **short_leg)
 {
+    const struct p2l_leg *legs = funding->legs;
     uint64_t free_units;
-    for (int i = 0; i < count; i++) {
+    for (int i = 0; i < funding->count; i++) {
         if (!p2l_free_units_read(dealings, legs[i].asset, legs[i].giver, &free_units))
             return 0;
         if (free_units < legs[i].amount) {
@@ -270,16 +271,18 @@ static int list_deferred(struct p2l_dealings *dealings, const struct p2l_calenda
                          uint64_t *spread_ms)
 {
     struct p2l_leg legs[P2L_LEGS_MAX];
+    struct p2l_funding funding;
     struct p2l_obstacle obstacle = {0};
     struct entries entries = {0};
 
     if (row->holds == 0) {
         const int count = p2l_legs_of(dealings->journal.state, row->id, legs, P2L_LEGS_MAX);
-        if (!find_short_leg(dealings, row, legs, count, &obstacle.unfunded))
+        if (!p2l_funding_find(legs, count, &funding) || !find_short_leg(dealings, row, &funding, count, &obstacle.unfunded))
             return 0;
         if (obstacle.unfunded == NULL &&
-            (p2l_is_contended(dealings, legs, count, 0) || !p2l_obstacle_find(dealings, calendar, row, legs, count, &obstacle) ||
-             !wait_for_rule(dealings, row, legs, count, &entries)))
+            (p2l_is_contended(dealings, funding.legs, funding.count, 0) ||
+             !p2l_obstacle_find(dealings, calendar, row, legs, count, &funding, &obstacle) ||
+             !wait_for_rule(dealings, row, funding.legs, funding.count, &entries)))
             return 0;
     }
     return (obstacle.unfunded == NULL || list_under_holding(dealings, row, obstacle, &entries)) &&

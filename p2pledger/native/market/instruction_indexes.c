@@ -77,6 +77,7 @@ struct fields {
     struct p2l_span reference, own_reference; /* the second is empty if it repeats the first */
     struct p2l_span side;                     /* the own reference in any case */
     struct p2l_span counterparty;
+    struct p2l_span added_charges; /* as they are written; empty before the sixth schema */
     uint64_t trade_day, first_trade_day, participants, outcome, settled_height;
     int is_open_principal;
 };
@@ -126,6 +127,14 @@ static int read_fields(struct p2l_span value, struct fields *row)
             return 0;
         if (is_same(row->own_reference, row->reference))
             row->own_reference.size = 0;
+    }
+    if (count >= 46) {
+        if (!skip(&reader, 7))
+            return 0;
+        row->added_charges.data = reader.data + reader.position;
+        if (!p2l_skip_value(&reader, 3))
+            return 0;
+        row->added_charges.size = (size_t)(reader.data + reader.position - row->added_charges.data);
     }
     row->outcome = processing > ACCEPTED ? OUTCOME_ENDED : settlement;
     row->is_open_principal = is_principal == 0xc3 && processing <= ACCEPTED && settlement != SETTLED;
@@ -187,8 +196,24 @@ static int note_security(struct update *update, const struct p2l_state *state, i
     return asset->is_money || note(update, index, asset->subject, id, adds);
 }
 
+static int note_added_charges(struct update *update, struct p2l_span charges, const uint8_t *id, int adds)
+{
+    struct p2l_reader reader = p2l_reader_over(charges);
+    uint64_t count = 0, fields;
+    if (charges.size > 0 && !p2l_read_array(&reader, &count))
+        return 0;
+    while (count-- > 0) {
+        const uint8_t *payer, *payee;
+        if (!p2l_read_array(&reader, &fields) || !p2l_read_bytes(&reader, 32, &payer) || !p2l_read_bytes(&reader, 32, &payee) ||
+            !skip(&reader, (int)fields - 2) || !note(update, INDEX_OPEN_INSTRUCTIONS, payer, id, adds) ||
+            !note(update, INDEX_OPEN_INSTRUCTIONS, payee, id, adds))
+            return 0;
+    }
+    return 1;
+}
+
 /* One entry for each participant, deliverer, receiver and security, however often it occurs. */
-static int note_open(struct update *update, const struct p2l_state *state, const uint8_t *id, int adds)
+static int note_open(struct update *update, const struct p2l_state *state, const uint8_t *id, const struct fields *row, int adds)
 {
     struct buffer *by_account = &update->changes[INDEX_OPEN_INSTRUCTIONS];
     struct buffer *by_asset = &update->changes[INDEX_INSTRUCTIONS_BY_ASSET];
@@ -196,6 +221,8 @@ static int note_open(struct update *update, const struct p2l_state *state, const
     const int is_listed = is_listed_by_asset(update, INSTRUCTIONS, id);
     struct p2l_cursor cursor;
     struct p2l_span key, value;
+    if (!note_added_charges(update, row->added_charges, id, adds))
+        return 0;
     p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, NULL);
     while (p2l_cursor_next(&cursor, &key, &value))
         if (!note(update, INDEX_OPEN_INSTRUCTIONS, key.data + 32, id, adds))
@@ -241,8 +268,9 @@ static int note_instruction(struct update *update, const struct p2l_state *state
         return 1;
     if (row->is_open_principal &&
         !(other->is_open_principal && row->participants == other->participants &&
-          is_same(row->counterparty, other->counterparty) && memcmp(row->legs_digest, other->legs_digest, 32) == 0) &&
-        !note_open(update, state, id, adds))
+          is_same(row->counterparty, other->counterparty) && memcmp(row->legs_digest, other->legs_digest, 32) == 0 &&
+          is_same(row->added_charges, other->added_charges)) &&
+        !note_open(update, state, id, row, adds))
         return 0;
     for (int i = 0; i < 2; i++) {
         const struct p2l_span text = i ? row->own_reference : row->reference;

@@ -1,8 +1,9 @@
 /* The two phases of a netting cycle that touch every instruction, gathering and confirming; see trades.h.
  *
  * Each step is either done completely, with the same rows and cost as in market/features/netting/, or left completely to
- * those rules. They also run the step that ends a phase. No units move here. */
+ * those rules. They also run the step that ends a phase. The only units that move here are the charges of confirmed trades. */
 
+#include "market/charges.h"
 #include "market/concerns.h"
 #include "market/credit.h"
 #include "market/queue.h"
@@ -251,12 +252,13 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
     struct p2l_journal *journal = &cycle->dealings->journal;
     uint8_t key[KEY], entry[3 + P2L_LEGS_MAX * (1 + P2L_LEG_MAX) + ENTRY_FIELDS] = {0x90 | ENTRY_FIELDS, 1};
     uint8_t *rank = begin_key(cycle, NETTING_ENTRY, CYCLE_ID, key);
-    struct p2l_leg legs[P2L_LEGS_MAX];
-    int count = plain_legs(cycle, row->id, legs);
+    struct p2l_leg all[P2L_LEGS_MAX], legs[P2L_LEGS_MAX];
+    const int all_count = plain_legs(cycle, row->id, all), count = p2l_principal_legs(all, all_count, legs);
     size_t size = 3;
 
-    if (count <= 0 || p2l_settlement_check(cycle->dealings, cycle->calendar, row, legs, count) != P2L_REASON_OK ||
-        p2l_uses_commitments(journal->state, row, count) || !promise(cycle, legs, count, 1))
+    if (count <= 0 || p2l_may_have_split_price(all, all_count, row->origin == ORIGIN_VENUE ? row->by : NULL) ||
+        p2l_settlement_check(cycle->dealings, cycle->calendar, row, all, all_count) != P2L_REASON_OK ||
+        p2l_uses_commitments(journal->state, row, all_count) || !promise(cycle, legs, count, 1))
         return 0;
     entry[2] = (uint8_t)(0x90 | count);
     for (int i = 0; i < count; i++) {
@@ -271,7 +273,7 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
     p2l_store64(rank, row->entry.height);
     memcpy(rank + 8, row->id, 32);
     cycle->numbers[ENTERED]++;
-    cycle->cost += (uint64_t)count;
+    cycle->cost += (uint64_t)all_count;
     row->due_kind = DUE_CYCLE;
     return p2l_journal_put(journal, NETTING, key, entry, size + ENTRY_FIELDS - 2) && index_entry(cycle, rank, legs, count, 1) &&
            p2l_journal_delete(journal, DUE, cycle->cursor) && write_instruction(journal, row);
@@ -333,18 +335,21 @@ static int mark_settled(struct cycle *cycle, const uint8_t rank[RANK])
     struct p2l_dealings *dealings = cycle->dealings;
     int64_t day = p2l_calendar_day_of(cycle->calendar, cycle->numbers[CLOSING_MS]);
     struct p2l_instruction row;
-    struct p2l_leg legs[P2L_LEGS_MAX];
-    int count = plain_legs(cycle, rank + 8, legs);
+    struct p2l_leg all[P2L_LEGS_MAX], legs[P2L_LEGS_MAX];
+    const int all_count = plain_legs(cycle, rank + 8, all), count = p2l_principal_legs(all, all_count, legs);
 
     if (count <= 0 || day < 0 || p2l_is_queued(dealings, rank + 8) ||
         !p2l_instruction_read(dealings->journal.state, rank + 8, &row) ||
-        p2l_may_bring_claim(dealings, &row, legs, count) || !promise(cycle, legs, count, 0) ||
-        !p2l_free_credit(dealings, &row, legs, count, 0))
+        p2l_may_bring_claim(dealings, &row, all, all_count) || !promise(cycle, legs, count, 0) ||
+        !p2l_free_credit(dealings, &row, all, all_count, 0))
         return 0;
+    for (const struct p2l_leg *leg = all; leg < all + all_count; leg++)
+        if (leg->is_charge && !p2l_charge_pay(dealings, rank + 8, leg, leg->amount, 0))
+            return 0;
     p2l_set_settled(dealings, cycle->calendar, &row, day);
     row.irrevocable = (struct p2l_moment){cycle->numbers[IRREVOCABLE_HEIGHT], cycle->numbers[IRREVOCABLE_MS]};
     row.due_kind = row.due_ms = 0;
-    cycle->cost += (uint64_t)count;
+    cycle->cost += (uint64_t)all_count;
     return index_entry(cycle, rank, legs, count, 0) && write_instruction(&dealings->journal, &row);
 }
 

@@ -1,7 +1,8 @@
 /* The rule that stops a settlement; see obstacles.h.
  *
  * The first refusal decides what the trade waits on, so the checks keep the order of lock_instruction: permissions, then each
- * reservation, then each receipt. Any guard that the core does not know ends the search. */
+ * reservation of the principal legs, those with the charges, and each principal receipt.
+ * Any guard that the core does not know ends the search. */
 
 #include "market/obstacles.h"
 
@@ -65,6 +66,19 @@ static int check_reservation(struct p2l_dealings *dealings, const struct p2l_leg
     return P2L_REASON_OK;
 }
 
+static int check_reservations(struct p2l_dealings *dealings, const struct p2l_leg *legs, int count, struct p2l_obstacle *obstacle)
+{
+    int reason = P2L_REASON_OK;
+    for (int i = 0; i < count && reason == P2L_REASON_OK; i++) {
+        const uint64_t amount = p2l_delivery_total(legs, count, &legs[i]);
+        if (amount != 0)
+            reason = check_reservation(dealings, &legs[i], amount);
+        if (reason == P2L_REASON_ORDER_STOPS || reason == P2L_REASON_INSUFFICIENT_ALLOCATION)
+            *obstacle = (struct p2l_obstacle){&legs[i], reason == P2L_REASON_ORDER_STOPS};
+    }
+    return reason;
+}
+
 /* The holder rules of a receipt, which is counted for the later legs. Orders and debts may move its units on. */
 static int check_receipt(struct p2l_dealings *dealings, const struct p2l_leg *leg)
 {
@@ -77,7 +91,7 @@ static int check_receipt(struct p2l_dealings *dealings, const struct p2l_leg *le
 }
 
 int p2l_obstacle_find(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, const struct p2l_instruction *row,
-                      const struct p2l_leg *legs, int count, struct p2l_obstacle *obstacle)
+                      const struct p2l_leg *legs, int count, const struct p2l_funding *funding, struct p2l_obstacle *obstacle)
 {
     int reason;
     *obstacle = (struct p2l_obstacle){0};
@@ -87,15 +101,12 @@ int p2l_obstacle_find(struct p2l_dealings *dealings, const struct p2l_calendar *
     reason = p2l_settlement_check(dealings, calendar, row, legs, count);
     if (reason == P2L_REASON_OK && p2l_uses_commitments(dealings->journal.state, row, count))
         return 0;
-    for (int i = 0; i < count && reason == P2L_REASON_OK; i++) {
-        const uint64_t amount = p2l_delivery_total(legs, count, &legs[i]);
-        if (amount != 0)
-            reason = check_reservation(dealings, &legs[i], amount);
-        if (reason == P2L_REASON_ORDER_STOPS || reason == P2L_REASON_INSUFFICIENT_ALLOCATION)
-            *obstacle = (struct p2l_obstacle){&legs[i], reason == P2L_REASON_ORDER_STOPS};
-    }
-    for (int i = 0; i < count && reason == P2L_REASON_OK; i++)
-        reason = check_receipt(dealings, &legs[i]);
+    if (reason == P2L_REASON_OK)
+        reason = check_reservations(dealings, funding->legs, funding->principal_count, obstacle);
+    if (reason == P2L_REASON_OK && funding->count > funding->principal_count)
+        reason = check_reservations(dealings, funding->legs, funding->count, obstacle);
+    for (int i = 0; i < funding->principal_count && reason == P2L_REASON_OK; i++)
+        reason = check_receipt(dealings, &funding->legs[i]);
     p2l_books_take_back(dealings->books);
     return reason != P2L_REASON_OK && reason != P2L_UNDECIDED;
 }

@@ -7,6 +7,7 @@
  *
  * Holdings change in the books, and are written together at the end; instructions and the queue change at once. */
 
+#include "market/charges.h"
 #include "market/credit.h"
 #include "market/queue.h"
 #include "market/trades.h"
@@ -42,15 +43,21 @@ static int find_day(const struct p2l_dealings *dealings, const struct p2l_calend
            (int64_t)dealings->time_ms >= p2l_calendar_opening_ms(calendar, *day);
 }
 
+/* The position of the gift from a leg's holding; `count` if there is none. */
+static int find_gift(const struct gift *gifts, int count, const struct p2l_leg *leg)
+{
+    int at = 0;
+    while (at < count && (memcmp(gifts[at].giver, leg->giver, 32) != 0 || memcmp(gifts[at].asset, leg->asset, 16) != 0))
+        at++;
+    return at;
+}
+
 /* Adds up what is given, for each giver and asset in the order of the legs; -1 if that is too much. */
 static int add_up(const struct p2l_leg *legs, int leg_count, struct gift *gifts)
 {
     int count = 0;
     for (int i = 0; i < leg_count; i++) {
-        int at = 0;
-        while (at < count && (memcmp(gifts[at].giver, legs[i].giver, 32) != 0 ||
-                              memcmp(gifts[at].asset, legs[i].asset, 16) != 0))
-            at++;
+        const int at = find_gift(gifts, count, &legs[i]);
         if (at == count)
             gifts[count++] = (struct gift){legs[i].giver, legs[i].asset, 0};
         if (gifts[at].amount > UINT64_MAX - legs[i].amount)
@@ -160,20 +167,55 @@ int p2l_may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_in
     return 0;
 }
 
-/* What is given leaves the free units of its givers, and then comes to those of the takers. */
-static int move_all(struct p2l_dealings *dealings, const uint8_t *id, const struct p2l_leg *legs, int leg_count,
-                    const struct gift *gifts, int gift_count, uint8_t operation)
+int p2l_charge_pay(struct p2l_dealings *dealings, const uint8_t *id, const struct p2l_leg *charge, uint64_t unreserved,
+                   uint8_t operation)
 {
     const struct p2l_spot reserved = {BUCKET_SETTLING, id};
+    return p2l_books_reserve_notes(dealings->books, dealings->books->note_count + 1 + P2L_MOVE_NOTES) &&
+           (unreserved == 0 || p2l_reserve(dealings, charge->asset, charge->giver, reserved, unreserved, operation)) &&
+           p2l_move(dealings, charge->asset, charge->giver, reserved, charge->taker, charge->amount, operation);
+}
+
+/* Pays each charge from the money that is still reserved for charges, and then from the proceeds. */
+static int pay_charges(struct p2l_dealings *dealings, const uint8_t *id, const struct p2l_leg *legs, int leg_count,
+                       const struct p2l_funding *funding, uint8_t operation)
+{
+    struct gift reserves[P2L_LEGS_MAX];
+    const int count = add_up(funding->legs + funding->principal_count, funding->count - funding->principal_count, reserves);
+    for (const struct p2l_leg *leg = legs; leg < legs + leg_count; leg++) {
+        uint64_t taken = 0;
+        int at;
+        if (!leg->is_charge)
+            continue;
+        if ((at = find_gift(reserves, count, leg)) < count) {
+            taken = reserves[at].amount < leg->amount ? reserves[at].amount : leg->amount;
+            reserves[at].amount -= taken;
+        }
+        if (!p2l_charge_pay(dealings, id, leg, leg->amount - taken, operation))
+            return 0;
+    }
+    return 1;
+}
+
+/* What is given leaves the free units of its givers, and then comes to those of the takers. The sums of the legs fit. */
+static int move_all(struct p2l_dealings *dealings, const uint8_t *id, const struct p2l_leg *legs, int leg_count, uint8_t operation)
+{
+    const struct p2l_spot reserved = {BUCKET_SETTLING, id};
+    struct p2l_funding funding;
+    struct gift gifts[P2L_LEGS_MAX];
+    int gift_count;
+    if (!p2l_funding_find(legs, leg_count, &funding))
+        return 0;
+    gift_count = add_up(funding.legs, funding.count, gifts);
     if (!p2l_books_reserve_notes(dealings->books, dealings->books->note_count + (size_t)(gift_count + P2L_MOVE_NOTES * leg_count)))
         return 0;
     for (int i = 0; i < gift_count; i++)
         if (!p2l_reserve(dealings, gifts[i].asset, gifts[i].giver, reserved, gifts[i].amount, operation))
             return 0;
-    for (int i = 0; i < leg_count; i++)
-        if (!p2l_move(dealings, legs[i].asset, legs[i].giver, reserved, legs[i].taker, legs[i].amount, operation))
+    for (const struct p2l_leg *leg = funding.legs; leg < funding.legs + funding.principal_count; leg++)
+        if (!p2l_move(dealings, leg->asset, leg->giver, reserved, leg->taker, leg->amount, operation))
             return 0;
-    return 1;
+    return funding.principal_count == leg_count || pay_charges(dealings, id, legs, leg_count, &funding, operation);
 }
 
 /* One instruction ----------------------------------------------------------------------------------------------- */
@@ -235,7 +277,7 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
         p2l_may_bring_claim(dealings, &row, legs, leg_count) ||
         (operation == 0 && p2l_is_contended(dealings, legs, leg_count, 0)) ||
         !p2l_free_credit(dealings, &row, legs, leg_count, operation) ||
-        !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation) ||
+        !move_all(dealings, id, legs, leg_count, operation) ||
         (operation == 0 && (p2l_is_contended(dealings, legs, leg_count, 1) || p2l_may_overtake_stopped(dealings, legs, leg_count))))
         return 0;
 

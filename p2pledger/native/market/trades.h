@@ -84,6 +84,9 @@ int p2l_settlement_check(const struct p2l_dealings *dealings, const struct p2l_c
                          const struct p2l_instruction *row, const struct p2l_leg *legs, int count);
 int p2l_may_bring_claim(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
                         const struct p2l_leg *legs, int count);
+/* Pays a charge of instruction `id` in full. Its `unreserved` part comes from the payer's free units. */
+int p2l_charge_pay(struct p2l_dealings *dealings, const uint8_t *id, const struct p2l_leg *charge, uint64_t unreserved,
+                   uint8_t operation);
 /* The row is locked and final as of now, on this day. It is not written. */
 void p2l_set_settled(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
                      struct p2l_instruction *row, int64_t day);

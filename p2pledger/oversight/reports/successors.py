@@ -37,7 +37,7 @@ def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
     cut = books.row(Pieces, Pieces.key(identifier))
     if cut is None:
         return legs_of(books, identifier)
-    amounts: Counter[tuple[bytes, bytes, bytes]] = Counter()
+    amounts: Counter[tuple[bytes, bytes, bytes, bool]] = Counter()
     whole = require_instruction(books, identifier)
     for each in (identifier, *(part_id(identifier, number + 1) for number in range(cut.parts))):
         part = books.row(InstructionRow, each) or whole
@@ -47,8 +47,10 @@ def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
                 since_ms = max(part.transformed_ms, part.entry.time_ms)
                 present = outturn_since(books, leg.asset, leg.amount, since_ms, whole.transformed_ms)
             for asset, amount in present.items():
-                amounts[leg.giver, leg.taker, asset] += amount
-    return [LegRow(*sides, amount) for sides, amount in amounts.items()]
+                amounts[leg.giver, leg.taker, asset, leg.is_charge] += amount
+    return [
+        LegRow(giver, taker, asset, amount, is_charge) for (giver, taker, asset, is_charge), amount in amounts.items()
+    ]
 
 
 def successors_of(books: Books, principal: bytes) -> Iterator[bytes]:

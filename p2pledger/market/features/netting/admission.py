@@ -3,6 +3,8 @@
 An instruction is validated as for a lock, except that the deliverers need not have the units yet. Netting must not
 bypass a guard that would stop a leg, so an instruction subject to a regulatory order, or in a halted asset, is not
 netted. An unnetted instruction is attempted gross, and that attempt reports the reason for any failure.
+
+Only the principal legs enter a cycle. The charges are paid or owed after its pay-out (``closing.py``).
 """
 
 from __future__ import annotations
@@ -34,6 +36,7 @@ from p2pledger.market.features.netting.cycles import (
 from p2pledger.market.features.netting.defaults import close_out, waiting_trade
 from p2pledger.market.features.netting.guarantees import novate_within_caps, renewed
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee
+from p2pledger.market.features.settlement.charges import has_split_price
 from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
 from p2pledger.market.features.settlement.former_legs import outturn_assets
@@ -48,7 +51,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.settling import (
     as_locked,
     judge_instruction,
-    mark_settled,
+    mark_final,
     settle_due,
     settle_instruction,
 )
@@ -70,7 +73,7 @@ _ORDERED: Final = int(AccountFlag.ORDERED)
 
 def is_nettable(books: Books, place: BlockContext, trade: Trade) -> bool:
     """Return whether only missing units could keep an instruction from settling at this time."""
-    if len(trade.legs) > MOST_NETTED_LEGS:
+    if len(trade.legs) > MOST_NETTED_LEGS or has_split_price(books, trade.legs, trade.row.place_of_trade):
         return False
     try:
         is_guarded = judge_instruction(books, place, trade.row, trade.legs, trade.identifier)
@@ -78,8 +81,8 @@ def is_nettable(books: Books, place: BlockContext, trade: Trade) -> bool:
         return False
     if not is_guarded:
         return True
-    is_stopped = any(require_asset(books, leg.asset).flags & _NOT_NETTED for leg in trade.legs)
-    return not is_stopped and not _is_ordered(books, trade.legs)
+    is_stopped = any(require_asset(books, leg.asset).flags & _NOT_NETTED for leg in trade.principal)
+    return not is_stopped and not _is_ordered(books, trade.principal)
 
 
 def _is_ordered(books: Books, legs: Sequence[LegRow]) -> bool:
@@ -175,19 +178,19 @@ def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> b
     books, row = cycle.books, trade.row
     if not has_guarantee(books, cycle.market, trade):
         return False
-    givers = dict.fromkeys(leg.giver for leg in trade.legs)
+    givers = dict.fromkeys(leg.giver for leg in trade.principal)
     said = [books.row(AffirmationRow, affirmation_key(trade.identifier, giver)) for giver in givers]
     holds = sum(each.held for each in said if each is not None)
     try:
         judge_instruction(books, judged, replace(row, holds=row.holds - holds), trade.legs, trade.identifier)
     except Refused:
         return False
-    return holds > 0 or _is_ordered(books, trade.legs)
+    return holds > 0 or _is_ordered(books, trade.principal)
 
 
 def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     """Move an instruction from the queue into the cycle. If a limit forbids that, change nothing and return False."""
-    books, (identifier, row, legs) = cycle.books, trade
+    books, (identifier, row, _), legs = cycle.books, trade, trade.principal
     # A mark copies the journal, which in a forecast holds the whole cycle.
     is_reversible = not is_forecast and cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE)
     mark = books.savepoint() if is_reversible and committed_to(books, identifier, row) else None
@@ -215,7 +218,7 @@ def _promise(books: Books, place: BlockContext, trade: Trade) -> bool:
 
     Its deliveries are not deducted, because the trade may yet be removed from the cycle.
     """
-    legs, outturns = trade.legs, outturn_assets(books, *trade)
+    legs, outturns = trade.principal, outturn_assets(books, *trade)
     for index, leg in enumerate(legs):
         if require_asset(books, leg.asset).flags & _COUNTED:
             holder = beneficial_owner_of(books, leg.taker)
@@ -250,7 +253,7 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
     If that fails, change nothing and return False.
     """
     books, place, market, (identifier, row, legs) = cycle.books, cycle.place, cycle.market, trade
-    cash = [leg for leg in legs if leg.asset == market.money]
+    cash = [leg for leg in trade.principal if leg.asset == market.money]
     if not cash or not _is_within_caps(cycle, cash) or not is_nettable(books, place, trade):
         return False
     mark = books.savepoint()
@@ -268,7 +271,8 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
         cycle.set_due(next_cycle_ms(books, require_calendar(books, market.name), 0, place.time_ms))
     cycle.save()
     locked = as_locked(books, row, place.as_of_ms, Moment(place.height, place.time_ms))
-    mark_settled(books, place, identifier, locked, legs)
+    mark_final(books, place, identifier, locked, legs)
+    cycle.defer_charges(identifier, trade.charges)
     return True
 
 
@@ -291,13 +295,13 @@ def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
 
 
 def _deliver(books: Books, place: BlockContext, trade: Trade, money: bytes) -> None:
-    """Deliver all legs of a trade that are not in the market's money.
+    """Deliver all principal legs of a trade that are not in the market's money.
 
     The units pass through the bucket SETTLING under the instruction's identifier, so that account statements can name
     the instruction.
     """
     spot, outturns = Spot(Bucket.SETTLING, trade.identifier), outturn_assets(books, *trade)
-    for leg in trade.legs:
+    for leg in trade.principal:
         if leg.asset != money:
             move(books, place, Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, spot, leg.amount, Cause.OWNER, 0))
             route, is_outturn = (leg.giver, spot, leg.taker, FREE_SPOT), leg.asset in outturns

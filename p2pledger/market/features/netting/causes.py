@@ -51,7 +51,8 @@ def original_of(block: ExecutedBlock, identifier: bytes) -> Original | None:
     is_linked = link is not None and identifier == side_id(link.original, row.counterparty)
     trade = link.original if link and is_linked else _novated_trades(block, row.reference).get(identifier)
     if trade is not None:
-        ends = ((at, end) for at, leg in enumerate(legs_of(books, trade)) for end in (leg.giver, leg.taker))
+        numbered = ((at, leg) for at, leg in enumerate(legs_of(books, trade)) if not leg.is_charge)
+        ends = ((at, end) for at, leg in numbered for end in (leg.giver, leg.taker))
         return Original(trade, [at for at, end in ends if end == row.counterparty])
     side = _allocated_sides(block, row.by).get(identifier)
     if side is None:

@@ -7,6 +7,7 @@
     covering     cover pays a debtor's shortfall, and the rest stays owed         cash net
     paying out   the paid-in units go to the net creditors
     confirming   each instruction is marked as settled, or is recycled            both net
+                 the charges of the settled ones are paid or owed
 
 Transactions run between the steps, so a cycle relies only on reserved units. No unit changes hands before every net
 debit is paid in. Paid-in units are out of reach of their owner and of later regulatory orders, so paying out cannot
@@ -18,7 +19,7 @@ the close. An idle market costs no work.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import groupby, islice
 from types import MappingProxyType
 from typing import Final
@@ -32,16 +33,25 @@ from p2pledger.market.conditions.omnibus import in_proportion
 from p2pledger.market.conditions.reorganisations import conversions
 from p2pledger.market.features.netting.admission import as_locked, gather, settle_against_cap, withdraw_promises
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, share_cover
-from p2pledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
+from p2pledger.market.features.netting.cycles import Cycle, CycleRow, DeferredCharges, Entry, Net, Phase, cycle_id
 from p2pledger.market.features.netting.debts import carry
 from p2pledger.market.features.netting.defaults import advance_default, close_out, require_default, waiting_trade
 from p2pledger.market.features.netting.guarantees import renewed
 from p2pledger.market.features.netting.novation import Trade
 from p2pledger.market.features.netting.removal import remove, restore
+from p2pledger.market.features.settlement.added_charges import pay_or_owe_charges
+from p2pledger.market.features.settlement.charges import charges_of, in_settlement_order
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
-from p2pledger.market.features.settlement.rows import NEVER, InstructionRow, Moment, legs_of, require_instruction
-from p2pledger.market.features.settlement.settling import LegRefused, fail_after_part, mark_settled, settle_due
+from p2pledger.market.features.settlement.rows import (
+    NEVER,
+    InstructionRow,
+    LegRow,
+    Moment,
+    legs_of,
+    require_instruction,
+)
+from p2pledger.market.features.settlement.settling import LegRefused, fail_after_part, mark_final, settle_due
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, Postponed, schedule
@@ -212,7 +222,7 @@ def _pay_out(cycle: Cycle) -> None:
         if cycle.is_spent:
             cycle.row = replace(cycle.row, cursor=payer, payee=payee)
             return
-    if cycle.market.mode is NettingMode.BOTH:
+    if cycle.market.mode is NettingMode.BOTH or any(cycle.deferred_charges()):
         cycle.begin(Phase.CONFIRMING)
     else:
         _end(cycle)
@@ -296,7 +306,22 @@ def finish_pay_outs(books: Books, place: BlockContext, budget: int) -> bool:
     return True
 
 
+def _collect_charges(cycle: Cycle) -> None:
+    """Pay or owe the next deferred charges of a market that nets cash alone."""
+    for key, row in list(islice(cycle.deferred_charges(), cycle.budget)):
+        account, identifier = key[17:49], key[49:]
+        cycle.books.put(DeferredCharges, key, None)
+        pay_or_owe_charges(cycle.books, cycle.place, identifier, [x for x in row.charges if x.giver == account])
+        cycle.cost += len(row.charges)
+        if cycle.is_spent:
+            return
+    _end(cycle)
+
+
 def _confirm(cycle: Cycle) -> None:
+    if cycle.market.mode is NettingMode.CASH:
+        _collect_charges(cycle)
+        return
     books, place, irrevocable = cycle.books, cycle.place, cycle.row.irrevocable
     settled = replace(place, time_ms=irrevocable.time_ms) if cycle.row.is_before_record else place
     # A piece has only settled instructions or only removed ones, so that the core can do the first kind.
@@ -307,24 +332,25 @@ def _confirm(cycle: Cycle) -> None:
         return
     for key, entry in page:
         identifier = key[29:61]
-        row = require_instruction(books, identifier)
+        row, legs = require_instruction(books, identifier), legs_of(books, identifier)
         cycle.index(key[21:61], entry, False)
         withdraw_promises(books, entry.legs)
         if entry.is_removed:
-            row = replace(renewed(books, place, cycle.market, Trade(identifier, row, entry.legs)), due_kind=0, due_ms=0)
+            row = replace(renewed(books, place, cycle.market, Trade(identifier, row, legs)), due_kind=0, due_ms=0)
             note_delay(books, place, row.calendar, cycle.row.due_ms)
             attempted = as_of_cut_off(books, place, row.calendar, cycle.row.closing.time_ms)
-            cycle.cost += fail_after_part(books, attempted, identifier, row, _refusal(cycle, entry))
+            cycle.cost += fail_after_part(books, attempted, identifier, row, _refusal(cycle, entry, legs))
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
-            mark_settled(books, settled, identifier, locked, entry.legs)
-        cycle.cost += len(entry.legs)
+            mark_final(books, settled, identifier, locked, legs)
+            pay_or_owe_charges(books, place, identifier, Trade(identifier, row, legs).charges)
+        cycle.cost += len(entry.legs) + len(charges_of(legs)) + len(row.added_charges)
         if cycle.is_spent:
             break
     cycle.row = replace(cycle.row, cursor=key)
 
 
-def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:
+def _refusal(cycle: Cycle, entry: Entry, legs: Sequence[LegRow]) -> LegRefused:
     """Return the refusal to record for an instruction that was removed from a cycle.
 
     It is a guard's refusal of the short leg if there is one, and otherwise ``insufficient_free``.
@@ -340,7 +366,8 @@ def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:
         except Refused as objection:
             refusal = objection
         books.roll_back_to(mark)
-    return LegRefused(refusal, entry.short_leg, require_asset(books, leg.asset).kind)
+    number, _ = in_settlement_order(legs)[entry.short_leg]
+    return LegRefused(refusal, number, require_asset(books, leg.asset).kind)
 
 
 def _end(cycle: Cycle) -> None:

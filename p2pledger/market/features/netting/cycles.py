@@ -9,7 +9,7 @@ The core gathers and confirms plain instructions itself (``native/market/netting
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from itertools import islice
 from typing import Annotated, ClassVar, Final, TypeVar
@@ -147,7 +147,7 @@ class Net(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Entry(PartRow):
-    """An instruction's netted legs, keyed by cycle and rank.
+    """An instruction's netted principal legs, keyed by cycle and rank.
 
     If it was removed, the deliverer of ``short_leg`` was short.
     """
@@ -183,6 +183,19 @@ class Brings(PartRow):
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 8
+
+
+@dataclass(frozen=True, slots=True)
+class DeferredCharges(PartRow):
+    """The charges that an account pays or receives in a settled trade, when the cycle has paid out its cash.
+
+    The key is the market, the account and the instruction. Only markets that net cash alone have such rows.
+    """
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 14
+
+    charges: tuple[LegRow, ...]
 
 
 _NO_NET: Final = Net()
@@ -391,6 +404,16 @@ class Cycle:
 
     def put_entry(self, rank: bytes, row: Entry | None) -> None:
         self.books.put(Entry, Entry.key(self.id, rank), row)
+
+    def defer_charges(self, identifier: bytes, charges: Sequence[LegRow]) -> None:
+        """List a settled trade's charges under their payers and payees, until the cycle has paid out."""
+        for account in dict.fromkeys(end for each in charges for end in (each.giver, each.taker)):
+            own = DeferredCharges(tuple(each for each in charges if account in (each.giver, each.taker)))
+            self.books.put(DeferredCharges, DeferredCharges.key(self.market.id, account, identifier), own)
+
+    def deferred_charges(self, account: bytes = b"") -> Iterator[tuple[bytes, DeferredCharges]]:
+        """Yield the rows of one account's deferred charges, or of all."""
+        return self.books.rows(DeferredCharges, DeferredCharges.prefix(self.market.id, account))
 
     def index(self, rank: bytes, entry: Entry, on: bool) -> None:
         """Index an entry by position: in ``Brings`` if it is removed, else in ``Gives``. If ``on`` is false, delete

@@ -41,6 +41,7 @@ from p2pledger.market.features.netting.guarantees import (
 )
 from p2pledger.market.features.netting.novation import Trade, is_among_members
 from p2pledger.market.features.settlement.agreement import terminate
+from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.former_legs import former_legs
 from p2pledger.market.features.settlement.rows import (
     NEVER,
@@ -96,13 +97,13 @@ def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | No
 
 def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> bool:
     """Close out a trade if a defaulted member delivers in it, and return whether it was closed out."""
-    failed = [leg.giver for leg in trade.legs if _is_in_default(books, market, leg.giver)]
+    failed = [leg.giver for leg in trade.principal if _is_in_default(books, market, leg.giver)]
     if not failed:
         return False
     debtor, debts_stay = failed[0], place.has(Gate.CLEARING_DEBTS_STAY)
     if debts_stay:
         # All trades between two failed members are netted in the close-out that runs first.
-        failed += [leg.taker for leg in trade.legs if _is_in_default(books, market, leg.taker)]
+        failed += [leg.taker for leg in trade.principal if _is_in_default(books, market, leg.taker)]
         defaults = {default_id(market, account): account for account in failed}
         debtor = defaults[min(defaults, key=lambda each: (require_default(books, each).declared.time_ms, each))]
     if trade.row.affirmed != trade.row.participants or not is_among_members(books, market, trade.legs):
@@ -142,7 +143,7 @@ def _priced_legs(books: Books, prices: Prices, trade: Trade, debtor: bytes) -> l
     for record_ms in (0, *sorted({each.until_ms for each in former}, reverse=True)):
         legs = [each.leg for each in former if each.until_ms == record_ms] if record_ms else trade.legs
         priced = []
-        for leg in (each for each in legs if debtor in (each.giver, each.taker)):
+        for leg in (each for each in principal_legs(legs) if debtor in (each.giver, each.taker)):
             if (price := prices.before(leg.asset, record_ms) if record_ms else prices.newest(leg.asset)) is None:
                 break
             priced.append((leg, price))

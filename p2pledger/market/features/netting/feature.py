@@ -16,7 +16,7 @@ from p2pledger.market.features.netting.attempts import attempt_due, attempt_queu
 from p2pledger.market.features.netting.causes import CAUSES
 from p2pledger.market.features.netting.closing import close_cycle, close_out_member
 from p2pledger.market.features.netting.cover import CoverOutturn, Debt
-from p2pledger.market.features.netting.cycles import Brings, CycleRow, Entry, Gives, Net, Short
+from p2pledger.market.features.netting.cycles import Brings, CycleRow, DeferredCharges, Entry, Gives, Net, Short
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import Guarantee, GuaranteeSum, review_guarantee
 from p2pledger.market.features.netting.indexes import GUARANTEES_BY_ASSET
@@ -51,6 +51,7 @@ NETTING: Final = Feature(
         Short,
         Gives,
         Brings,
+        DeferredCharges,
         Debt,
         CoverOutturn,
         DefaultRow,

@@ -35,6 +35,7 @@ from p2pledger.market.features.netting.debts import carry, open_claim
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
 from p2pledger.market.features.settlement.added_charges import collect_added_charges
 from p2pledger.market.features.settlement.agreement import end_fail, terminate
+from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.fails.parts import link_piece
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.market_claims import agreed_parties
@@ -106,7 +107,7 @@ def exposure_to(books: Books, market: MarketRow, account: bytes) -> int:
 def replacement_cost(prices: Prices, legs: Sequence[LegRow], account: bytes) -> int | None:
     """Return the value of an account's deliveries less its receipts; None if an asset never had a price."""
     cost = Fraction()
-    for leg in legs:
+    for leg in principal_legs(legs):
         if account in (leg.giver, leg.taker):
             price = prices.newest(leg.asset)
             if price is None:
@@ -148,10 +149,10 @@ def novate_within_caps(
     if not place.has(Gate.GUARANTEE_WITHIN_CAP):
         return novate(books, market, trade)
     agreed = agreed_parties(books, trade.row, trade.legs)
-    if any(leg.asset != market.money and holder_of(books, leg.taker) not in agreed for leg in trade.legs):
+    if any(leg.asset != market.money and holder_of(books, leg.taker) not in agreed for leg in trade.principal):
         return {}  # As a counterparty, the receiver would owe market claims on a trade that it never agreed to.
     costs: dict[bytes, int] = {}
-    for account in dict.fromkeys(leg.giver for leg in trade.legs):
+    for account in dict.fromkeys(leg.giver for leg in trade.principal):
         cost, member = replacement_cost(prices, trade.legs, account), member_of(books, market, account)
         if member is None or (cost is None and trade.row.origin is not Origin.VENUE):
             return {}
@@ -173,8 +174,8 @@ def novate_within_caps(
 
 
 def account_facing(market: MarketRow, legs: Sequence[LegRow]) -> bytes | None:
-    """Return the other account if all legs are between the central counterparty and one account."""
-    accounts = {account for leg in legs for account in (leg.giver, leg.taker)}
+    """Return the other account if all principal legs are between the central counterparty and one account."""
+    accounts = {account for leg in principal_legs(legs) for account in (leg.giver, leg.taker)}
     others = accounts - {market.central_counterparty}
     return others.pop() if len(others) == 1 < len(accounts) and len(legs) <= MOST_NETTED_LEGS else None
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.markets import MarketRow, Member
-from p2pledger.market.features.netting.cycles import Net, cycle_id
+from p2pledger.market.features.netting.cycles import CycleRow, DeferredCharges, Net, cycle_id
 from p2pledger.market.features.netting.guarantees import Guarantee, GuaranteeSum
 
 
@@ -21,6 +21,10 @@ def check_netting(state: Readable) -> Iterator[str]:
     for _, market in books.rows(MarketRow):
         if market.members != sum(1 for _ in books.rows(Member, Member.prefix(market.id))):
             yield f"market {market.name} has miscounted its members"
+        has_charges = any(books.rows(DeferredCharges, DeferredCharges.prefix(market.id)))
+        cycle = books.row(CycleRow, CycleRow.key(cycle_id(market, market.cycle)))
+        if has_charges and not (cycle and cycle.due_ms):
+            yield f"no cycle of {market.name} will collect its deferred charges"
         sums = Counter[bytes]()
         for key, net in books.rows(Net, Net.prefix(cycle_id(market, market.cycle))):
             sums[key[21:37]] += net.net

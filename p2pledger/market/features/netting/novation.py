@@ -3,12 +3,16 @@
 While all sides perform, its positions cancel out in every net, so no rows are written for them. When one side fails,
 the trade is replaced by one instruction for each account, with the central counterparty opposite in every leg. These
 are ordinary instructions: each settles, fails and is recycled independently.
+
+Only the principal legs are guaranteed. A charge keeps its payer and payee, and becomes an added charge of its
+trader's side (``settlement/added_charges.py``).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import partial
+from itertools import product
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
@@ -16,6 +20,7 @@ from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.markets import MarketRow, member_of
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import close, with_participant
+from p2pledger.market.features.settlement.charges import charges_of, has_split_price, principal_legs
 from p2pledger.market.features.settlement.credit.usage import pass_credit
 from p2pledger.market.features.settlement.fails.parts import pass_consent
 from p2pledger.market.features.settlement.former_legs import FormerLeg, agreed_legs, former_legs, put_former_legs
@@ -52,15 +57,26 @@ class Trade(NamedTuple):
     row: InstructionRow
     legs: Sequence[LegRow]
 
+    @property
+    def principal(self) -> list[LegRow]:
+        """The legs that are netted and guaranteed."""
+        return principal_legs(self.legs)
+
+    @property
+    def charges(self) -> list[LegRow]:
+        """Its own and its added charges, which are paid or owed after the cycle's pay-out."""
+        return [*charges_of(self.legs), *self.row.added_charges]
+
 
 def is_among_members(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
-    """Return whether every deliverer is a member of the market, or its central counterparty."""
-    return all(leg.giver == market.central_counterparty or member_of(books, market, leg.giver) for leg in legs)
+    """Return whether every deliverer of a principal leg is a member of the market, or its central counterparty."""
+    deliverers = (leg.giver for leg in principal_legs(legs))
+    return all(each == market.central_counterparty or member_of(books, market, each) for each in deliverers)
 
 
 def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
     """Return whether the central counterparty guarantees the legs: members trade securities in the market's money."""
-    central = market.central_counterparty
+    central, legs = market.central_counterparty, principal_legs(legs)
     if not central or len(legs) > MOST_NETTED_LEGS or any(central in (leg.giver, leg.taker) for leg in legs):
         return False
     kinds = [require_asset(books, leg.asset).kind for leg in legs if leg.asset != market.money]
@@ -72,8 +88,10 @@ def has_guarantee(books: Books, market: MarketRow, trade: Trade) -> bool:
 
     A transformation after a corporate action neither ends nor creates a guarantee.
     """
-    agreed = agreed_legs(books, trade.identifier, trade.row)
-    return len(trade.legs) <= MOST_NETTED_LEGS and is_guaranteed(books, market, agreed or trade.legs)
+    agreed = agreed_legs(books, trade.identifier, trade.row) or trade.legs
+    if len(trade.legs) > MOST_NETTED_LEGS or not is_guaranteed(books, market, agreed):
+        return False
+    return not has_split_price(books, agreed, trade.row.place_of_trade)
 
 
 def side_id(instruction: bytes, account: bytes) -> bytes:
@@ -82,11 +100,20 @@ def side_id(instruction: bytes, account: bytes) -> bytes:
 
 
 def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) -> Iterator[FormerLeg]:
-    for each in former:
+    for each in (each for each in former if not each.leg.is_charge):
         if account == each.leg.giver:
             yield replace(each, leg=replace(each.leg, taker=central))
         elif account == each.leg.taker:
             yield replace(each, leg=replace(each.leg, giver=central))
+
+
+def _side_with(books: Books, charge: LegRow, accounts: Sequence[bytes]) -> bytes:
+    """Return the account whose side takes a charge: its payer, else its payee, else an account of their firms."""
+    for same in (bytes, partial(holder_of, books)):
+        for end, account in product((charge.giver, charge.taker), accounts):
+            if same(end) == same(account):
+                return account
+    return accounts[0]
 
 
 def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: bool = False) -> dict[bytes, Trade]:
@@ -96,13 +123,14 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
     """
     central, row = market.central_counterparty, trade.row
     legs_by_account: dict[bytes, list[LegRow]] = {}
-    for leg in trade.legs:
+    for leg in trade.principal:
         legs_by_account.setdefault(leg.giver, []).append(replace(leg, taker=central))
         legs_by_account.setdefault(leg.taker, []).append(replace(leg, giver=central))
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
     pair = books.row(InstructionRow, row.pair) if own_references and row.pair else None
     sides: dict[bytes, Trade] = {}
     former = former_legs(books, trade.identifier, row)
+    charges = [(_side_with(books, each, list(legs_by_account)), each) for each in charges_of(trade.legs)]
     for account, legs in legs_by_account.items():
         identifier = side_id(trade.identifier, account)
         said = books.row(AffirmationRow, affirmation_key(trade.identifier, account)) or AffirmationRow()
@@ -129,13 +157,13 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
             pair=b"",
             links=b"",
             stated_digest=b"",
-            added_charges=(),
+            added_charges=tuple(charge for owner, charge in charges if owner == account),
             due_kind=0,
         )
         side = with_participant(books, identifier, side, central, affirmed=True)
         side = with_due(books, identifier, side, DueKind.SETTLE, row.due_ms)
         put_instruction(books, identifier, side)
-        own = [at for at, leg in enumerate(trade.legs) if account in (leg.giver, leg.taker)]
+        own = [at for at, leg in enumerate(trade.legs) if not leg.is_charge and account in (leg.giver, leg.taker)]
         given = {at: number for number, at in enumerate(own) if legs[number].giver == account}
         pass_credit(books, trade.identifier, row, identifier, given)
         put_former_legs(books, identifier, _former_side(former, account, central))

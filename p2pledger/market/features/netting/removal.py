@@ -26,7 +26,7 @@ from p2pledger.market.features.netting.admission import enter, novate_in, withdr
 from p2pledger.market.features.netting.cycles import Cycle, Entry, Phase, effect_of, rank_of
 from p2pledger.market.features.netting.novation import Trade, has_guarantee
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.rows import legs_of, require_instruction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
@@ -65,7 +65,8 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     A guaranteed trade is novated first, so that only this account's side is removed. Otherwise it is the whole trade.
     """
     books, entry = cycle.books, cycle.entry(rank)
-    if not has_guarantee(books, cycle.market, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs)):
+    trade = Trade(rank[8:], require_instruction(books, rank[8:]), legs_of(books, rank[8:]))
+    if not has_guarantee(books, cycle.market, trade):
         return rank
     mark, before = books.savepoint(), cycle.row
     cycle.return_committed(rank[8:])
@@ -75,7 +76,7 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     withdraw_promises(books, entry.legs)
     cycle.row = replace(before, entered=before.entered - 1, novated=before.novated + 1)
     cycle.cost += 2 * len(entry.legs)
-    sides = novate_in(cycle, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs))
+    sides = novate_in(cycle, trade)
     if sides and all(enter(cycle, side) for side in sides.values()):
         return rank_of(sides[account].identifier, sides[account].row)
     books.roll_back_to(mark)  # A cap forbids the novation, or the central counterparty may not hold the asset.
@@ -188,7 +189,7 @@ class _Search:
             if self._cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE):
                 committed = committed_to(books, identifier, require_instruction(books, identifier))
                 for (giver, asset), amount in committed.items():
-                    effect[asset + giver] += amount
+                    effect[asset + giver] = effect.get(asset + giver, 0) + amount
         return self._effects[rank]
 
     def first_short(self, effect: dict[bytes, int]) -> bytes | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import MarketRow, Member, member_of, next_cycle_ms, operator_of
@@ -14,6 +14,7 @@ from p2pledger.market.feature import (
 from p2pledger.market.features.netting.cover import Prices, haircuts_of
 from p2pledger.market.features.netting.cycles import Cycle, Phase, cycle_id
 from p2pledger.market.features.netting.records import entries_of, nets_of
+from p2pledger.market.features.settlement.rows import LegRow
 from p2pledger.market.holdings.buckets import amount_in
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.market.netting import NettingMode
@@ -34,6 +35,16 @@ def exposure(read: Reading) -> Iterator[Receivable]:
                 for leg in entry.legs:
                     if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
                         yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
+            for leg in _deferred_charges(Cycle(read.books, read.place, market), read.subjects):
+                if read.scope.may_read_any((leg.giver, leg.taker), leg.asset):
+                    yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
+
+
+def _deferred_charges(cycle: Cycle, accounts: Set[bytes]) -> Iterator[LegRow]:
+    """Yield each deferred charge that one of these accounts pays or receives once; without accounts, all."""
+    for subject in sorted(accounts) or [b""]:
+        for key, row in cycle.deferred_charges(subject):
+            yield from (x for x in row.charges if x.giver == key[17:49] or (accounts and x.giver not in accounts))
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
@@ -52,6 +63,8 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
         day = 0 if cycle.is_closing else calendar.day_of(next_cycle_ms(books, calendar, 0, read.place.time_ms + 1))
         for key, net in nets_of(read.version, cycle.id, accounts):
             yield CashFlow(key[21:37], day, net.paid_in + (1 if net.net > 0 else -1) * net.outstanding, "netting")
+        for leg in _deferred_charges(cycle, accounts) if accounts else ():
+            yield CashFlow(leg.asset, day, direction(accounts, leg.taker, leg.giver) * leg.amount, "instruction")
         if cycle.is_closing and cycle.row.removed:
             returned = cycle.row.cursor if cycle.row.phase is Phase.CONFIRMING else None
             for _, entry in entries_of(read, cycle.id, accounts, returned or None):

@@ -27,7 +27,7 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
     if debt.cause is DebtCause.INCOME and action is not None:
         return Explanation(INCOME_CAUSES[action.terms.kind], "", action_text(action), debt.reference, other)
     if debt.cause is DebtCause.CHARGE:
-        return Explanation(BusinessCause.FEE, "", "charge paid late", debt.reference, other)
+        return Explanation(BusinessCause.FEE, "", "charge that was owed", debt.reference, other)
     reference = block.own_reference(debt.reference) if account in (debt.debtor, debt.creditor) else ""
     return Explanation(
         BusinessCause.OBLIGATION_PAYMENT, reference, f"{debt.cause.name.lower()} debt", identifier, other

@@ -5,13 +5,15 @@ and to *added charges*. Those are stated by an instruction that joins a trade, a
 
 Added charges fall due once: when the trade settles, is replaced by allocations or by novation, or ends after a part
 has settled. They stay in the trade's record afterwards, so that a further instruction does not add them again.
+The accounts of a block's allocations share them as they share its legs, so the order of arrival does not decide who
+pays.
 
 The core pays the charges of a netted trade in the same way, if it can pay them in full (``native/market/netting.c``).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
@@ -42,14 +44,14 @@ def add_charges(books: Books, place: BlockContext, identifier: bytes, charges: S
     row, added = require_instruction(books, identifier), [replace(each, is_charge=True) for each in charges]
     books.put(InstructionRow, identifier, replace(row, added_charges=(*row.added_charges, *added)))
     if _have_fallen_due(books, identifier, row):
-        pay_or_owe_charges(books, place, identifier, added)
+        _collect(books, place, identifier, added)
 
 
 def collect_added_charges(books: Books, place: BlockContext, identifier: bytes) -> None:
     """Pay or owe the added charges of a trade that has just been cancelled or replaced, unless nothing came of it."""
     row = require_instruction(books, identifier)
     if row.added_charges and _have_fallen_due(books, identifier, row):
-        pay_or_owe_charges(books, place, identifier, row.added_charges)
+        _collect(books, place, identifier, row.added_charges)
 
 
 def _have_fallen_due(books: Books, identifier: bytes, row: InstructionRow) -> bool:
@@ -57,6 +59,27 @@ def _have_fallen_due(books: Books, identifier: bytes, row: InstructionRow) -> bo
         return False
     has_pieces = books.row(Pieces, Pieces.key(identifier)) is not None
     return row.settlement is Settlement.SETTLED or row.rule in REPLACED or has_pieces
+
+
+def _collect(books: Books, place: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
+    pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
+    for charge in charges:
+        if pieces.allocated_by in (charge.giver, charge.taker):
+            # There may be many shares. As obligations, they are collected by paced tasks, from this block on.
+            for share in _shares_of(charge, pieces):
+                owe_charge(books, place, identifier, share, share.amount)
+        else:
+            pay_or_owe_charges(books, place, identifier, [charge])
+
+
+def _shares_of(charge: LegRow, block: Pieces) -> Iterator[LegRow]:
+    """Yield each allocation's share of a charge, rounded as that of a leg (``fails/parts.py``)."""
+    amount, quantity = charge.amount, sum(each.quantity for each in block.shares)
+    for each in block.shares:
+        share = amount * each.quantity // quantity
+        amount, quantity = amount - share, quantity - each.quantity
+        payer, payee = (each.account if end == block.allocated_by else end for end in (charge.giver, charge.taker))
+        yield replace(charge, giver=payer, taker=payee, amount=share)
 
 
 def pay_or_owe_charges(books: Books, place: BlockContext, identifier: bytes, charges: Iterable[LegRow]) -> None:

@@ -42,7 +42,8 @@ cycle.
 def _accounts_if_open(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
     if row.is_open and row.is_principal:
         yield from (account for account, _ in participants_of(books, key))
-        yield from (account for leg in legs_of(books, key) for account in (leg.giver, leg.taker))
+        legs = *legs_of(books, key), *row.added_charges
+        yield from (account for leg in legs for account in (leg.giver, leg.taker))
 
 
 def _securities_if_open(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:

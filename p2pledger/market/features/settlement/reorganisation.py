@@ -27,6 +27,7 @@ from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.settlement.agreement import terminate
+from p2pledger.market.features.settlement.charges import paid_from_proceeds, principal_legs
 from p2pledger.market.features.settlement.credit.commitments import (
     CommitmentRow,
     Position,
@@ -112,7 +113,7 @@ def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sell
 def _faces_central_counterparty(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
     market = market_of(books, row.calendar)
     central = market.central_counterparty if market and row.affirmed == row.participants else b""
-    return all(central in (leg.giver, leg.taker) for leg in legs)
+    return all(central in (leg.giver, leg.taker) for leg in principal_legs(legs))
 
 
 def _follow_lock(
@@ -132,12 +133,13 @@ def _follow_lock(
     """
     spot, unchanged, reserved = Spot(Bucket.SETTLING, identifier), _Amounts(), _Amounts()
     numbers: dict[bytes, list[int]] = {}
+    from_proceeds = paid_from_proceeds(legs)
     for at, leg in enumerate(legs):
         holders.withdraw(books, leg.asset, leg.taker, leg.amount)
         if at in outturns:
             numbers.setdefault(leg.giver, []).append(at)
         else:
-            unchanged[leg.giver, leg.asset] += leg.amount
+            unchanged[leg.giver, leg.asset] += leg.amount - from_proceeds[at]
     for giver, own in numbers.items():
         total, seen = sum(legs[at].amount for at in own), 0
         called = total

@@ -4,7 +4,8 @@
 its makers and deliverers; the venue; each asset's holder conditions. If all pass, every leg is reserved gross (delivery
 versus payment, model 1): the units move from the deliverer's free units to the bucket SETTLING, under the instruction's
 identifier, and count toward the receiver's holder limits from then on. The calendar's times and the rules version are
-stored in the instruction.
+stored in the instruction. Of a charge, only the part that the payer's proceeds do not cover is reserved
+(``charges.py``).
 
 **Settle** moves only reserved units, all legs or none, subject only to regulatory orders. Anything that expires, is
 disabled or changes between lock and settlement affects new instructions only. Hence *simulate equals execute*: an
@@ -43,14 +44,16 @@ from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.markets import gross_attempt_ms
 from p2pledger.market.conditions.money import require_not_held
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.reorganisations import Closure, Involved
 from p2pledger.market.conditions.trades import check_trade
 from p2pledger.market.conditions.venues import require_on
-from p2pledger.market.features.settlement.added_charges import pay_or_owe_charges
+from p2pledger.market.features.settlement.added_charges import owe_charge, pay_or_owe_charges
 from p2pledger.market.features.settlement.agreement import terminate
+from p2pledger.market.features.settlement.charges import in_settlement_order, legs_to_fund, principal_legs
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.market.features.settlement.credit.usage import draw_commitments, free_credit
 from p2pledger.market.features.settlement.description import describe_instruction
@@ -103,7 +106,7 @@ from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Cause, Movement, Note
-from p2pledger.market.move import move
+from p2pledger.market.move import force, move
 from p2pledger.market.reading.causes import Original
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
@@ -271,9 +274,26 @@ def as_locked(books: Books, row: InstructionRow, judged_ms: int, irrevocable: Mo
 
 def _reserve(books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], operation: int) -> None:
     """Reserve the units to deliver, once for each deliverer and asset. A refusal names the short leg."""
+    funded = legs_to_fund(legs)
+    principal = {index: leg for index, leg in funded.items() if not leg.is_charge}
+    if len(principal) == len(funded):
+        _reserve_legs(books, place, identifier, funded, operation)
+        return
+    mark = books.savepoint()
+    try:
+        _reserve_legs(books, place, identifier, funded, operation)
+    except LegRefused:
+        books.roll_back_to(mark)
+        _reserve_legs(books, place, identifier, principal, operation)  # A short principal leg is blamed first.
+        raise
+
+
+def _reserve_legs(
+    books: Books, place: BlockContext, identifier: bytes, legs: Mapping[int, LegRow], operation: int
+) -> None:
     spot = Spot(Bucket.SETTLING, identifier)
     given: dict[tuple[bytes, bytes], list[int]] = {}
-    for index, leg in enumerate(legs):
+    for index, leg in legs.items():
         given.setdefault((leg.giver, leg.asset), []).append(index)
     for (giver, asset), indexes in given.items():
         amount = sum(legs[index].amount for index in indexes)
@@ -284,7 +304,7 @@ def _reserve(books: Books, place: BlockContext, identifier: bytes, legs: Sequenc
             raise LegRefused(refusal, at, require_asset(books, asset).kind) from None
 
 
-def _short_leg(books: Books, legs: Sequence[LegRow], indexes: Sequence[int]) -> int:
+def _short_leg(books: Books, legs: Mapping[int, LegRow], indexes: Sequence[int]) -> int:
     """Return the first leg at which its deliverer's free units run out."""
     left = books.holding(legs[indexes[0]].asset, legs[indexes[0]].giver).free
     for index in indexes:
@@ -306,16 +326,41 @@ def _move_legs(
     operation: int,
     outturns: Collection[bytes] = (),
 ) -> None:
-    """Move the reserved units to the receivers' free units."""
+    """Move the reserved units to the receivers' free units, and pay the charges.
+
+    ``cause`` is OWNER for the trial of a lock. If an order reaches the proceeds only after that, the charge is owed.
+    """
     spot = Spot(Bucket.SETTLING, identifier)
-    for index, leg in enumerate(legs):
+    for index, leg in in_settlement_order(legs):
         route = leg.giver, spot, leg.taker, FREE_SPOT
-        movement = Movement(leg.asset, *route, leg.amount, cause, operation, is_outturn=leg.asset in outturns)
         try:
             require_not_held(books, leg.asset)
-            move(books, place, movement)
+            unpaid = _reserve_proceeds(books, place, spot, leg, operation) if leg.is_charge else 0
+            if unpaid and cause is Cause.OWNER:
+                raise Refused(Reason.ORDER_STOPS, "an order holds the proceeds")
+            if amount := leg.amount - unpaid:
+                move(
+                    books,
+                    place,
+                    Movement(leg.asset, *route, amount, cause, operation, is_outturn=leg.asset in outturns),
+                )
         except Refused as refusal:
             raise LegRefused(refusal, index, require_asset(books, leg.asset).kind) from None
+        if unpaid:
+            holders.withdraw(books, leg.asset, leg.taker, unpaid)
+            owe_charge(books, place, identifier, leg, unpaid)
+
+
+def _reserve_proceeds(books: Books, place: BlockContext, spot: Spot, charge: LegRow, operation: int) -> int:
+    """Reserve the rest of a charge from the proceeds. Return the amount that a regulatory order has kept from it.
+
+    The charge ranks before the payer's older debts, since the proceeds would not exist without it.
+    """
+    payer, money = charge.giver, charge.asset
+    missing = max(0, charge.amount - amount_in(books, money, payer, spot))
+    if amount := missing and min(missing, disposable(books, place, money, payer)):
+        force(books, place, Movement(money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation))
+    return missing - amount
 
 
 def _require_opened(place: BlockContext, calendar: str, settle_from_ms: int) -> None:
@@ -546,7 +591,7 @@ def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: 
     """Settle the largest part that is covered and allowed, and return whether there was one."""
     if books.is_empty(Table.FAILS):
         return False
-    if place.has(Gate.SETTLEMENT_QUEUE) and not may_allow_parts(books, legs_of(books, identifier)[0].giver):
+    if place.has(Gate.SETTLEMENT_QUEUE) and not may_allow_parts(books, _first_deliverer(books, identifier)):
         return False
     mark = books.savepoint()
     try:
@@ -556,6 +601,10 @@ def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: 
         books.roll_back_to(mark)
         return False
     return True
+
+
+def _first_deliverer(books: Books, identifier: bytes) -> bytes:
+    return principal_legs(legs_of(books, identifier))[0].giver
 
 
 def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> None:
@@ -616,16 +665,16 @@ def _iso_reason(refusal: Refused) -> IsoReason:
 
 
 def _reserved(books: Books, identifier: bytes) -> dict[tuple[bytes, bytes], tuple[int, int]]:
-    """Return the amount to move and the amount reserved, by (deliverer, asset)."""
+    """Return the amount of the principal legs and the amount reserved, by (deliverer, asset)."""
     moved: dict[tuple[bytes, bytes], int] = {}
     for leg in legs_of(books, identifier):
-        moved[leg.giver, leg.asset] = moved.get((leg.giver, leg.asset), 0) + leg.amount
+        moved[leg.giver, leg.asset] = moved.get((leg.giver, leg.asset), 0) + (0 if leg.is_charge else leg.amount)
     spot = Spot(Bucket.SETTLING, identifier)
     return {side: (amount, amount_in(books, side[1], side[0], spot)) for side, amount in moved.items()}
 
 
 def _is_whole(books: Books, identifier: bytes) -> bool:
-    return all(amount == there for amount, there in _reserved(books, identifier).values())
+    return all(amount <= there for amount, there in _reserved(books, identifier).values())
 
 
 def _give_back(books: Books, place: BlockContext, identifier: bytes) -> None:

@@ -7,6 +7,7 @@ from types import MappingProxyType
 
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import market_of, next_cycle_ms
+from p2pledger.market.features.settlement.charges import legs_to_fund
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
 from p2pledger.market.reading.access import Reading
@@ -16,9 +17,9 @@ from p2pledger.primitives.responses.views import ShortLine
 
 
 def given_by(legs: Iterable[LegRow]) -> dict[tuple[bytes, bytes], int]:
-    """Return the amounts to deliver by (deliverer, asset), in the order of the legs."""
+    """Return the amounts that a trade needs by (deliverer, asset), in settlement order. Proceeds pay charges."""
     given: dict[tuple[bytes, bytes], int] = {}
-    for leg in legs:
+    for leg in legs_to_fund(legs).values():
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
     return given
 

@@ -19,9 +19,10 @@ from p2pledger.engine.ledger.rule import BlockContext, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payable, redeeming_action
 from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.features.settlement.charges import charges_of
 from p2pledger.market.features.settlement.credit.usage import committed_to, transform_usage
 from p2pledger.market.features.settlement.fails.blame import take_checks
-from p2pledger.market.features.settlement.fails.parts import write_legs
+from p2pledger.market.features.settlement.fails.parts import stated_by, write_legs
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.former_legs import FormerLeg, former_legs, put_former_legs
 from p2pledger.market.features.settlement.matching.trade_keys import keep_agreed_legs
@@ -29,7 +30,6 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
     Matched,
-    leg_key,
     legs_of,
     require_instruction,
 )
@@ -53,7 +53,7 @@ def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Out
     latter only if the buyer is the side that fails.
     """
     count = row.leg_count + sum(len(each) - 1 for each in outturns.values())
-    if not count or not (is_firm or all(outturns.values())):
+    if count == len(charges_of(legs_of(books, identifier))) or not (is_firm or all(outturns.values())):
         return "nothing is left to deliver"
     if any(amount > U64_MAX for each in outturns.values() for amount in each.values()):
         return "a leg would exceed 64 bits"
@@ -92,15 +92,14 @@ def transform(
     put_former_legs(books, identifier, [*former_legs(books, identifier, row), *former])
     _drop_pending_penalties(books, place, identifier, row)
     rule = truncate_rule_name(f"transformed by the {cause}")
+    legs = [leg for _, leg in successors]
     halves = {identifier: row} | ({row.pair: require_instruction(books, row.pair)} if row.pair else {})
     for key, half in halves.items():
-        for at in range(len(successors), half.leg_count):
-            books.put(LegRow, leg_key(key, at), None)
         former_digests = half.former_digests + half.legs_digest * bool(half.own_reference and not half.transformed_ms)
         transformed = replace(half, transformed_ms=record_ms, rule=rule, former_digests=former_digests)
         if row.matched is Matched.UNMATCHED:
             transformed = replace(transformed, stated_digest=half.stated_digest or half.legs_digest)
-        write_legs(books, key, transformed, [leg for _, leg in successors])
+        write_legs(books, key, transformed, legs if key == identifier else stated_by(books, key, legs))
     return require_instruction(books, identifier)
 
 

@@ -43,7 +43,7 @@ def is_unusual_settlement(books: Books, identifier: bytes, row: InstructionRow) 
     """Return whether the core leaves this instruction's settlement to Python, even if the deliverers have the units."""
     if row.is_locked or row.transformed_ms or row.leg_count > USUAL_SETTLED_LEGS or queued_trade(books, identifier):
         return True
-    if require_calendar(books, row.calendar).closed_day(row.effective_day) is not None:
+    if row.added_charges or require_calendar(books, row.calendar).closed_day(row.effective_day) is not None:
         return True
     legs = legs_of(books, identifier)
     uses = (books.row(UseRow, UseRow.key(leg_key(identifier, index))) for index in range(len(legs)))

@@ -43,6 +43,7 @@ _INTERNAL: Final = frozenset(
     {
         "legs_digest",
         "stated_digest",
+        "added_charges",
         "firms",
         "legs_there",
         "due_kind",

@@ -65,6 +65,7 @@ ALICE, BOB, CAROL = account("alice"), account("bob"), account("carol")
 
 def test_the_nine_legs_of_canton_improvement_proposal_0112() -> None:
     world = house(alice={CASH: 210})
+    world.rules_version = 8  # Later versions collect the fees after the nets (``test_charges.py``).
     world.do(SetVenue(account("ccdc"), BOND_ACROSS, SSE, True), "ccdc")
     for seller, buyer, price in (("alice", "bob", 1_000), ("bob", "carol", 1_100), ("carol", "alice", 1_200)):
         exchange = [leg(seller, buyer, BOND_ACROSS, 1), leg(buyer, seller, CASH, price)]

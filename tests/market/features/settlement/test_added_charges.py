@@ -6,10 +6,17 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement.added_charges import add_charges
 from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.market.features.settlement.views.reports import cash_flows, exposure
+from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instructions import Cancel
+from tests.market.closing import close
+from tests.market.features.netting import house
+from tests.market.features.netting.house import cleared
 from tests.market.features.settlement.fails import ALICE, BOB, DAVE, allow, market, run, sold
-from tests.market.market_world import CASH, SHARE, account
+from tests.market.market_world import BOND, CASH, SHARE, account
+from tests.market.small_market import key
 from tests.market.trading import TODAY, at
 
 COURT = account("court")
@@ -64,3 +71,41 @@ def test_a_cancelled_trade_is_charged_only_after_a_part(has_part):
     assert world.free("court", CASH) - before == 300 * has_part
     add_duty(world, trade, 20, ALICE)
     assert (world.free("court", CASH) - before, owed(world)) == (320 * has_part, [])
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["before the allocation", "afterwards"])
+def test_the_accounts_of_a_block_share_its_added_charges(is_late):
+    world = market()
+    funds = [world.open("bob", name) for name in ("first", "second", "third")]
+    world.do([Issue(CASH, each, 20_500) for each in funds], "icbc")
+    trade, before = sold(world, 12, 60_000), world.free("bob", CASH)
+    if not is_late:
+        add_duty(world, trade, 301)
+    shares = tuple(Allocation(each, 4) for each in funds)
+    world.do(AllocateBlock(trade, BOB, SHARE, shares, (ALICE,)), "bob", "alice", "first", "second", "third")
+    if is_late:
+        add_duty(world, trade, 301)
+    run(world, at(TODAY, 15))
+    assert [world.books.holding(CASH, each).free for each in funds] == [400, 400, 399]
+    assert (world.free("bob", CASH), world.free("court", CASH), owed(world)) == (before, 301, [])
+
+
+def test_a_novated_trade_pays_its_added_charges_once():
+    world = cleared()
+    trade = house.trade(world, "alice", "bob")
+    before = world.free("court", CASH)
+    add_duty(world, trade, 30, ALICE)
+    house.run(world)
+    world.do(Issue(CASH, BOB, 1_000), "icbc")
+    house.run(world, at(TODAY, 14))
+    assert (world.free("bob", BOND), world.free("court", CASH) - before, owed(world)) == (10, 30, [])
+
+
+def test_exposure_and_the_cash_ladder_have_it_for_its_two_ends_only():
+    world = market()
+    add_duty(world, sold(world, 12, 60_000), 300)
+    close(world)
+    for name, flows in ("alice", [-12, 60_000]), ("bob", [12, -60_000, -300]), ("court", [300]):
+        read = Reading(world.version, world.place, key(name).public_key)
+        assert [each.amount for each in cash_flows(read, {account(name)})] == flows
+        assert (300 in [each.amount for each in exposure(read)]) is (name != "alice")

@@ -13,6 +13,7 @@ from p2pledger.primitives.market.instructions import SetHold, Settle
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from tests.market import market_world
 from tests.market.features.netting.house import NET, house, join, run, traded
+from tests.market.features.settlement.test_added_charges import add_duty
 from tests.market.market_world import BOND, CASH, account
 from tests.market.trading import TODAY, at, dvp, leg, state
 
@@ -123,6 +124,8 @@ def test_each_side_sees_the_causes_of_the_trade(statements, name, version):
             world.do(Settle(side_id(trade, account(each)), account(each)), each)
         assert statements.of("dealer") == [(-change, {BUY: SELL, SELL: BUY}.get(cause, cause))
                                            for change, cause in sellers + buyers]  # fmt: skip
+    if version is None:  # From version 9 on, the charges move last.
+        buyers = sorted(buyers, key=lambda line: line[1] == FEE)
     assert (statements.of("alice"), statements.of("bob")) == (sellers, buyers)
     payee = "dealer" if version else "broker" if "agent" in name else "alice"
     assert statements.reserved_for[account("bob"), CASH] == account(payee)
@@ -155,6 +158,7 @@ def test_parts_of_a_side_keep_the_causes_when_a_fee_rounds_to_nothing(statements
 
 def test_a_part_without_a_share_of_the_price_is_still_a_trade(statements):
     world, bob = house(NettingMode.GROSS, **RICH), account("bob")
+    world.rules_version = 8  # Later versions refuse such a part.
     world.do(entered := traded([*dvp(price=1), leg("bob", "broker", CASH, 50)]), "sse")
     statements.clear()
     consents = [AllowPartial(account(name), True) for name in ("alice", "bob")]
@@ -201,3 +205,30 @@ def test_a_netted_fee_is_part_of_the_net(statements):
     run(world, at(TODAY, 14))
     assert {cause for _, cause in statements.of("bob")} == {"net_settlement"}
     assert sum(change for change, _ in statements.of("bob")) == 10 - 1_004
+
+
+def test_a_labelled_charge_is_a_fee_whoever_receives_it(statements):
+    """Without the label, a deliverer's payment beside a free delivery would be a cash transfer."""
+    world = house(NettingMode.GROSS, **RICH)
+    world.do(entered := traded([leg("alice", "bob", BOND, 10), leg("alice", "broker", CASH, 4)]), "sse")
+    statements.clear()
+    world.do(Settle(entered.id, account("sse")), "sse")
+    assert statements.of("alice") == [(-10, "free_delivery"), (-4, FEE)]
+
+
+def test_a_netted_charge_is_a_fee_whether_paid_or_owed(statements):
+    world = house(alice={BOND: 10}, bob={CASH: 1_001})
+    world.do(traded([*dvp(), leg("bob", "broker", CASH, 4)]), "sse")
+    run(world)
+    world.do(Issue(CASH, account("bob"), 3), "icbc")
+    run(world, world.now_ms)
+    assert statements.of("broker") == [(1, FEE), (3, FEE)]
+
+
+def test_an_added_charge_is_a_fee(statements):
+    world = house(NettingMode.GROSS, **RICH)
+    world.do(entered := traded(dvp()), "sse")
+    add_duty(world, entered.id, 4)
+    statements.clear()
+    world.do(Settle(entered.id, account("sse")), "sse")
+    assert statements.of("bob") == [(10, BUY), (-1_000, BUY), (-4, FEE)]

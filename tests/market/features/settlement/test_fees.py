@@ -10,10 +10,11 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.serving.contents import concerns
 from p2pledger.oversight.reports.trades import _Pricing
-from p2pledger.primitives.market.instructions import AddLegs, Affirm, AuthoriseVenue, Origin
+from p2pledger.primitives.market.instructions import AddLegs, Affirm, AuthoriseVenue, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement, Settled
 from tests.market.closing import close
+from tests.market.features.parties.customers import BROKER, open_sub, with_customer
 from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.reading.queries import asked
 from tests.market.small_market import key
@@ -93,3 +94,18 @@ def test_a_commission_is_hidden_and_a_price_paid_to_an_agent_is_not():
     for each in (commission, to_agent):
         legs = asked(world, "alice", InstructionStatement, "instruction", each.id).legs
         assert [one.amount for one in legs] == [10, 1_000]
+
+
+def test_a_customers_commission_to_its_broker_is_hidden_and_left_out_of_the_digest():
+    """Only the label shows that a payment within the buyer's firm is a charge."""
+    world, alice = with_customer(), account("alice")
+    customer = open_sub(world)
+    legs = Leg(alice, customer, BOND, 10), Leg(customer, alice, CASH, 1_000), Leg(customer, BROKER, CASH, 9)
+    trade = instruct("sse", legs, origin=Origin.VENUE)
+    world.do([SetVenue(account("csdc"), BOND, SSE, True), trade], "csdc", "sse")
+    close(world)
+    found = asked(world, "alice", InstructionStatement, "instruction", trade.id)
+    assert [each.amount for each in found.legs] == [10, 1_000]
+    assert found.digest == replace(trade, legs=legs[:2]).digest
+    assert not concerns(Reader(world.version, key("alice").public_key), world.signed(trade, "sse"))
+    world.do(Affirm(trade.id, alice, found.digest), "alice")

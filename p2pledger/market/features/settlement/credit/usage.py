@@ -12,7 +12,8 @@
     it settles or is cancelled           its remaining usage is released                       free_credit
 
 Limits are used only after all consent; otherwise a stranger's instruction could exhaust a credit line. Each leg records
-its usage of each counter and releases exactly that, so a limit set later ignores earlier trades.
+its usage of each counter and releases exactly that, so a limit set later ignores earlier trades. A charge that is paid
+from the proceeds needs neither committed units nor a credit line. The other limits count it in full.
 
 The core does the same for common trades (``native/market/credit.c``): keep both in sync.
 """
@@ -27,6 +28,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.limits import KINDS, LimitRow, leg_limit_key, limits_over, require_within
+from p2pledger.market.features.settlement.charges import legs_to_fund, paid_from_proceeds
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position, new_position
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -136,7 +138,7 @@ def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: I
     if books.is_empty(Table.CREDIT):
         return row
     is_covered: dict[bytes, bool] = {}
-    for index, leg in enumerate(legs_of(books, identifier)):
+    for index, leg in legs_to_fund(legs_of(books, identifier)).items():
         position, part = Position(leg.giver, leg.asset, row.by), 0
         commitment = position.read(books)
         if commitment is not None and place.time_ms < commitment.ends_ms:
@@ -157,11 +159,12 @@ def use_limits(books: Books, identifier: bytes, row: InstructionRow, *, by_firm:
     """Count a matched trade against all limits once its last affirmation has come, or refuse with ``over_limit``."""
     if row.affirmed != row.participants or books.is_empty(Table.CREDIT):
         return
-    for index, leg in enumerate(legs_of(books, identifier)):
+    legs = legs_of(books, identifier)
+    for index, (leg, proceeds) in enumerate(zip(legs, paid_from_proceeds(legs), strict=True)):
         use = books.row(UseRow, UseRow.key(leg_key(identifier, index))) or _NO_USE
         keys = limits_over(books, leg.giver, leg.taker, leg.asset, row.by, by_firm=by_firm)
         try:
-            amounts = [_use_limit(books, identifier, row, leg, key, use.committed) for key in keys]
+            amounts = [_use_limit(books, identifier, row, leg, key, use.committed + proceeds) for key in keys]
         except Refused as refusal:
             raise Refused(refusal.reason, leg_rule(index, refusal)) from None
         if any(amounts):
@@ -175,12 +178,13 @@ def use_allocated(books: Books, piece: bytes, row: InstructionRow, block_legs: S
     """
     if books.is_empty(Table.CREDIT):
         return
-    for index, (before, leg) in enumerate(zip(block_legs, legs_of(books, piece), strict=True)):
+    legs = legs_of(books, piece)
+    for index, (before, leg, proceeds) in enumerate(zip(block_legs, legs, paid_from_proceeds(legs), strict=True)):
         use = books.row(UseRow, UseRow.key(leg_key(piece, index))) or UseRow(counted_for=_NO_USE.sides(row, before))
         keys = use.limit_keys(row, leg)
         met, covering = (limits_over(books, x.giver, x.taker, x.asset, row.by, by_firm=True) for x in (before, leg))
         added = [key for key in covering if key not in met and key not in keys]
-        amounts = [_use_limit(books, piece, row, leg, key, use.committed) for key in added]
+        amounts = [_use_limit(books, piece, row, leg, key, use.committed + proceeds) for key in added]
         use = _with_amounts(use, keys + added, [*use.limits, *amounts])
         if len(use.further) > _MAX_FURTHER:
             raise Refused(Reason.BAD_PART, "the trade was allocated too often")
@@ -200,11 +204,11 @@ def _use_limit(
     row: InstructionRow,
     leg: LegRow,
     key: bytes,
-    committed: int,
+    covered: int,
     *,
     is_owed: bool = False,
 ) -> int:
-    """Count a leg against one limit, and return the amount counted.
+    """Count a leg against one limit, and return the amount counted. Its ``covered`` part takes no credit.
 
     A leg that a reorganisation has created ``is_owed`` already, so it may exceed the limit.
     """
@@ -212,7 +216,7 @@ def _use_limit(
     limit = books.row(LimitRow, key)
     if limit is None or not limit.is_active or (kind is LimitKind.VENUE and row.origin is not Origin.VENUE):
         return 0
-    amount = leg.amount - committed if kind is LimitKind.CREDIT else leg.amount
+    amount = max(0, leg.amount - covered) if kind is LimitKind.CREDIT else leg.amount
     if not is_owed:
         require_within(books, key, limit, amount)
     amount = min(amount, U64_MAX - limit.used)

@@ -41,7 +41,7 @@ from p2pledger.market.features.settlement.entry.rejections import can_be_resent,
 from p2pledger.market.features.settlement.entry.repeats import require_no_repeat
 from p2pledger.market.features.settlement.entry.unmatched import with_expiry
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
-from p2pledger.market.features.settlement.fees import digest_for
+from p2pledger.market.features.settlement.fees import is_digest_for
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import NewSide, side_subject
 from p2pledger.market.features.settlement.matching.bare_affirmation import match_affirmed
@@ -252,7 +252,7 @@ class AffirmRule:
         if not _is_right_digest(books, place, operation, identifier, row):
             raise Refused(Reason.BAD_LEGS)
         if place.effort.is_still_simple:
-            is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms or row.conflict)
+            is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms or row.conflict or row.added_charges)
             place.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
         if said.affirmed:
             return
@@ -283,7 +283,7 @@ def _is_right_digest(
     account, digest = operation.account, operation.legs
     if digest == row.legs_digest:
         return True
-    if place.has(Gate.AFFIRM_WITHOUT_FEES) and digest == digest_for(books, identifier, row, account):
+    if place.has(Gate.AFFIRM_WITHOUT_FEES) and is_digest_for(books, identifier, row, account, digest):
         return True
     side = require_instruction(books, operation.instruction)
     if not place.has(Gate.FIRMS_MATCH) or holder_of(books, account) != holder_of(books, side.by):

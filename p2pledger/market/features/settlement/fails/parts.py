@@ -13,13 +13,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from fractions import Fraction
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
+from p2pledger.market.features.settlement.charges import charges_of, firm_route, legs_to_fund, principal_legs
 from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.matching.trade_keys import keep_agreed_legs
@@ -35,10 +36,11 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.fails import Allocation, part_id
 from p2pledger.primitives.market.instructions import Leg, legs_digest, terms_digest
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.text.amounts import amount_text
 
 __all__ = [
@@ -85,6 +87,10 @@ class Pieces(PartRow):
     parts: int = 0
     allocations: int = 0
     settled: int = 0
+    allocated_by: Annotated[bytes, since(9)] = b""
+    """The account whose place the allocations have taken."""
+    shares: Annotated[tuple[Allocation, ...], since(9)] = ()
+    """The allocations, by which that account's added charges are shared."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,8 +120,8 @@ class Trade:
 
     @property
     def sides(self) -> list[bytes]:
-        """The accounts that must consent to a split: every deliverer, and the receiver of the securities."""
-        return list(dict.fromkeys([*(leg.giver for leg in self.legs), self.delivery.taker]))
+        """The accounts that must consent to a split: both ends of the delivery, and each payer of the price."""
+        return list(dict.fromkeys([*(leg.giver for leg in principal_legs(self.legs)), self.delivery.taker]))
 
     def numbers_in_piece(self, quantity: int) -> dict[int, int]:
         """Map the number of each leg that has a share in a piece of ``quantity`` units to its number in the piece."""
@@ -128,7 +134,7 @@ class Trade:
         """
         shares = [(leg, leg.amount * quantity // self.delivery.amount) for leg in self.legs]
         piece = [replace(leg, amount=share) for leg, share in shares if share]
-        if len(piece) == 1 < len(self.legs):
+        if len(principal_legs(piece)) == 1 < len(principal_legs(self.legs)):
             raise Refused(Reason.BAD_PART, "so few units would be delivered for no money")
         return piece, Trade(tuple([replace(leg, amount=leg.amount - share) for leg, share in shares]), self.at)
 
@@ -203,7 +209,7 @@ def greatest_part(
     With ``place``, units reserved for debts do not count.
     """
     given: dict[tuple[bytes, bytes], int] = {}
-    for leg in trade.legs:
+    for leg in legs_to_fund(trade.legs).values():
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
     most, committed = trade.delivery.amount - 1, committed_to(books, identifier, row)
     for (giver, asset), needed in given.items():
@@ -227,7 +233,7 @@ def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Tr
     keep_agreed_legs(books, identifier, row)
     write_legs(books, identifier, row, rest.legs)
     if row.pair:
-        write_legs(books, row.pair, require_instruction(books, row.pair), rest.legs)
+        write_legs(books, row.pair, require_instruction(books, row.pair), stated_by(books, row.pair, rest.legs))
     part = add_piece(books, identifier, row, before.parts + 1, legs)
     pass_credit(books, identifier, row, part, trade.numbers_in_piece(quantity))
     cut_former_legs(books, identifier, row, part, quantity, trade.delivery.amount, {})
@@ -249,17 +255,28 @@ def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int,
             books,
             piece,
             replace(whole, reference=name + suffix, own_reference="", pair=pair, cancels=0, due_kind=0, due_ms=0),
-            legs,
+            legs if source == identifier else stated_by(books, source, legs),
         )
         for account, said in list(participants_of(books, source)):
             books.put(AffirmationRow, affirmation_key(piece, account), replace(said, cancels=False))
     return part_id(identifier, number)
 
 
+def stated_by(books: Books, half: bytes, legs: Sequence[LegRow]) -> list[LegRow]:
+    """Return a trade's new legs for the second half of its pair. Its sender must not learn the other firm's charges."""
+    if not charges_of(legs):
+        return list(legs)
+    stated = {firm_route(books, leg) for leg in legs_of(books, half)}
+    return [leg for leg in legs if not leg.is_charge or firm_route(books, leg) in stated]
+
+
 def write_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> None:
     """Write one instruction of a matched pair, or a single one, with these legs and their digest."""
     for index, leg in enumerate(legs):
         books.put(LegRow, leg_key(identifier, index), leg)
+    for index in range(len(legs), row.leg_count):
+        if books.row(LegRow, leg_key(identifier, index)) is not None:
+            books.put(LegRow, leg_key(identifier, index), None)
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
     digest = legs_digest((Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs), terms)
     books.put(InstructionRow, identifier, replace(row, leg_count=len(legs), legs_there=len(legs), legs_digest=digest))

@@ -28,6 +28,7 @@ from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.conditions.exemptions import PastExemption, cannot_move, could_not_move, had_ended_freeze
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.orders import OrderRow, rows_over
+from p2pledger.market.features.settlement.charges import legs_to_fund, principal_legs
 from p2pledger.market.features.settlement.credit.usage import commitments_of, committed_to
 from p2pledger.market.features.settlement.description import opposing_parties
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, checked_holdings, follow_balance, take_checks
@@ -203,7 +204,8 @@ def keep_past_penalties(books: Books, place: BlockContext, identifier: bytes, ro
 
 
 def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
-    """Return whether the trade could not settle now, whatever units its sides obtained."""
+    """Return whether the trade could not settle now, whatever units its sides obtained. Charges exempt nobody."""
+    legs = principal_legs(legs)
     if any(cannot_move(books, leg.asset) for leg in legs):
         return True
     if books.is_empty(Table.ORDERS_OVER):
@@ -214,7 +216,7 @@ def _is_blocked(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bo
 
 def _was_blocked(books: Books, then: BlockContext, legs: Sequence[LegRow]) -> bool:
     """Return whether the trade was exempt at an earlier time."""
-    holdings = dict.fromkeys((leg.asset, leg.giver) for leg in legs)
+    holdings = dict.fromkeys((leg.asset, leg.giver) for leg in principal_legs(legs))
     if any(could_not_move(books, asset, then.time_ms) for asset, _ in holdings):
         return True
     if books.is_empty(Table.ORDERS):
@@ -240,7 +242,7 @@ def _late_legs(
     """Yield (leg number, debtor, creditor, whether the cash rate applies) for each leg that bears a penalty.
 
     A party at fault is penalised on the legs in which it delivers securities. If it delivers none, it is penalised on
-    the securities that it receives. If it receives none either, it is penalised on its payments.
+    the securities that it receives. If it receives none either, it is penalised on its payments. Charges do not count.
     """
     party_of = opposing_parties(books, place, legs)
     delivers: dict[bytes, list[int]] = {}
@@ -248,7 +250,7 @@ def _late_legs(
     pays: dict[bytes, list[int]] = {}
     for index, leg in enumerate(legs):
         giver, taker = party_of(leg.giver), party_of(leg.taker)
-        if giver == taker:
+        if giver == taker or leg.is_charge:
             continue
         if require_asset(books, leg.asset).kind is AssetKind.MONEY:
             pays.setdefault(giver, []).append(index)
@@ -320,7 +322,7 @@ def _is_held_up(
     party, needed = party_of(penalty.debtor), Counter[tuple[bytes, bytes]]()
     if any(said.held and party_of(account) == party for account, said in participants_of(books, identifier)):
         return False
-    for leg in legs_of(books, identifier):
+    for leg in legs_to_fund(legs_of(books, identifier)).values():
         if party_of(leg.giver) == party:
             needed[leg.giver, leg.asset] += leg.amount
     committed = committed_to(books, identifier, row)

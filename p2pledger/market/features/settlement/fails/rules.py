@@ -261,6 +261,8 @@ class AllocateBlockRule:
             put_instruction(books, piece, replace(made, reason=reason))
             for side in rest.sides:
                 pass_consent(books, identifier, row, side, piece, swap.get(side, side))
+        if place.has(Gate.LABELLED_CHARGES):
+            pieces = replace(pieces, allocated_by=operation.account, shares=operation.allocations)
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
         terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
 

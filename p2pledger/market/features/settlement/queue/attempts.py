@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted, market_of, may_settle_gross
 from p2pledger.market.feature import Handler
+from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.fails.settings import open_day
@@ -101,7 +102,7 @@ def retry_queued(settle: Handler, books: Books, place: BlockContext, reference: 
     def attempt() -> int:
         market = market_of(books, row.calendar)
         if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
-            if may_settle_gross(books, market, {x for leg in legs for x in (leg.giver, leg.taker)}):
+            if may_settle_gross(books, market, {x for leg in principal_legs(legs) for x in (leg.giver, leg.taker)}):
                 _settle_outside_cycle(books, carried, reference, row)
                 _wake_receivers(books, due_ms)
             return row.leg_count

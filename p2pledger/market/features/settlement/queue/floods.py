@@ -21,6 +21,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.settlement.charges import legs_to_fund
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.parts import may_allow_parts
 from p2pledger.market.features.settlement.fails.settings import open_day
@@ -90,7 +91,8 @@ def defer_refused(
     elif committed_to(books, identifier, row):
         return False
     else:
-        leg = legs_of(books, identifier)[unfunded_leg]
+        legs = legs_of(books, identifier)
+        leg = legs_to_fund(legs).get(unfunded_leg, legs[unfunded_leg])
         spread_ms = _count_for_firm(books, place, identifier, leg.giver)
         _list_under_holding(books, place, identifier, row, leg, is_frozen=reason is Reason.ORDER_STOPS)
     wait_for_rule(books, place, identifier, row)
@@ -121,7 +123,8 @@ def _is_busy(books: Books, place: BlockContext) -> bool:
 
 
 def _short_leg(books: Books, identifier: bytes, row: InstructionRow) -> LegRow | None:
-    short = next((x for x in legs_of(books, identifier) if free_units(books, x.asset + x.giver) < x.amount), None)
+    legs = legs_to_fund(legs_of(books, identifier)).values()
+    short = next((x for x in legs if free_units(books, x.asset + x.giver) < x.amount), None)
     return None if short is None or committed_to(books, identifier, row) else short
 
 

@@ -17,6 +17,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.gridlock import Candidates, DueStep, covered_steps, gather_steps, usable_units
 from p2pledger.market.conditions.money import require_not_held
 from p2pledger.market.conditions.reorganisations import closed_before
+from p2pledger.market.features.settlement.charges import in_settlement_order, principal_legs
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
 from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
 from p2pledger.market.features.settlement.fails.parts import has_parts_left
@@ -65,7 +66,7 @@ def resolve_gridlock(books: Books, place: BlockContext, identifier: bytes, due_m
         if not group:
             _wait_for_shortfalls(books, place, identifier, shortfalls)
             break
-        debits = deliveries_of(leg for step in group for leg in legs_of(books, step.id))
+        debits = sum((deliveries_of(legs_of(books, step.id)) for step in group), Counter[bytes]())
         if gives_way(books, place, identifier, row, debits):
             break
         cost += sum(len(step.movements) for step in group)
@@ -118,10 +119,8 @@ def _expected_trades(books: Books, place: BlockContext, account: bytes, asset: b
 
 
 def _short_debits(books: Books, place: BlockContext, step: DueStep) -> list[tuple[bytes, bytes]]:
-    owed = Counter[tuple[bytes | None, bytes]]()
-    for each in step.movements:
-        owed[each.source, each.asset] += each.amount * (each.source_spot == FREE_SPOT)
-    return [debit for debit in step.debits() if usable_units(books, place, *debit) < owed[debit]]
+    owed = deliveries_of(legs_of(books, step.id))
+    return [(who, asset) for who, asset in step.debits() if usable_units(books, place, who, asset) < owed[asset + who]]
 
 
 def _step_of(books: Books, place: BlockContext, identifier: bytes) -> DueStep | None:
@@ -139,7 +138,7 @@ def _step_of(books: Books, place: BlockContext, identifier: bytes) -> DueStep | 
         mark_settled(books, place, identifier, locked, legs)
 
     outturns, movements = outturn_assets(books, identifier, row, legs), []
-    for leg in legs:
+    for _, leg in in_settlement_order(legs):
         route = leg.giver, FREE_SPOT, leg.taker, FREE_SPOT
         movements.append(Movement(leg.asset, *route, leg.amount, Cause.OWNER, 0, is_outturn=leg.asset in outturns))
     for (giver, asset), units in committed_to(books, identifier, row).items():
@@ -150,13 +149,18 @@ def _step_of(books: Books, place: BlockContext, identifier: bytes) -> DueStep | 
 
 def _settle_group(books: Books, place: BlockContext, group: Sequence[DueStep]) -> tuple[DueStep | None, _Shortfalls]:
     """Settle all trades, or return one that prevents it and any missing units. The caller must then roll back."""
-    unmoved = [(step, each) for step in group for each in step.movements if each.source_spot == FREE_SPOT]
+    principal, charges = list[tuple[DueStep, Movement]](), list[tuple[DueStep, Movement]]()
+    for step in group:
+        moved = [(step, each) for each in step.movements if each.source_spot == FREE_SPOT]
+        count = len(principal_legs(legs_of(books, step.id)))
+        principal += moved[:count]
+        charges += moved[count:]
     try:
         for step in group:
             row = require_instruction(books, step.id)
             judge_instruction(books, place, row, legs_of(books, step.id), step.id)
             draw_commitments(books, place, step.id, row, 0)
-        while unmoved:
+        while unmoved := principal or charges:  # A rebate never funds a principal leg.
             if (at := _first_funded(books, place, unmoved)) is None:
                 return unmoved[-1][0], _missing_units(books, place, [leg for _, leg in unmoved])
             step, movement = unmoved.pop(at)

@@ -25,6 +25,7 @@ from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import is_netted
+from p2pledger.market.features.settlement.charges import legs_to_fund
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.parts import has_parts_left, may_allow_parts, smallest_part
 from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
@@ -65,9 +66,9 @@ _MATURED: Final = int(AssetFlag.MATURED)
 
 
 def deliveries_of(legs: Iterable[LegRow]) -> Counter[bytes]:
-    """Return the units that each holding delivers, in the order of the legs."""
+    """Return the units that one trade needs of each holding, in settlement order. Proceeds pay charges."""
     amounts = Counter[bytes]()
-    for leg in legs:
+    for leg in legs_to_fund(legs).values():
         amounts[leg.asset + leg.giver] += leg.amount
     return amounts
 

@@ -95,8 +95,10 @@ def _legs_with_causes(block: ExecutedBlock, identifier: bytes) -> list[tuple[Del
     """Classify an instruction's legs. A part or a novated side lacks legs or parties, so its original decides."""
     row = block.after.row(InstructionRow, identifier)
     assert row is not None, "a block never retires an instruction that it changes, nor its original"
-    legs = tuple([Delivery(leg.giver, leg.taker, leg.asset) for leg in legs_of(block.after, identifier)])
-    own = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"")
+    stored = legs_of(block.after, identifier)
+    legs = tuple([Delivery(leg.giver, leg.taker, leg.asset) for leg in stored])
+    charges = tuple([at for at, leg in enumerate(stored) if leg.is_charge])
+    own = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"", charges)
     original = block.notes.get(identifier) or (block.original(identifier) if row.counterparty else None)
     if original is None or row.transformed_ms:
         return [(leg, own[leg]) for leg in legs]

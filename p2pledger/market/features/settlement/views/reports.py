@@ -15,13 +15,14 @@ from p2pledger.market.feature import (
     Receivable,
     direction,
 )
+from p2pledger.market.features.settlement.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.credit.views import limit_tasks
 from p2pledger.market.features.settlement.fails.collection import payers_of
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
 from p2pledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, unpriced_tasks
-from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.fees import visible_added_charges, visible_legs
 from p2pledger.market.features.settlement.indexes import (
     OPEN_INSTRUCTIONS,
     UNPAID_PENALTIES,
@@ -254,6 +255,8 @@ def exposure(read: Reading) -> Iterator[Receivable]:
                 yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
                 if row.is_locked:
                     yield Receivable(leg.taker, leg.giver, leg.asset, "secured", leg.amount)
+        for leg in visible_added_charges(read.scope, read.books, key, row) if row.is_agreed else ():
+            yield Receivable(leg.taker, leg.giver, leg.asset, "trades", leg.amount)
     for _, penalty in _unpaid_penalties(read, read.subjects or None):
         if read.scope.may_read_any((penalty.debtor, penalty.creditor)):
             yield Receivable(penalty.creditor, penalty.debtor, penalty.money, "overdue", penalty.amount - penalty.paid)
@@ -282,7 +285,10 @@ def _own_sides(read: Reading, accounts: set[bytes]) -> Iterator[tuple[bytes, Ins
         if not is_scheduled(books, item.time_ms, item.kind, item.reference):
             continue  # A closing cycle has taken it, and netting lists the nets.
         own = row.pair if row.pair and row.counterparty in accounts else item.reference
-        if legs := [leg for leg in legs_of(books, own) if direction(accounts, leg.taker, leg.giver)]:
+        charges = *charges_of(legs_of(books, item.reference)), *row.added_charges
+        if legs := [
+            leg for leg in (*principal_legs(legs_of(books, own)), *charges) if direction(accounts, leg.taker, leg.giver)
+        ]:
             yield item.reference, foreseen(books, row), legs
 
 
