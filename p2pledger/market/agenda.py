@@ -60,7 +60,7 @@ from p2pledger.market.features.orders.sums import begin_summing
 from p2pledger.market.features.settlement.entry.unmatched import schedule_review
 from p2pledger.market.features.settlement.fails.corrections import upgrade_penalties
 from p2pledger.market.features.settlement.market_claims import claims_of
-from p2pledger.market.features.settlement.matching.rekeying import begin_matching_upgrade
+from p2pledger.market.features.settlement.matching.rekeying import begin_matching_upgrade, begin_terms_upgrade
 from p2pledger.market.features.settlement.matching.searches import schedule_reindexing
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
@@ -110,6 +110,9 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> Sched
     books = Books(branch)
     if begin_matching_upgrade(books, place):  # Also in a stop, which a transaction of this block may end.
         upgrade_penalties(books, place)
+        books.post(branch)
+        books = Books(branch)
+    if begin_terms_upgrade(books, place):
         books.post(branch)
         books = Books(branch)
     if (stop := current_stop(books)) is not None:

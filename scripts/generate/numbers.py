@@ -56,7 +56,7 @@ from p2pledger.market.features.settlement.matching.match_index import (
 )
 from p2pledger.market.features.settlement.matching.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
 from p2pledger.market.features.settlement.matching.terms import MOST_COUNTERPARTS, MOST_NEIGHBOURS
-from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction, MatchingUpgrade
+from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.queue.floods import FLOOD_SLOT_MS, FLOOD_SPREAD_MS, FLOOD_STEP_MS, FLOOD_TASKS
 from p2pledger.market.features.settlement.queue.rows import (
     DeferredAttempt,
@@ -118,6 +118,7 @@ def header() -> str:
         "MAX_UNMATCHED_DAYS": MAX_UNMATCHED_DAYS,
         "MOST_COUNTERPARTS": MOST_COUNTERPARTS,
         "MAX_SIMILAR": MAX_SIMILAR,
+        "MAX_CANDIDATES": MAX_CANDIDATES,
         "MOST_NEIGHBOURS": MOST_NEIGHBOURS,
         "SETTLEMENT_RULES": RULES_VERSION,
         "CLAIM_DAYS": ClaimDays.kind,

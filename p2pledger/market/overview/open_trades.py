@@ -26,6 +26,7 @@ from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS, Brea
 from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction_line
 from p2pledger.market.features.settlement.views.reasons import MEANINGS, Standing
 from p2pledger.market.features.settlement.views.sides import rejected_sides
+from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.memo import Memo
@@ -72,7 +73,8 @@ class _Queue:
         """Return the trade of a principal instruction, or None if it is not in the queue."""
         read, accounts = self._read, self._accounts
         is_ours, is_matched = row.by in accounts, row.matched is Matched.MATCHED
-        if row.conflict and not is_ours:  # Only its sender can resolve it.
+        wait = wait_of(read, key, row)
+        if (row.conflict or wait) and row.origin is Origin.PARTY and not is_ours:  # Only its sender can resolve it.
             return None
         near = self._breaks.line(key, row) if is_ours or row.counterparty in accounts else None
         if near and not is_ours and not near.is_duplicate:  # Our side of the break stands for both.
@@ -86,7 +88,7 @@ class _Queue:
         )
         requests = tuple(sorted({each for side in (key, *row.followers) for each in self._requests.get(side, ())}))
         is_in = {
-            "breaks": is_ours and (near or row.conflict),
+            "breaks": (is_ours and near) or row.conflict or (wait and wait.task == "correct_instruction"),
             "affirm": any(each.action.startswith("affirm") for each in actions),
             "unmatched": is_ours and not is_matched and not near and not row.conflict,
             "fails": row.settlement is Settlement.FAILING,
@@ -111,6 +113,8 @@ class _Queue:
         elif near and near.differences:
             code = near.differences[0].code
             why = "; ".join(f"{x.field.replace('_day', ' date')} {x.ours} against {x.theirs}" for x in near.differences)
+        elif wait:
+            code, why = wait.code, wait.sentence
         elif not is_matched and not row.conflict and row.counterparty and row.processing is Processing.ACCEPTED:
             code, why = "CMIS", "you have not affirmed it" if is_in["affirm"] else MEANINGS["CMIS"]
         else:
@@ -139,6 +143,9 @@ def _actions(
     read: Reading, key: bytes, row: InstructionRow, account: bytes, said: AffirmationRow, rival: bytes
 ) -> Iterator[str]:
     if row.is_locked:
+        return
+    if row.origin is Origin.VENUE and row.conflict:
+        yield from ["affirm_separate"] * (account != row.by) + ["cancel"] * (not said.cancels)
         return
     if conflicting_trade(read.books, key, row):
         if account == row.by:

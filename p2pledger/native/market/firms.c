@@ -28,7 +28,8 @@ static void copy_legs(const struct p2l_leg *legs, int count, struct p2l_leg_copi
 {
     for (int i = 0; i < count; i++) {
         const uint8_t *bytes = memcpy(out->bytes[i], legs[i].fields.data, legs[i].fields.size);
-        out->legs[i] = (struct p2l_leg){bytes + 2, bytes + 36, bytes + 70, legs[i].amount, {bytes, legs[i].fields.size}, 0};
+        out->legs[i] = (struct p2l_leg){bytes + 2, bytes + 36, bytes + 70, legs[i].amount, {bytes, legs[i].fields.size},
+                                        legs[i].is_charge};
     }
 }
 
@@ -74,6 +75,27 @@ void p2l_firms_legs(const struct p2l_instruction *row, const struct p2l_leg *leg
             set_account(out, i / 2, i % 2, row->firms[AT_ROLES + i] == SENDER ? row->firms : row->firms + 32);
 }
 
+int p2l_firms_set_clients(struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+{
+    row->clients_size = 0;
+    for (int i = 0; row->firms_size > 0 && i < 2 * count; i++) {
+        const uint8_t *account = account_at(&legs[i / 2], i % 2);
+        size_t at = 0;
+        if (row->firms[AT_ROLES + i] != COUNTERPARTY || is_same(account, row->firms + 32))
+            continue;
+        while (at < row->clients_size && memcmp(row->clients + at, account, 32) < 0)
+            at += 32;
+        if (at < row->clients_size && is_same(row->clients + at, account))
+            continue;
+        if (row->clients_size == sizeof row->clients)
+            return 0;
+        memmove(row->clients + at + 32, row->clients + at, row->clients_size - at);
+        memcpy(row->clients + at, account, 32);
+        row->clients_size += 32;
+    }
+    return 1;
+}
+
 static int read_signer(const struct p2l_state *state, const uint8_t *account, const uint8_t **signer)
 {
     *signer = account;
@@ -102,14 +124,48 @@ int p2l_firms_affirm_own(struct p2l_journal *journal, struct p2l_instruction *ro
 
 /* The exchange of accounts -------------------------------------------------------------------------------------- */
 
-static void sort_numbers(const struct p2l_leg *legs, int count, int *numbers)
+int p2l_firms_sort(const struct p2l_leg *legs, int count, int is_charge, int numbers[P2L_LEGS_MAX])
 {
+    int sorted = 0;
     for (int i = 0; i < count; i++) {
-        int at = i;
-        for (; at > 0 && p2l_leg_is_before(&legs[i], &legs[numbers[at - 1]]); at--)
+        int at = sorted;
+        if (legs[i].is_charge != is_charge)
+            continue;
+        for (sorted++; at > 0 && p2l_leg_is_before(&legs[i], &legs[numbers[at - 1]]); at--)
             numbers[at] = numbers[at - 1];
         numbers[at] = i;
     }
+    return sorted;
+}
+
+int p2l_firms_compare_charges(const struct p2l_leg *one, const struct p2l_leg *other, uint64_t tolerance)
+{
+    const uint64_t apart = one->amount > other->amount ? one->amount - other->amount : other->amount - one->amount;
+    if (memcmp(one->fields.data, other->fields.data, P2L_LEG_SIDES) == 0 && apart <= tolerance)
+        return 0;
+    return p2l_leg_is_before(one, other) ? -1 : 1;
+}
+
+/* corresponding_legs in terms.py: fills the numbers of each instruction's legs, and returns how many correspond. */
+static int correspond(const struct p2l_leg_copies by_firm[2], const int counts[2], uint64_t tolerance,
+                      int numbers[2][P2L_LEGS_MAX])
+{
+    int charges[2][P2L_LEGS_MAX], charge_counts[2], at[2] = {0, 0};
+    int count = p2l_firms_sort(by_firm[0].legs, counts[0], 0, numbers[0]);
+    if (p2l_firms_sort(by_firm[1].legs, counts[1], 0, numbers[1]) != count)
+        return -1;
+    for (int side = 0; side < 2; side++)
+        charge_counts[side] = p2l_firms_sort(by_firm[side].legs, counts[side], 1, charges[side]);
+    while (at[0] < charge_counts[0] && at[1] < charge_counts[1]) {
+        const int order = p2l_firms_compare_charges(&by_firm[0].legs[charges[0][at[0]]], &by_firm[1].legs[charges[1][at[1]]], tolerance);
+        if (order != 0) {
+            at[order > 0]++;
+            continue;
+        }
+        numbers[0][count] = charges[0][at[0]++];
+        numbers[1][count++] = charges[1][at[1]++];
+    }
+    return count;
 }
 
 static int find_participant(const struct p2l_affirmation *said, int count, const uint8_t *account)
@@ -186,45 +242,50 @@ static int is_member(const struct p2l_state *state, struct p2l_span calendar, co
     return p2l_state_get(state, NETTING, key, &row);
 }
 
-/* _require_same_protection in firms.py. */
-static int has_same_protection(const struct p2l_state *state, struct p2l_span calendar, const uint8_t *named,
-                               const struct p2l_leg *leg)
+/* require_same_limit in firms.py. */
+static int has_same_limit(const struct p2l_state *state, const uint8_t *named, const struct p2l_leg *leg)
 {
     struct p2l_leg as_named = *leg;
     as_named.giver = named;
-    if (is_member(state, calendar, named) && !is_member(state, calendar, leg->giver))
-        return 0;
     return !p2l_has_credit(state) || p2l_has_counterparty_limit(state, &as_named) == 0 ||
            p2l_has_counterparty_limit(state, leg) == 1;
 }
 
-int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruction *row, struct p2l_instruction *other)
+int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruction *head, struct p2l_instruction *tail,
+                                int compares_clients)
 {
-    const struct p2l_instruction *const rows[2] = {row, other};
-    const uint8_t *their_firm = row->firms_size > 0 ? row->firms + 32 : row->counterparty;
-    const int count = (int)row->leg_count;
+    const struct p2l_state *state = journal->state;
+    const struct p2l_instruction *const rows[2] = {head, tail};
+    const uint8_t *tail_firm = head->firms_size > 0 ? head->firms + 32 : head->counterparty;
+    const int counts[2] = {(int)head->leg_count, (int)tail->leg_count};
     struct p2l_leg_copies chosen[2], by_firm[2];
     int numbers[2][P2L_LEGS_MAX], has_same_legs[2] = {1, 1};
     for (int side = 0; side < 2; side++) {
         struct p2l_leg legs[P2L_LEGS_MAX];
-        if (p2l_legs_of(journal->state, rows[side]->id, legs, P2L_LEGS_MAX) != count)
+        if (p2l_legs_of(state, rows[side]->id, legs, P2L_LEGS_MAX) != counts[side])
             return 0;
-        copy_legs(legs, count, &chosen[side]);
-        p2l_firms_legs(rows[side], legs, count, &by_firm[side]);
-        sort_numbers(by_firm[side].legs, count, numbers[side]);
+        copy_legs(legs, counts[side], &chosen[side]);
+        p2l_firms_legs(rows[side], legs, counts[side], &by_firm[side]);
     }
-    for (int i = 0; i < count; i++)
+    if (correspond(by_firm, counts, head->tolerance < tail->tolerance ? head->tolerance : tail->tolerance, numbers) != counts[1])
+        return 0;
+    if (head->firms_size + tail->firms_size == 0)
+        return 1;
+    for (int i = 0; i < counts[1]; i++)
         for (int end = 1; end >= 0; end--) { /* The check of the deliverer needs the receiver. */
-            const int from = is_same(account_at(&by_firm[0].legs[numbers[0][i]], end), their_firm), to = !from;
+            const uint8_t *firm = account_at(&by_firm[0].legs[numbers[0][i]], end);
+            const int from = is_same(firm, tail_firm), to = !from;
             const struct p2l_leg *leg = &chosen[from].legs[numbers[from][i]];
             const uint8_t *named = account_at(&chosen[to].legs[numbers[to][i]], end);
             if (is_same(named, account_at(leg, end)))
                 continue;
-            if (end == 0 && !has_same_protection(journal->state, row->calendar, named, leg))
+            if (!leg->is_charge && ((compares_clients && !is_same(named, firm)) || (end == 0 && !has_same_limit(state, named, leg))))
+                return 0;
+            if (!compares_clients && end == 0 && is_member(state, head->calendar, named) && !is_member(state, head->calendar, leg->giver))
                 return 0;
             has_same_legs[to] = 0;
             set_account(&chosen[to], numbers[to][i], end, account_at(leg, end));
         }
-    return restate(journal, row, other->by, chosen[0].legs, count, has_same_legs[0]) &&
-           restate(journal, other, row->by, chosen[1].legs, count, has_same_legs[1]);
+    return restate(journal, head, tail->by, chosen[0].legs, counts[0], has_same_legs[0]) &&
+           restate(journal, tail, head->by, chosen[1].legs, counts[1], has_same_legs[1]);
 }

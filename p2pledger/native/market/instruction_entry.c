@@ -9,6 +9,7 @@
 #include "market/firms.h"
 #include "market/matching.h"
 #include "market/trade_keys.h"
+#include "state/books.h"
 
 /* Parts of an instruction --------------------------------------------------------------------------------------- */
 
@@ -181,9 +182,43 @@ static int matches_by_firm(const struct p2l_dealings *dealings)
     return dealings->rules_version >= GATE_FIRMS_MATCH;
 }
 
+static int knows_places(const struct p2l_dealings *dealings)
+{
+    return dealings->rules_version >= GATE_PLACE_OF_TRADE;
+}
+
 static int is_side(const struct p2l_instruction *row)
 {
     return row != NULL && row->origin == ORIGIN_PARTY && row->counterparty != NULL && row->own_reference_size > 0;
+}
+
+/* Whether a venue was ever enabled for one of these assets. Otherwise no report can concern their trades. */
+static int may_have_venue(const struct p2l_state *state, const struct p2l_leg *legs, const uint64_t *kinds, int count)
+{
+    for (int i = 0; i < count; i++)
+        if (kinds[i] == KIND_SECURITY && p2l_has_prefix(state, VENUES, legs[i].asset, 16))
+            return 1;
+    return 0;
+}
+
+/* list_by_terms in trade_keys.py, for a party's trade that has just matched. `pair` may be NULL. */
+static int list_as_unreported(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_instruction *pair)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    struct p2l_trade_key key;
+    struct p2l_terms_key terms;
+    struct p2l_leg legs[P2L_LEGS_MAX];
+    uint64_t kinds[P2L_LEGS_MAX];
+    int count, has_key;
+    if (!knows_places(dealings) || !((is_side(row) && !row->is_otc) || (is_side(pair) && !pair->is_otc)) ||
+        !p2l_has_prefix(state, VENUES, NULL, 0))
+        return 1;
+    if ((count = read_legs(state, row->id, legs, kinds)) < 0)
+        return 0;
+    if ((has_key = may_have_venue(state, legs, kinds, count) ? p2l_trade_subject_make(&key, state, row, NULL, legs, kinds, count) : 0) <= 0)
+        return has_key == 0;
+    return p2l_charges_label(state, legs, kinds, count, NULL) && p2l_terms_key_make(&terms, &key, state, row, legs, count) &&
+           p2l_terms_key_list(&terms, &key, &dealings->journal, P2L_UNREPORTED, row->id);
 }
 
 /* Lists a party's trade that has just matched for the firms without a booking on it. `pair` may be NULL. */
@@ -195,6 +230,8 @@ static int list_trade(struct p2l_dealings *dealings, const struct p2l_instructio
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
     int count, has_key, booked;
+    if (!list_as_unreported(dealings, row, pair))
+        return 0;
     if (!matches_by_firm(dealings) || !has_reference || (is_side(row) && is_side(pair)))
         return 1;
     if ((count = read_legs(state, row->id, legs, kinds)) < 0)
@@ -211,21 +248,58 @@ static int may_have_sides(struct p2l_trade_key *key, const struct p2l_state *sta
     return p2l_trade_key_may_be_earlier(key, state) || p2l_trade_key_lists_any(key, state, P2L_KEYED_SIDE, besides);
 }
 
-/* Whether attach_to_trade in linking.py has anything to read. */
+/* Whether a side has a trade with its common reference to compare. */
 static int may_have_trade(struct p2l_trade_key *key, const struct p2l_state *state)
 {
     return p2l_trade_key_may_be_earlier(key, state) || p2l_trade_key_lists_any(key, state, key->sender_bit, NULL) ||
            p2l_trade_key_lists_any(key, state, P2L_BOTH_FIRMS, NULL);
 }
 
-static int list_venue_trade(struct p2l_journal *journal, const struct p2l_instruction *row, const struct p2l_leg *legs,
+/* Whether a side has the terms of a venue's trade or an allocation that its firm has not booked, or that is unknown. */
+static int may_have_equal_trade(const struct p2l_state *state, const struct p2l_trade_key *key, const struct p2l_instruction *row,
+                                const struct p2l_leg *legs, int count)
+{
+    struct p2l_terms_key terms;
+    if (!p2l_has_prefix(state, SHARED, key->row_key, P2L_TRADE_DATE_PREFIX))
+        return 0;
+    return !p2l_terms_key_make(&terms, key, state, row, legs, count) || p2l_terms_key_lists_any(&terms, state, key->sender_bit) ||
+           p2l_terms_key_lists_any(&terms, state, P2L_BOTH_FIRMS);
+}
+
+/* Whether doubted_trade in decision.py may find one for a waiting instruction. */
+static int may_be_in_doubt(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                           const uint64_t *kinds, int count)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    struct p2l_trade_key key;
+    int has_key;
+    if (!knows_places(dealings) || !is_side(row) || row->is_otc)
+        return 0;
+    has_key = p2l_trade_subject_make(&key, state, row, NULL, legs, kinds, count);
+    return has_key < 0 || (has_key && may_have_equal_trade(state, &key, row, legs, count));
+}
+
+/* place_report in venue_reports.py, for a report that no instruction of its firms concerns. */
+static int list_venue_trade(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs,
                             const uint64_t *kinds, int count)
 {
+    struct p2l_journal *journal = &dealings->journal;
+    const struct p2l_state *state = journal->state;
     struct p2l_trade_key key;
-    const int has_key = p2l_trade_key_make(&key, journal->state, row, NULL, legs, kinds, count);
+    struct p2l_terms_key terms;
+    const int has_key = (knows_places(dealings) ? p2l_trade_subject_make : p2l_trade_key_make)(&key, state, row, NULL, legs, kinds, count);
     if (has_key <= 0)
         return has_key == 0;
-    return !may_have_sides(&key, journal->state, NULL) && p2l_trade_key_list(&key, journal, P2L_BOTH_FIRMS, row->id);
+    if (key.has_reference && (may_have_sides(&key, state, NULL) || !p2l_trade_key_list(&key, journal, P2L_BOTH_FIRMS, row->id)))
+        return 0;
+    if (!knows_places(dealings))
+        return 1;
+    if (p2l_trade_key_is_being_rekeyed(&key, state) || !p2l_terms_key_make(&terms, &key, state, row, legs, count))
+        return 0;
+    for (int class = P2L_AWAITING_REPORT + 1; class <= P2L_UNREPORTED; class++)
+        if (p2l_terms_key_lists_any(&terms, state, class))
+            return 0;
+    return p2l_terms_key_list(&terms, &key, journal, P2L_BOTH_FIRMS, row->id);
 }
 
 /* Matching ------------------------------------------------------------------------------------------------------ */
@@ -239,7 +313,7 @@ static int sells(const struct p2l_state *state, const struct p2l_instruction *ro
     for (int i = 0; i < leg_count; i++) {
         const uint8_t *broker;
         int found;
-        if (kinds[i] != KIND_MONEY)
+        if (kinds[i] != KIND_MONEY || legs[i].is_charge)
             continue;
         if (row->firms_size > 0)
             return p2l_firms_are_same(state, by, legs[i].taker);
@@ -347,25 +421,36 @@ static int is_able_to_trade(const struct p2l_dealings *dealings, const struct p2
     return may_trade(state, row->by) && !p2l_names_defaulter(dealings, row);
 }
 
+static int count_charges(const struct p2l_leg *legs, int count)
+{
+    int charges = 0;
+    while (count-- > 0)
+        charges += legs[count].is_charge;
+    return charges;
+}
+
 /* The counterpart was found: the seller's instruction becomes the principal; without one, that which came first. */
 static int join_seller(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, struct p2l_instruction *row,
-                       int is_selling, const uint8_t found[32])
+                       int is_selling, int has_charges, const uint8_t found[32])
 {
     const struct p2l_state *state = dealings->journal.state;
-    struct p2l_instruction other;
+    struct p2l_instruction other, *head, *tail;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
     int count = read_legs(state, found, legs, kinds), other_sells;
     if (count < 0 || !p2l_instruction_read(state, found, &other))
         return 0;
     other_sells = sells(state, &other, legs, kinds, count);
-    if (other_sells < 0)
+    if (other_sells < 0 || may_be_in_doubt(dealings, &other, legs, kinds, count))
         return 0;
+    head = is_selling && !other_sells ? row : &other;
+    tail = head == row ? &other : row;
     /* Otherwise both name the same accounts, which the new instruction has just checked. */
-    if (row->firms_size + other.firms_size > 0 &&
-        !(is_able_to_trade(dealings, &other, legs, count) && p2l_firms_exchange_accounts(&dealings->journal, row, &other)))
+    if ((row->firms_size + other.firms_size > 0 || has_charges || count_charges(legs, count) > 0) &&
+        !(is_able_to_trade(dealings, &other, legs, count) &&
+          p2l_firms_exchange_accounts(&dealings->journal, head, tail, knows_places(dealings))))
         return 0;
-    return is_selling && !other_sells ? join(dealings, calendar, row, &other) : join(dealings, calendar, &other, row);
+    return join(dealings, calendar, head, tail);
 }
 
 /* The time at which it stops waiting for agreement, or 0 if it expires before that. */
@@ -500,6 +585,30 @@ static int moves_security(const uint64_t *kinds, int count)
     return 0;
 }
 
+/* A side that names a venue waits for its report. */
+static int wait_for_report(struct p2l_dealings *dealings, struct p2l_trade_key *key, struct p2l_instruction *row,
+                           const struct p2l_leg *legs, int count)
+{
+    struct p2l_journal *journal = &dealings->journal;
+    struct p2l_terms_key terms;
+    if (row->is_otc || p2l_has_role(dealings->conditions, row->venue, ROLE_VENUE) != 1 || !keep_waiting(dealings, row, "CMIS"))
+        return 0;
+    if (key->has_reference)
+        return p2l_trade_key_list(key, journal, P2L_KEYED_SIDE, row->id);
+    return p2l_terms_key_make(&terms, key, journal->state, row, legs, count) &&
+           p2l_terms_key_list(&terms, key, journal, P2L_AWAITING_REPORT + key->sender_bit, row->id);
+}
+
+/* Whether decide_side in decision.py finds nothing to compare. */
+static int is_new(const struct p2l_state *state, struct p2l_trade_key *key, const struct p2l_instruction *row,
+                  const struct p2l_leg *legs, int count)
+{
+    const int seeks_terms = row->venue_size > 0 ? !key->has_reference : !row->is_otc;
+    if (key->has_reference ? may_have_trade(key, state) : p2l_trade_key_is_being_rekeyed(key, state))
+        return 0;
+    return !(seeks_terms && may_have_equal_trade(state, key, row, legs, count));
+}
+
 /* place_instruction in placing.py, and match_by_account before it. */
 static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, struct p2l_instruction *row,
                  const struct p2l_leg *legs, const uint64_t *kinds, int count)
@@ -510,9 +619,17 @@ static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calen
     struct p2l_trade_key key;
     uint8_t found[32];
     int has_key = 0, is_selling, is_found;
-    if (matches_by_firm(dealings)) {
-        if (!p2l_firms_affirm_own(journal, row) || !p2l_firms_set(state, row, legs, count))
+    if (matches_by_firm(dealings) && !(p2l_firms_affirm_own(journal, row) && p2l_firms_set(state, row, legs, count)))
+        return 0;
+    if (knows_places(dealings)) {
+        has_key = is_side(row) ? p2l_trade_subject_make(&key, state, row, NULL, legs, kinds, count) : 0;
+        if (has_key < 0 || !p2l_firms_set_clients(row, legs, count) ||
+            (has_key ? !is_new(state, &key, row, legs, count) : row->venue_size > 0 || row->is_otc))
             return 0;
+        if (row->venue_size > 0)
+            return wait_for_report(dealings, &key, row, legs, count);
+        has_key = has_key && key.has_reference;
+    } else if (matches_by_firm(dealings)) {
         has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, NULL, legs, kinds, count) : 0;
         if (has_key < 0 || (has_key && may_have_trade(&key, state)))
             return 0;
@@ -526,7 +643,11 @@ static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calen
     if (!is_found)
         return wait_for_counterpart(dealings, row, &mine);
     is_selling = sells(state, row, legs, kinds, count);
-    return is_selling >= 0 && join_seller(dealings, calendar, row, is_selling, found);
+    if (is_selling >= 0 && join_seller(dealings, calendar, row, is_selling, count_charges(legs, count) > 0, found))
+        return 1;
+    if (knows_places(dealings) && is_side(row))
+        dealings->rule.reason = P2L_REASON_OK; /* A limit does not refuse a side: Python lets it wait. */
+    return 0;
 }
 
 static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation)
@@ -543,7 +664,9 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
         !p2l_instruction_begin(&row, operation))
         return 0;
     memcpy(row.id, operation->id, 32);
-    if (!may_instruct(dealings, &row, operation) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal, &row)))
+    if ((row.venue_size > 0 || row.is_otc) && !is_side(&row))
+        return 0;
+    if (!may_instruct(dealings, &row, operation) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal, &row, knows_places(dealings))))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == NULL || !set_day(dealings, calendar, &row))
@@ -555,7 +678,7 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
         (row.counterparty != NULL && !add_participant(journal, &row, row.counterparty, 0)) ||
         !take_legs(dealings, &row, operation, legs, kinds) || p2l_names_defaulter(dealings, &row))
         return 0;
-    if (row.origin == ORIGIN_VENUE && matches_by_firm(dealings) && !list_venue_trade(journal, &row, legs, kinds, count))
+    if (row.origin == ORIGIN_VENUE && matches_by_firm(dealings) && !list_venue_trade(dealings, &row, legs, kinds, count))
         return 0;
     if (row.origin == ORIGIN_VENUE && !(moves_security(kinds, count) && p2l_use_commitments(dealings, &row, legs, count)))
         return 0;
@@ -614,15 +737,28 @@ static int is_affirmable(const struct p2l_state *state, struct p2l_instruction *
     return !may_have_sides(&key, state, row->id) && !p2l_trade_key_lists_any(&key, state, P2L_ON_VENUE_TRADE, NULL);
 }
 
+/* require_no_doubt in searches.py. */
+static int waits_for_counterparty(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                                  const struct p2l_leg *legs, const uint64_t *kinds, int count)
+{
+    static const uint8_t PASSES[1] = {REKEYING};
+    return row->venue_size == 0 && row->rule_size == 0 && !p2l_has_prefix(dealings->journal.state, SHARED, PASSES, 1) &&
+           !may_be_in_doubt(dealings, row, legs, kinds, count);
+}
+
 /* Removes an affirmed instruction from MATCHING. Python decides if the counterparty may have instructed the same trade
  * (matching/near_matches.py). */
-static int strike(struct p2l_journal *journal, struct p2l_instruction *row, uint64_t rules_version, int is_separate)
+static int strike(struct p2l_dealings *dealings, struct p2l_instruction *row, int is_separate)
 {
+    struct p2l_journal *journal = &dealings->journal;
+    const uint64_t rules_version = dealings->rules_version;
     struct p2l_own_statement mine;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
     int count = read_legs(journal->state, row->id, legs, kinds);
-    return count >= 0 && p2l_statement_make(&mine, row, legs, kinds, count, rules_version) &&
+    if (count < 0 || (knows_places(dealings) && is_side(row) && !waits_for_counterparty(dealings, row, legs, kinds, count)))
+        return 0;
+    return p2l_statement_make(&mine, row, legs, kinds, count, rules_version) &&
            (rules_version < GATE_FIRMS_MATCH || is_affirmable(journal->state, row, legs, kinds, count, is_separate)) &&
            (rules_version < GATE_TRADES_SETTLE_ONCE || p2l_matching_affirm(journal, row, &mine, is_separate)) &&
            p2l_matching_strike(journal, row->id, &mine);
@@ -679,6 +815,8 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         return 0;
     if (memcmp(operation->legs_digest, row.legs_digest, 32) != 0)
         return decline_digest(dealings, &row, legs, count, operation);
+    if (knows_places(dealings) && row.matched != MATCHED && (row.origin == ORIGIN_VENUE || (said.affirmed && operation->separate == 0xc3)))
+        return 0; /* It may answer a doubt. */
     if (said.affirmed)
         return 1;
     if ((row.matched != MATCHED && !may_trade(journal->state, row.by)) || p2l_names_defaulter(dealings, &row) ||
@@ -699,7 +837,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
             p2l_instruction_reason(&row, "NMAT");
     } else {
         matches = memcmp(row.counterparty, operation->account, 32) == 0;
-        if (matches && !strike(journal, &row, dealings->rules_version, operation->separate == 0xc3))
+        if (matches && !strike(dealings, &row, operation->separate == 0xc3))
             return 0;
     }
     if (matches) {

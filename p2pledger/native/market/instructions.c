@@ -118,7 +118,6 @@ static int copy_terms(struct p2l_instruction *row, const uint8_t *written, size_
 {
     struct p2l_reader reader = {row->terms, 0, size < sizeof row->terms ? size : sizeof row->terms, 0, 0};
     size_t counterparty_at, days_at, calendar_at;
-    uint64_t number;
     memcpy(row->terms, written, reader.end);
     if (!p2l_read_bytes(&reader, 32, &row->by) || !p2l_read_uint(&reader, &row->origin))
         return 0;
@@ -137,7 +136,7 @@ static int copy_terms(struct p2l_instruction *row, const uint8_t *written, size_
     calendar_at = (size_t)(row->calendar.data - row->terms);
     row->calendar.size = reader.position - calendar_at;
     row->days = (struct p2l_span){row->terms + days_at, reader.position - days_at};
-    if (!p2l_read_uint(&reader, &number))
+    if (!p2l_read_uint(&reader, &row->tolerance))
         return 0;
     row->statement = (struct p2l_span){row->terms + counterparty_at, reader.position - counterparty_at};
     if (!p2l_read_uint(&reader, &row->leg_count))

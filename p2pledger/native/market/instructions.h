@@ -58,7 +58,7 @@ struct p2l_instruction {
     struct p2l_span days;             /* trade day, settlement day and calendar, as they are written */
     struct p2l_span calendar;         /* its name */
     struct p2l_span reference;        /* the common one */
-    uint64_t origin, trade_day, settle_day, leg_count;
+    uint64_t origin, trade_day, settle_day, tolerance, leg_count;
     uint8_t legs_digest[32];
     uint64_t legs_there, processing, matched, settlement;
     char reason[5]; /* four letters, or none */

@@ -30,12 +30,31 @@ static int read_text(struct p2l_reader *reader, struct p2l_span *text)
     return 1;
 }
 
+/* The last fields of the second schema. */
+static int read_accounts_and_charges(struct p2l_reader *reader, struct p2l_statement *statement)
+{
+    struct p2l_leg charge;
+    size_t charges_at;
+    if (!p2l_read_binary(reader, 0, SIZE_MAX, &statement->accounts.data))
+        return 0;
+    statement->accounts.size = (size_t)(reader->data + reader->position - statement->accounts.data);
+    if (!p2l_read_array(reader, &statement->charge_count))
+        return 0;
+    charges_at = reader->position;
+    for (uint64_t i = 0; i < statement->charge_count; i++)
+        if (!p2l_leg_read(reader, &charge))
+            return 0;
+    statement->charges = since(reader, charges_at);
+    return 1;
+}
+
 static int read_statement(struct p2l_span row, struct p2l_statement *statement)
 {
     struct p2l_reader reader = p2l_reader_over(row);
     size_t days_at, moved_at, quantities_at;
-    uint64_t quantity;
-    if (!p2l_read_versioned(&reader, 12) || !read_side(&reader, &statement->sides[0]) ||
+    uint64_t count, version, quantity;
+    if (!p2l_read_array(&reader, &count) || !p2l_read_uint(&reader, &version) ||
+        !((version == 1 && count == 12) || (version == 2 && count == 14)) || !read_side(&reader, &statement->sides[0]) ||
         !read_side(&reader, &statement->sides[1]) || !read_text(&reader, &statement->reference))
         return 0;
     days_at = reader.position;
@@ -64,7 +83,10 @@ static int read_statement(struct p2l_span row, struct p2l_statement *statement)
     for (uint64_t i = 0; i < statement->amount_count; i++)
         if (!p2l_read_uint(&reader, &statement->amounts[i % P2L_LEGS_MAX]))
             return 0;
-    return reader.position == reader.end;
+    statement->terms = since(&reader, (size_t)(statement->sides[0].data - reader.data));
+    statement->accounts = statement->charges = since(&reader, reader.position);
+    statement->charge_count = 0;
+    return (version == 1 || read_accounts_and_charges(&reader, statement)) && reader.position == reader.end;
 }
 
 static int read_other(const struct p2l_statement *mine, struct p2l_span row, struct p2l_statement *other)
@@ -74,7 +96,7 @@ static int read_other(const struct p2l_statement *mine, struct p2l_span row, str
 
 static int is_large(const struct p2l_statement *statement)
 {
-    return statement->quantity_count + statement->amount_count > P2L_LEGS_MAX;
+    return statement->quantity_count + statement->amount_count + statement->charge_count > P2L_LEGS_MAX;
 }
 
 static uint8_t *append(uint8_t *out, struct p2l_span span)
@@ -139,7 +161,7 @@ static uint8_t *write_legs(uint8_t *out, const struct p2l_leg *legs, const uint6
     size_t count = 0;
     for (int i = 0; i < leg_count; i++) {
         size_t at = count;
-        if (kinds[i] != kind)
+        if (kinds[i] != kind || legs[i].is_charge)
             continue;
         for (; at > 0 && p2l_leg_is_before(&legs[i], sorted[at - 1]); at--)
             sorted[at] = sorted[at - 1];
@@ -160,14 +182,48 @@ static uint8_t *write_legs(uint8_t *out, const struct p2l_leg *legs, const uint6
     return out;
 }
 
+/* stated_accounts in firms.py. `ours` and `theirs` are the two firms. */
+static uint8_t *write_accounts(uint8_t *out, const struct p2l_leg *legs, const struct p2l_leg *by_firm, int leg_count,
+                               const uint8_t *ours, const uint8_t *theirs)
+{
+    int numbers[P2L_LEGS_MAX];
+    const int count = p2l_firms_sort(by_firm, leg_count, 0, numbers), size = 2 * P2L_ACCOUNT_BYTES * count;
+    *out++ = size > UINT8_MAX ? 0xc5 : 0xc4;
+    if (size > UINT8_MAX)
+        *out++ = (uint8_t)(size >> 8);
+    *out++ = (uint8_t)size;
+    memset(out, 0, (size_t)size);
+    for (int i = 0; i < 2 * count; i++, out += P2L_ACCOUNT_BYTES) {
+        const int at = numbers[i / 2];
+        const uint8_t *firm = i % 2 ? by_firm[at].taker : by_firm[at].giver, *account = i % 2 ? legs[at].taker : legs[at].giver;
+        if (memcmp(firm, ours, 32) == 0 || (memcmp(firm, theirs, 32) == 0 && memcmp(account, firm, 32) != 0))
+            memcpy(out, account, P2L_ACCOUNT_BYTES);
+    }
+    return out;
+}
+
+static uint8_t *write_charges(uint8_t *out, const struct p2l_leg *by_firm, int leg_count)
+{
+    int numbers[P2L_LEGS_MAX];
+    const int count = p2l_firms_sort(by_firm, leg_count, 1, numbers);
+    out = write_list_head(out, (size_t)count);
+    for (int i = 0; i < count; i++) {
+        *out++ = 0x94;
+        out = append(out, by_firm[numbers[i]].fields);
+    }
+    return out;
+}
+
 int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruction *row, const struct p2l_leg *legs,
                        const uint64_t *kinds, int leg_count, uint64_t rules_version)
 {
     enum { AT_SENDER = 4, AT_COUNTERPARTY = AT_SENDER + 34 };
     struct p2l_leg_copies by_firm;
+    const struct p2l_leg *const stated = legs;
+    const int has_accounts = rules_version >= GATE_PLACE_OF_TRADE;
     uint8_t *out = mine->row;
-    *out++ = 0x9c;
-    *out++ = 1;
+    *out++ = has_accounts ? 0x9e : 0x9c;
+    *out++ = has_accounts ? 2 : 1;
     out = append(out, (struct p2l_span){row->terms, 34});
     out = append(out, row->statement);
     if (row->firms_size > 0) {
@@ -178,11 +234,16 @@ int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruct
     }
     out = write_legs(out, legs, kinds, leg_count, KIND_SECURITY);
     out = write_legs(out, legs, kinds, leg_count, KIND_MONEY);
+    if (has_accounts) {
+        out = write_accounts(out, stated, legs, leg_count, mine->row + AT_SENDER, mine->row + AT_COUNTERPARTY);
+        out = write_charges(out, legs, leg_count);
+    }
     mine->size = (size_t)(out - mine->row);
     if (!read_statement((struct p2l_span){mine->row, mine->size}, &mine->says))
         return 0;
     mine->says.amounts_max = rules_version >= GATE_POOLS_HAVE_NO_LEGS ? UINT64_MAX : P2L_LEGS_MAX; /* see was_for_python */
-    mine->named = row->firms_size > 0 && memcmp(row->counterparty, row->firms + 32, 32) != 0 ? row->counterparty : NULL;
+    mine->prefers_clients = has_accounts && row->firms_size > 0;
+    mine->named = !has_accounts && row->firms_size > 0 && memcmp(row->counterparty, row->firms + 32, 32) != 0 ? row->counterparty : NULL;
     mine->is_ordered = rules_version >= GATE_ORDERED_MATCHING;
     mine->ends_at_large = rules_version >= GATE_SIMPLE_DEALINGS;
     digests_of(&mine->says, 1, mine->is_ordered ? NULL : mine->exact, mine->parties);
@@ -220,6 +281,44 @@ static int amounts_agree(const struct p2l_statement *one, const struct p2l_state
 static int references_agree(const struct p2l_statement *one, const struct p2l_statement *other)
 {
     return one->reference.size == 0 || other->reference.size == 0 || same(one->reference, other->reference);
+}
+
+static int is_stated(const uint8_t *account)
+{
+    static const uint8_t UNSTATED[P2L_ACCOUNT_BYTES] = {0};
+    return memcmp(account, UNSTATED, sizeof UNSTATED) != 0;
+}
+
+static int accounts_agree(const struct p2l_statement *one, const struct p2l_statement *other)
+{
+    const size_t size = one->accounts.size < other->accounts.size ? one->accounts.size : other->accounts.size;
+    for (size_t at = 0; at + P2L_ACCOUNT_BYTES <= size; at += P2L_ACCOUNT_BYTES) {
+        const uint8_t *ours = one->accounts.data + at, *theirs = other->accounts.data + at;
+        if (is_stated(ours) && is_stated(theirs) && memcmp(ours, theirs, P2L_ACCOUNT_BYTES) != 0)
+            return 0;
+    }
+    return 1;
+}
+
+/* Whether each charge that only one of two sides states is paid by that side. */
+static int charges_agree(const struct p2l_statement *one, const struct p2l_statement *other)
+{
+    const struct p2l_statement *const sides[2] = {one, other};
+    const uint64_t tolerance = one->tolerance < other->tolerance ? one->tolerance : other->tolerance;
+    struct p2l_reader readers[2] = {p2l_reader_over(one->charges), p2l_reader_over(other->charges)};
+    struct p2l_leg next[2];
+    int has_next[2];
+    for (int side = 0; side < 2; side++)
+        has_next[side] = sides[side]->charge_count > 0 && p2l_leg_read(&readers[side], &next[side]);
+    while (has_next[0] || has_next[1]) {
+        const int order = !has_next[0] ? 1 : !has_next[1] ? -1 : p2l_firms_compare_charges(&next[0], &next[1], tolerance);
+        if (order != 0 && memcmp(next[order > 0].giver, sides[order > 0]->sides[0].data + 2, 32) != 0)
+            return 0;
+        for (int side = 0; side < 2; side++)
+            if (order == 0 || side == (order > 0))
+                has_next[side] = readers[side].position < readers[side].end && p2l_leg_read(&readers[side], &next[side]);
+    }
+    return 1;
 }
 
 static int find_by_digest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32])
@@ -267,6 +366,8 @@ static int differences(const struct p2l_statement *one, const struct p2l_stateme
         {same(one->calendar, other->calendar), "DDAT"},
         {amounts_agree(one, other, &apart), "DMON"},
         {references_agree(one, other), "NMAT"},
+        {accounts_agree(one, other), "NMAT"},
+        {charges_agree(one, other), "DMON"},
     };
     int count = 0;
     for (size_t i = sizeof fields / sizeof *fields; i-- > 0;)
@@ -474,6 +575,33 @@ static void prefer_sender(const struct p2l_state *state, const uint8_t prefix[AT
         }
 }
 
+static size_t count_unstated(const struct p2l_statement *statement)
+{
+    size_t count = 0;
+    for (size_t at = 0; at < statement->accounts.size; at += P2L_ACCOUNT_BYTES)
+        count += !is_stated(statement->accounts.data + at);
+    return count;
+}
+
+/* _most_specific in match_index.py. It replaces `found` if there is a better instruction. */
+static void prefer_clients(const struct p2l_state *state, const uint8_t prefix[AT_ID], struct p2l_span best_row,
+                           const struct p2l_statement *mine, uint8_t found[32])
+{
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    struct p2l_statement best, other;
+    size_t unstated = read_statement(best_row, &best) ? count_unstated(&best) : 0;
+    if (unstated == 0)
+        return;
+    p2l_cursor_open(&cursor, state, MATCHING, prefix, AT_ID, NULL);
+    for (int i = 0; i < MAX_SIMILAR && p2l_cursor_next(&cursor, &key, &row); i++)
+        if (read_statement(row, &other) && other.accounts.size > 0 && count_unstated(&other) < unstated &&
+            same(other.terms, best.terms) && same(other.charges, best.charges) && accounts_agree(mine, &other)) {
+            memcpy(found, key.data + AT_ID, 32);
+            unstated = count_unstated(&other);
+        }
+}
+
 static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statement *mine, int has_surcharges, uint8_t found[32])
 {
     struct search search = {.mine = &mine->says, .cash = cash_of(&mine->says), .has_surcharges = has_surcharges,
@@ -498,11 +626,12 @@ static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statem
     else
         reference_digest(search.best_reference, keys[0] + AT_REFERENCE);
     memcpy(keys[1] + AT_REFERENCE, ANY_REFERENCE, 4);
-    if (mine->named != NULL) {
+    if (mine->named != NULL)
         prefer_sender(journal->state, keys[0], search.best_row, mine->named, found);
-        memcpy(keys[0] + AT_ID, found, 32);
-        memcpy(keys[1] + AT_ID, found, 32);
-    }
+    if (mine->prefers_clients)
+        prefer_clients(journal->state, keys[0], search.best_row, &mine->says, found);
+    memcpy(keys[0] + AT_ID, found, 32);
+    memcpy(keys[1] + AT_ID, found, 32);
     return delete_keys(journal, keys, 1 + has_reference) ? 1 : -1;
 }
 

@@ -6,7 +6,11 @@
 
 #include "market/instructions.h"
 
-enum { P2L_STATEMENT_MAX = 2 + 34 + P2L_TERMS_MAX + 2 * (34 + 3 + 9 * P2L_LEGS_MAX) };
+enum { P2L_ACCOUNT_BYTES = 16 };
+enum {
+    P2L_STATEMENT_MAX = 2 + 34 + P2L_TERMS_MAX + 2 * (34 + 3 + 9 * P2L_LEGS_MAX) + 2 * 3 +
+                        P2L_LEGS_MAX * (2 * P2L_ACCOUNT_BYTES + 1 + P2L_LEG_MAX)
+};
 
 /* A row of MATCHING: what one side says of a trade. */
 struct p2l_statement {
@@ -14,6 +18,9 @@ struct p2l_statement {
     struct p2l_span days;     /* trade day, settlement day, calendar */
     struct p2l_span moved;    /* securities, quantities, cash: all that they say of legs but the amounts of money */
     struct p2l_span reference, calendar, quantities;
+    struct p2l_span terms;    /* from the sender to the amounts */
+    struct p2l_span accounts, charges; /* the bytes of the first, and the items of the second */
+    uint64_t charge_count;
     const uint8_t *securities, *cash;
     uint64_t trade_day, settle_day, tolerance, amounts[P2L_LEGS_MAX], amount_count, quantity_count;
     uint64_t amounts_max; /* of an own one: whoever meets a statement with more is left to Python */
@@ -25,6 +32,7 @@ struct p2l_own_statement {
     uint8_t row[P2L_STATEMENT_MAX];
     size_t size;
     const uint8_t *named;           /* the sender that is preferred among equals, or NULL */
+    int prefers_clients;            /* see _most_specific in match_index.py */
     int is_ordered;                 /* GATE_ORDERED_MATCHING */
     int ends_at_large;              /* GATE_SIMPLE_DEALINGS; see `nearest` in match_index.py */
     uint8_t exact[32], parties[32]; /* the digests of the counterpart; `exact` only if not is_ordered */

@@ -9,6 +9,7 @@ static const uint8_t UPGRADE_KEY[81] = {MATCHING_UPGRADE};
 
 /* Where the parts of a row's key begin. */
 enum { AT_DAY = 1, AT_SUBJECT = 5, AT_REFERENCE = 21, AT_UNBOOKED = 37, AT_ID = 38 };
+enum { AT_CLASS = 21, AT_HIGHEST = 22, AT_LOWEST = 30 };
 
 static int read_subject(const struct p2l_state *state, const struct p2l_leg *leg, uint8_t subject[80])
 {
@@ -40,10 +41,17 @@ int p2l_trade_key_bit(const struct p2l_trade_key *key, const struct p2l_state *s
 int p2l_trade_key_make(struct p2l_trade_key *key, const struct p2l_state *state, const struct p2l_instruction *row,
                        const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count)
 {
+    const int has_reference = row->reference.size > 0 || (pair != NULL && pair->reference.size > 0);
+    return has_reference ? p2l_trade_subject_make(key, state, row, pair, legs, kinds, count) : 0;
+}
+
+int p2l_trade_subject_make(struct p2l_trade_key *key, const struct p2l_state *state, const struct p2l_instruction *row,
+                           const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count)
+{
     const struct p2l_span reference = row->reference.size > 0 || pair == NULL ? row->reference : pair->reference;
     uint8_t subject[sizeof key->subject], digest[32];
     int has_security = 0;
-    for (int i = 0; reference.size > 0 && i < count; i++) {
+    for (int i = 0; i < count; i++) {
         if (kinds[i] != KIND_SECURITY)
             continue;
         if (!read_subject(state, &legs[i], subject))
@@ -59,13 +67,16 @@ int p2l_trade_key_make(struct p2l_trade_key *key, const struct p2l_state *state,
     if (row->origin != ORIGIN_VENUE && (key->sender_bit = p2l_trade_key_bit(key, state, row->by)) <= 0)
         return key->sender_bit;
     key->trade_day = row->trade_day;
-    p2l_sha256_tagged(TAG, key->subject, sizeof key->subject, digest);
-    p2l_sha256_tagged(TAG, reference.data, reference.size, key->reference);
+    key->has_reference = reference.size > 0;
     memset(key->row_key, 0, sizeof key->row_key);
     key->row_key[0] = KEYED_INSTRUCTION;
     p2l_store32(key->row_key + AT_DAY, row->trade_day < UINT32_MAX ? (uint32_t)row->trade_day : UINT32_MAX);
-    memcpy(key->row_key + AT_SUBJECT, digest, 16);
-    memcpy(key->row_key + AT_REFERENCE, key->reference, 16);
+    if (key->has_reference) {
+        p2l_sha256_tagged(TAG, key->subject, sizeof key->subject, digest);
+        p2l_sha256_tagged(TAG, reference.data, reference.size, key->reference);
+        memcpy(key->row_key + AT_SUBJECT, digest, 16);
+        memcpy(key->row_key + AT_REFERENCE, key->reference, 16);
+    }
     return p2l_state_width(state, SHARED) == sizeof key->row_key ? 1 : -1;
 }
 
@@ -105,13 +116,84 @@ static int mark_if_unregistered(struct p2l_journal *journal, const uint8_t *firm
     return p2l_state_get(journal->state, SHARED, key, &row) || p2l_journal_put(journal, SHARED, key, EMPTY, sizeof EMPTY);
 }
 
-int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, int unbooked, const uint8_t id[32])
+static int put_listing(const struct p2l_trade_key *key, struct p2l_journal *journal, const uint8_t *row_key)
 {
     static const uint8_t WITHOUT_LEGS[3] = {0x92, 1, 0x90};
-    if (!mark_if_unregistered(journal, key->subject) || !mark_if_unregistered(journal, key->subject + 32))
-        return 0;
-    return p2l_journal_put(journal, SHARED, complete_key(key, unbooked, id), WITHOUT_LEGS, sizeof WITHOUT_LEGS);
+    return mark_if_unregistered(journal, key->subject) && mark_if_unregistered(journal, key->subject + 32) &&
+           p2l_journal_put(journal, SHARED, row_key, WITHOUT_LEGS, sizeof WITHOUT_LEGS);
 }
+
+int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, int unbooked, const uint8_t id[32])
+{
+    return put_listing(key, journal, complete_key(key, unbooked, id));
+}
+
+/* Keys of terms ------------------------------------------------------------------------------------------------- */
+
+static uint64_t add_up_to_limit(uint64_t one, uint64_t other)
+{
+    return one > UINT64_MAX - other ? UINT64_MAX : one + other;
+}
+
+int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *key, const struct p2l_state *state,
+                       const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+{
+    uint8_t text[sizeof key->subject + 3 * 8], digest[32];
+    uint64_t numbers[3] = {row->settle_day}; /* and the units that each firm delivers */
+    terms->cash = 0;
+    terms->tolerance = row->origin == ORIGIN_PARTY ? row->tolerance : 0;
+    for (int i = 0; i < count; i++) {
+        if (memcmp(legs[i].asset, key->subject + 64, 16) == 0) {
+            const int bit = p2l_trade_key_bit(key, state, legs[i].giver);
+            if (bit <= 0)
+                return 0;
+            numbers[bit] = add_up_to_limit(numbers[bit], legs[i].amount);
+        } else if (!legs[i].is_charge) {
+            terms->cash = add_up_to_limit(terms->cash, legs[i].amount);
+        }
+    }
+    memcpy(text, key->subject, sizeof key->subject);
+    for (int i = 0; i < 3; i++)
+        p2l_store64(text + sizeof key->subject + 8 * i, numbers[i]);
+    p2l_sha256_tagged(TAG, text, sizeof text, digest);
+    memset(terms->row_key, 0, sizeof terms->row_key);
+    memcpy(terms->row_key, key->row_key, AT_SUBJECT);
+    memcpy(terms->row_key + AT_SUBJECT, digest, 16);
+    return 1;
+}
+
+int p2l_terms_key_lists_any(const struct p2l_terms_key *terms, const struct p2l_state *state, int class)
+{
+    const int has_lowest = terms->cash > terms->tolerance;
+    uint8_t after[sizeof terms->row_key];
+    struct p2l_cursor cursor;
+    struct p2l_span found, row;
+    memset(after, 0xff, sizeof after);
+    memcpy(after, terms->row_key, AT_CLASS);
+    after[AT_CLASS] = (uint8_t)class;
+    p2l_store64(after + AT_HIGHEST, terms->cash - terms->tolerance - 1);
+    p2l_cursor_open(&cursor, state, SHARED, after, AT_HIGHEST, has_lowest ? after : NULL);
+    for (int i = 0; i < MAX_CANDIDATES && p2l_cursor_next(&cursor, &found, &row); i++) {
+        if (p2l_load64(found.data + AT_LOWEST) <= add_up_to_limit(terms->cash, terms->tolerance))
+            return 1;
+        if (class <= P2L_BOTH_FIRMS)
+            break;
+    }
+    return 0;
+}
+
+int p2l_terms_key_list(struct p2l_terms_key *terms, const struct p2l_trade_key *key, struct p2l_journal *journal, int class,
+                       const uint8_t id[32])
+{
+    const uint64_t tolerance = class <= P2L_BOTH_FIRMS ? 0 : terms->tolerance;
+    terms->row_key[AT_CLASS] = (uint8_t)class;
+    p2l_store64(terms->row_key + AT_HIGHEST, add_up_to_limit(terms->cash, tolerance));
+    p2l_store64(terms->row_key + AT_LOWEST, terms->cash > tolerance ? terms->cash - tolerance : 0);
+    memcpy(terms->row_key + AT_ID, id, 32);
+    return put_listing(key, journal, terms->row_key);
+}
+
+/* Upgrades and registrations ------------------------------------------------------------------------------------ */
 
 static int has_shared_row(const struct p2l_state *state, const uint8_t *prefix, size_t size)
 {
@@ -121,7 +203,7 @@ static int has_shared_row(const struct p2l_state *state, const uint8_t *prefix, 
     return p2l_cursor_next(&cursor, &found, &row);
 }
 
-static int has_former_keys(const struct p2l_trade_key *key, const struct p2l_state *state)
+int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct p2l_state *state)
 {
     uint8_t prefix[81] = {REKEYING};
     if (!has_shared_row(state, prefix, 1))
@@ -137,36 +219,40 @@ static int has_former_keys(const struct p2l_trade_key *key, const struct p2l_sta
     return 0;
 }
 
+/* Reads the first fields of a MatchingUpgrade, in either schema. */
+static int read_upgrade(struct p2l_span row, uint64_t *day, uint64_t *time_ms)
+{
+    struct p2l_reader reader = p2l_reader_over(row);
+    uint64_t count, version, height;
+    return p2l_read_array(&reader, &count) && p2l_read_uint(&reader, &version) && version <= 2 && p2l_read_uint(&reader, day) &&
+           p2l_read_uint(&reader, &height) && p2l_read_uint(&reader, time_ms);
+}
+
 int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p2l_state *state)
 {
     struct p2l_span row;
-    struct p2l_reader reader;
-    uint64_t day;
-    if (has_former_keys(key, state))
+    uint64_t day, time_ms;
+    if (p2l_trade_key_is_being_rekeyed(key, state))
         return 1;
     if (!p2l_state_get(state, SHARED, UPGRADE_KEY, &row))
         return 0;
-    reader = p2l_reader_over(row);
-    if (!p2l_read_versioned(&reader, 4) || !p2l_read_uint(&reader, &day))
+    if (!read_upgrade(row, &day, &time_ms))
         return 1;
     return key->trade_day < day && p2l_references_may_list(state, key->reference);
 }
 
-int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row)
+int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row, int lists_terms)
 {
-    static const uint8_t EMPTY[5] = {0x94, 1, 0, 0, 0};
+    static const uint8_t EMPTY[5] = {0x94, 1, 0, 0, 0}, WITH_TERMS[6] = {0x95, 2, 0, 0, 0, 1};
     struct p2l_span upgrade;
-    struct p2l_reader reader;
-    uint64_t day, height, time_ms;
+    uint64_t day, time_ms;
     if (p2l_state_width(journal->state, SHARED) != sizeof UPGRADE_KEY)
         return 0;
     if (!p2l_state_get(journal->state, SHARED, UPGRADE_KEY, &upgrade))
-        return p2l_journal_put(journal, SHARED, UPGRADE_KEY, EMPTY, sizeof EMPTY);
+        return p2l_journal_put(journal, SHARED, UPGRADE_KEY, lists_terms ? WITH_TERMS : EMPTY, lists_terms ? sizeof WITH_TERMS : sizeof EMPTY);
     if (row->own_reference_size == 0 || row->reference.size == 0)
         return 1;
-    reader = p2l_reader_over(upgrade);
-    return p2l_read_versioned(&reader, 4) && p2l_read_uint(&reader, &day) && p2l_read_uint(&reader, &height) &&
-           p2l_read_uint(&reader, &time_ms) && row->settle_day >= time_ms / UINT64_C(86400000);
+    return read_upgrade(upgrade, &day, &time_ms) && row->settle_day >= time_ms / UINT64_C(86400000);
 }
 
 int p2l_references_may_list(const struct p2l_state *state, const uint8_t subject[32])

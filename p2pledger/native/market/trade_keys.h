@@ -6,20 +6,40 @@
 
 #include "market/instructions.h"
 
-/* Values of `unbooked`, beside the bits 1 and 2 of the two firms. */
-enum { P2L_KEYED_SIDE = 0, P2L_BOTH_FIRMS = 3, P2L_ON_VENUE_TRADE = 4 };
+/* The classes of rows, beside the bits 1 and 2 of the two firms. */
+enum { P2L_KEYED_SIDE = 0, P2L_BOTH_FIRMS = 3, P2L_ON_VENUE_TRADE = 4, P2L_AWAITING_REPORT = 4, P2L_UNREPORTED = 7 };
+
+/* The bytes of `row_key` that all rows of its trade date begin with. */
+enum { P2L_TRADE_DATE_PREFIX = 5 };
 
 struct p2l_trade_key {
     uint8_t subject[32 + 32 + 16]; /* the two firms and the security */
     uint8_t reference[32];         /* its subject in the index of references */
     uint8_t row_key[81];
     uint64_t trade_day;
-    int sender_bit;
+    int sender_bit, has_reference;
+};
+
+struct p2l_terms_key {
+    uint8_t row_key[81];
+    uint64_t cash, tolerance;
 };
 
 /* key_of: 1; 0 if there is none; -1 if it is for Python. `pair` may be NULL. */
 int p2l_trade_key_make(struct p2l_trade_key *key, const struct p2l_state *state, const struct p2l_instruction *row,
                        const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count);
+/* subject_of, likewise. Without `has_reference`, the key serves only to make a key of terms. */
+int p2l_trade_subject_make(struct p2l_trade_key *key, const struct p2l_state *state, const struct p2l_instruction *row,
+                           const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count);
+/* terms_key, of labelled legs. 0 if it is for Python. */
+int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *key, const struct p2l_state *state,
+                       const struct p2l_instruction *row, const struct p2l_leg *legs, int count);
+/* Whether with_equal_terms finds anything in one class. */
+int p2l_terms_key_lists_any(const struct p2l_terms_key *terms, const struct p2l_state *state, int class);
+int p2l_terms_key_list(struct p2l_terms_key *terms, const struct p2l_trade_key *key, struct p2l_journal *journal, int class,
+                       const uint8_t id[32]);
+/* is_being_rekeyed in placing.py. */
+int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct p2l_state *state);
 /* TradeKey.bit_of, or -1. */
 int p2l_trade_key_bit(const struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t *account);
 /* Whether any instruction is listed, apart from `besides`, which may be NULL. */
@@ -29,7 +49,7 @@ int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, i
 /* Whether list_earlier_trades or list_from_former_keys in earlier_trades.py has anything to read. */
 int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p2l_state *state);
 /* Writes an empty MatchingUpgrade, unless there is one. 0 for a side with a common reference that was due before it. */
-int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row);
+int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row, int lists_terms);
 
 /* Whether the index of references may list an instruction under this subject. */
 int p2l_references_may_list(const struct p2l_state *state, const uint8_t subject[32]);

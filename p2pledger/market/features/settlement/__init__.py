@@ -1,6 +1,8 @@
 """Settlement instructions, from entry to finality.
 
 rows.py       an instruction, its legs and its participants
+record.py     a trade as one object
+charges.py    tells charges from principal legs
 entry/        the operations that enter, correct, affirm, hold and cancel one
 matching/     which instructions state the same trade
 agreement.py  the steps that both share: participants, the match and the end

@@ -38,6 +38,7 @@ from p2pledger.market.conditions.parties import holder_of, same_party, signer_of
 from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.settlement.added_charges import collect_added_charges
+from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.closures import has_more_time, moved_on
 from p2pledger.market.features.settlement.credit.usage import free_credit, use_limits
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
@@ -48,10 +49,16 @@ from p2pledger.market.features.settlement.fails.waiting import forget_blocked
 from p2pledger.market.features.settlement.former_legs import forget_former_legs
 from p2pledger.market.features.settlement.legacy import unordered_index
 from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.firms import exchange_accounts, firms_of, legs_by_firm
+from p2pledger.market.features.settlement.matching.firms import firms_of, legs_by_firm, stated_accounts
 from p2pledger.market.features.settlement.matching.late_sides import may_match_late, with_missed_transformations
-from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.matching.trade_keys import key_of, list_trade, unlist
+from p2pledger.market.features.settlement.matching.terms import Statement, sorted_numbers
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    key_of,
+    list_by_terms,
+    list_trade,
+    subject_of,
+    unlist,
+)
 from p2pledger.market.features.settlement.queue.listing import leave_queue
 from p2pledger.market.features.settlement.rows import (
     REPLACED,
@@ -134,11 +141,12 @@ def stop_waiting(books: Books, identifier: bytes, row: InstructionRow) -> None:
     match_index.remove(books, identifier, statement)
 
 
-def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> Statement:
+def statement_of(books: Books, identifier: bytes, row: InstructionRow, *, with_accounts: bool = False) -> Statement:
     """Return an instruction's terms in the form in which matching compares them."""
-    legs = legs_by_firm(row, legs_of(books, identifier))
+    stated = legs_of(books, identifier)
+    legs = legs_by_firm(row, stated)
     by, counterparty = firms_of(row)
-    return Statement.of(
+    statement = Statement.of(
         by=by,
         counterparty=counterparty,
         reference=row.reference,
@@ -146,8 +154,10 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> Statem
         settle_day=row.settle_day,
         calendar=row.calendar,
         tolerance=row.tolerance,
-        legs=[(leg, require_asset(books, leg.asset).kind) for leg in legs],
+        legs=[(leg, require_asset(books, leg.asset).kind) for leg in principal_legs(legs)],
     )
+    charges = tuple(replace(legs[at], is_charge=False) for at in sorted_numbers(legs, is_charge=True))
+    return replace(statement, accounts=stated_accounts(row, stated) if with_accounts else b"", charges=charges)
 
 
 def match_instruction(
@@ -166,6 +176,8 @@ def match_instruction(
     note_agreement(books, place, identifier, require_instruction(books, identifier), last)
     if place.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
         list_trade(books, key, identifier, row)
+    if place.has(Gate.PLACE_OF_TRADE) and (key := subject_of(books, identifier, row)):
+        list_by_terms(books, key, identifier, row)
 
 
 def is_live(books: Books, identifier: bytes, trade: InstructionRow) -> bool:
@@ -200,18 +212,17 @@ def match_if_all_agree(
         put_instruction(books, identifier, replace(row, reason=IsoReason.NMAT))
 
 
-def join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
-    """Join two matching instructions: one becomes the principal, and the other follows it."""
-    other_row = require_instruction(books, other)
-    legs, other_legs = legs_of(books, identifier), legs_of(books, other)
-    mine_counts = _sells(books, row, legs) and not _sells(books, other_row, other_legs)
-    if by_firm := place.has(Gate.FIRMS_MATCH):
-        row, other_row = exchange_accounts(books, identifier, row, other, other_row)
-        require_able_to_trade(books, place, other, other_row)
-    if mine_counts:
-        principal, head, follower, tail = identifier, row, other, other_row
-    else:
-        principal, head, follower, tail = other, other_row, identifier, row
+def merge_pair(
+    books: Books,
+    place: BlockContext,
+    principal: bytes,
+    head: InstructionRow,
+    follower: bytes,
+    tail: InstructionRow,
+    last: bytes,
+) -> None:
+    """Make one of two matching instructions follow the other, and match them. ``last`` answers for a late match."""
+    by_firm = place.has(Gate.FIRMS_MATCH)
     tail = with_due(books, follower, tail, None, 0)
     same_legs = head.legs_digest == tail.legs_digest
     for account, said in list(participants_of(books, follower)):
@@ -221,13 +232,13 @@ def join(books: Books, place: BlockContext, identifier: bytes, row: InstructionR
         head = carry(books, principal, head, account, AffirmationRow(agrees, said.held))
     books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
     calendar = require_calendar(books, head.calendar)
-    place.effort.is_unusual |= bool(other_row.transformed_ms) or calendar.closed_day(head.effective_day) is not None
+    place.effort.is_unusual |= bool(head.transformed_ms or tail.transformed_ms)
+    place.effort.is_unusual |= calendar.closed_day(head.effective_day) is not None
     head = moved_on(books, head)
     day = max(head.effective_day, tail.effective_day)
     head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
     if may_match_late(place, head):
         head = with_missed_transformations(books, place, principal, head)
-    last = row.by if row.entry.height >= other_row.entry.height else other_row.by
     match_instruction(books, place, principal, head, last)
 
 
@@ -242,7 +253,7 @@ def require_able_to_trade(books: Books, place: BlockContext, identifier: bytes, 
         raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
 
 
-def _sells(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+def is_seller(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
     """Return whether the sender or its party receives the first cash leg, and so is the seller.
 
     A broker also sells for its sub-account, unless it is the buyer.

@@ -53,7 +53,7 @@ from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.market.features.settlement.matching.match_index import Search
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides, forget_affirmed
-from p2pledger.market.features.settlement.matching.rekeying import rekey_instructions
+from p2pledger.market.features.settlement.matching.rekeying import place_again, rekey_instructions
 from p2pledger.market.features.settlement.matching.searches import reindex_unmatched
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction, MatchingUpgrade
@@ -120,6 +120,7 @@ SETTLEMENT: Final = Feature(
         DueKind.UNAFFIRMED_TIMEOUT: time_out_unaffirmed,
         DueKind.UNMATCHED_TIMEOUT: time_out_unmatched,
         DueKind.REKEY_INSTRUCTIONS: rekey_instructions,
+        DueKind.PLACE_AGAIN: place_again,
         DueKind.REJECTION_EXPIRY: expire_rejection,
         DueKind.REVIEW_UNMATCHED: review_unmatched,
     },

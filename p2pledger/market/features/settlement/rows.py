@@ -94,6 +94,14 @@ LINK_REFUSED: Final = "it could not be linked to its trade"
 """The ``rule`` of a conflicting side whose terms may be those of its trade."""
 REPEATS_TRADE: Final = "its firms have already matched a trade with this reference"
 """The ``rule`` of a venue's instruction that arrived after the sides of its trade."""
+TOO_MANY_SIDES: Final = "too many sides have its reference"
+IN_DOUBT: Final = "it equals a trade that may be the same"
+"""The ``rule`` of a side or a venue's report that waits until the firms say whether it repeats that trade."""
+MATCH_REFUSED: Final = "its match is refused"
+"""The beginning of the ``rule`` of a side whose counterpart waits too, as when a limit has no room."""
+BEING_REGISTERED: Final = "accounts of its firms are being registered"
+BOOKED_BY_FIRMS: Final = "replaced by the firms' own trade"
+"""The ``rule`` of an allocation that its firms had matched before it was made."""
 
 
 class Processing(IntEnum):

@@ -80,7 +80,7 @@ def _has_named_trade(books: Books, identifier: bytes, side: InstructionRow) -> b
 
 def is_too_late_to_match(calendar: CalendarRow, place: BlockContext, operation: Instruct) -> bool:
     """Return whether a side has missed a strict cut-off, but may still name an existing trade."""
-    if not (may_be_late(place, operation) and operation.own_reference and operation.reference):
+    if not (may_be_late(place, operation) and operation.own_reference and (operation.reference or operation.venue)):
         return False
     today = calendar.day_of(place.time_ms)
     is_closed = calendar.is_business_day(today) and place.time_ms > calendar.cut_off_ms(today)

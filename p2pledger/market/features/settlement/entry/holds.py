@@ -22,6 +22,7 @@ from p2pledger.market.features.settlement.rows import (
     require_revocable,
     waiting_reason,
 )
+from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.frozen_records import replace
 
 
@@ -31,6 +32,9 @@ def set_hold(
     """Set or release a participant's hold on a principal instruction."""
     said = require_participant(books, identifier, account)
     require_revocable(row)
+    if said.held_for:  # From now on the hold is the participant's own.
+        said = replace(said, held_for=b"")
+        books.put(AffirmationRow, affirmation_key(identifier, account), said)
     if said.held == on:
         return
     books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, held=on))
@@ -50,8 +54,13 @@ def holders_of_firm(books: Books, identifier: bytes, account: bytes) -> list[byt
     return [each for each, said in participants_of(books, identifier) if said.held and holder_of(books, each) == firm]
 
 
-def pass_holds(books: Books, place: BlockContext, side: bytes, sender: bytes, trade: bytes) -> None:
-    """Put the holds of a side's firm on its trade, unless that has settled. Refuse if they cannot stop it."""
+def pass_holds(
+    books: Books, place: BlockContext, side: bytes, sender: bytes, trade: bytes, *, is_conflicting: bool = False
+) -> None:
+    """Put the holds of a side's firm on its trade, unless that has settled. Refuse if they cannot stop it.
+
+    A conflicting side may mean another trade, so it can take back the holds that only it has caused.
+    """
     for holder in holders_of_firm(books, side, sender):
         row = require_instruction(books, trade)
         if row.settlement is Settlement.SETTLED:
@@ -61,4 +70,16 @@ def pass_holds(books: Books, place: BlockContext, side: bytes, sender: bytes, tr
         own = [account for account in participants if signer_of(books, account) == signer]
         # A hold also stops an account of the firm with other keys, which can then release it.
         own = own or [account for account in participants if holder_of(books, account) == holder_of(books, holder)]
-        set_hold(books, place, trade, row, own[0] if own and holder not in own else holder, on=True)
+        account = own[0] if own and holder not in own else holder
+        before = require_participant(books, trade, account)
+        set_hold(books, place, trade, row, account, on=True)
+        if is_conflicting and (not before.held or before.held_for == side):
+            books.put(AffirmationRow, affirmation_key(trade, account), replace(before, held=True, held_for=side))
+
+
+def take_back_holds(books: Books, place: BlockContext, side: bytes, trade: bytes) -> None:
+    """Release the holds that a conflicting side has passed to a trade, if it has one."""
+    for account, said in list(participants_of(books, trade)) if trade else ():
+        row = require_instruction(books, trade) if said.held_for == side else None
+        if row and row.is_open and row.due_kind != DueKind.CYCLE:
+            set_hold(books, place, trade, row, account, on=False)

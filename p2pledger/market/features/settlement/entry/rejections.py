@@ -16,6 +16,7 @@ from p2pledger.market.features.settlement.agreement import (
     terminate,
 )
 from p2pledger.market.features.settlement.entry.holds import holders_of_firm
+from p2pledger.market.features.settlement.entry.unmatched import with_expiry
 from p2pledger.market.features.settlement.fails.outages import extended
 from p2pledger.market.features.settlement.matching.trade_keys import (
     key_of,
@@ -110,6 +111,14 @@ def end_rejection(books: Books, identifier: bytes, row: InstructionRow) -> None:
         unschedule(books, rejection.deadline_ms + 1, DueKind.REJECTION_EXPIRY, identifier)
         if row.matched is Matched.UNMATCHED:
             unlist(books, identifier, row)
+
+
+def reopen(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Make a rejected side an unmatched one again. Return its row, unwritten."""
+    end_rejection(books, identifier, row)
+    for account, said in list(participants_of(books, identifier)):
+        books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, cancels=False))
+    return with_expiry(books, place, identifier, replace(row, processing=Processing.ACCEPTED, rule="", cancels=0))
 
 
 def expire_rejection(books: Books, place: BlockContext, reference: bytes) -> int:

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from operator import attrgetter
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -19,10 +20,12 @@ from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.conditions.retired import require_in_window, require_not_retired
 from p2pledger.market.features.settlement.agreement import (
     IN_DEFAULT,
+    carry,
     close,
     match_if_all_agree,
     names_defaulter,
     read_converting_assets,
+    require_able_to_trade,
     terminate,
     with_participant,
 )
@@ -35,7 +38,7 @@ from p2pledger.market.features.settlement.entry.dates import (
     require_before_cut_off,
     require_timely,
 )
-from p2pledger.market.features.settlement.entry.holds import holders_of_firm, set_hold
+from p2pledger.market.features.settlement.entry.holds import holders_of_firm, set_hold, take_back_holds
 from p2pledger.market.features.settlement.entry.legs import take_legs
 from p2pledger.market.features.settlement.entry.rejections import can_be_resent, end_rejection, reject
 from p2pledger.market.features.settlement.entry.repeats import require_no_repeat
@@ -45,11 +48,16 @@ from p2pledger.market.features.settlement.fees import is_digest_for
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import NewSide, side_subject
 from p2pledger.market.features.settlement.matching.bare_affirmation import match_affirmed
-from p2pledger.market.features.settlement.matching.linking import require_no_conflict, states_all_deliveries
-from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade, unlist
+from p2pledger.market.features.settlement.matching.comparing import states_all_deliveries
+from p2pledger.market.features.settlement.matching.linking import require_no_conflict
+from p2pledger.market.features.settlement.matching.placing import place_instruction, withdraw
+from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade, subject_of, unlist
+from p2pledger.market.features.settlement.matching.venue_reports import cancel_in_doubt, place_report
 from p2pledger.market.features.settlement.real_time import with_earlier_attempt
 from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
+    IN_DOUBT,
+    NEVER,
     REJECTED_BY_PARTICIPANT,
     SUPERSEDED,
     AffirmationRow,
@@ -94,6 +102,8 @@ from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["RULES"]
 
+_NAMING: Final = attrgetter("reference", "venue", "otc")
+
 
 class InstructRule:
     """Enters a settlement instruction, with all or the first of its legs.
@@ -105,8 +115,8 @@ class InstructRule:
                 a trade date after the record date of each security's last reorganisation, except for a late side
     changes     a new instruction with its legs, participants and scheduled task. Once complete, it is accepted and
                 matched with any equal waiting instruction of the counterparty. It is rejected if an account in its legs
-                has defaulted in its market. From rules version 8 on, a side is linked to the trade that its common
-                reference names, or conflicts with it
+                has defaulted in its market. A side or a venue's report may instead be linked to an existing trade,
+                or conflict with it
     refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
                 bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
                 venue_off, over_limit; for a side: retired, bad_netting, cycle_closed
@@ -125,7 +135,11 @@ class InstructRule:
         if place.has(Gate.FIRMS_MATCH):
             operation = _with_implied_counterparty(books, place, operation)
             if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
-                books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade())
+                books.put(
+                    MatchingUpgrade,
+                    MatchingUpgrade.key(),
+                    MatchingUpgrade(terms_height=int(place.has(Gate.PLACE_OF_TRADE))),
+                )
         if operation.own_reference:
             require_no_repeat(books, place, operation)
         row = _begin(books, place, identifier, operation)
@@ -254,6 +268,8 @@ class AffirmRule:
         if place.effort.is_still_simple:
             is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms or row.conflict or row.added_charges)
             place.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
+        if place.has(Gate.PLACE_OF_TRADE) and _answers_doubt(books, place, operation, identifier, row, said):
+            return
         if said.affirmed:
             return
         read_converting_assets(books, identifier)
@@ -274,6 +290,33 @@ class AffirmRule:
             match_affirmed(books, place, identifier, row, is_separate=operation.separate)
         else:
             put_instruction(books, identifier, row)
+
+
+def _answers_doubt(
+    books: Books, place: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow, said: AffirmationRow
+) -> bool:
+    """Place a report in doubt, or the sender's own side without a place, as a separate trade. Return whether it is one.
+
+    For a side, this is the answer of programs that cannot state a place of trade.
+    """
+    place.effort.is_unusual |= row.is_unmatched and operation.separate and said.affirmed
+    is_own_side = row.is_side and operation.account == row.by and operation.separate and not (row.venue or row.otc)
+    if not row.is_unmatched or not (is_own_side or row.origin is Origin.VENUE):
+        return False
+    place.effort.is_unusual = True
+    require_able_to_trade(books, place, identifier, row)
+    key = subject_of(books, identifier, row)
+    if key is None or not key.bit_of(books, operation.account):
+        raise Refused(Reason.NOT_A_PARTICIPANT, "only its firms say whether it is a separate trade")
+    if is_own_side:
+        place_instruction(books, place, identifier, replace(withdraw(books, place, identifier, row), otc=True), row.by)
+        return True
+    if not row.conflict or not operation.separate:
+        why = f"it may be your trade {row.conflict.hex()[:16]}" if row.conflict else row.rule
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, why)
+    row = carry(books, identifier, row, operation.account, AffirmationRow(True))
+    place_report(books, place, identifier, row, is_separate=True)
+    return True
 
 
 def _is_right_digest(
@@ -303,8 +346,9 @@ class CorrectInstructionRule:
     signed by   by
     needs       an accepted, unmatched instruction of at most 16 legs that no corporate action has transformed, or from
                 rules version 8 on a rejected side; terms that *instruct* would accept
-    changes     the counterparty, common reference, dates, calendar, legs and time of entry. The identifier, the own
-                reference and the two parties' holds stay; other deliverers must affirm again
+    changes     the counterparty, common reference, dates, calendar, legs and place of trade. The identifier, the
+                own reference and the two parties' holds stay; other deliverers must affirm again. The time of entry
+                stays if the other firm, the dates and the legs do
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, already_matched,
                 bad_legs, expelled, before_window, unknown_calendar, bad_value_date, late, for each leg: zero_amount,
                 self_trade, unknown_account, unknown_asset, over_limit; for a side: bad_netting, cycle_closed,
@@ -321,6 +365,8 @@ class CorrectInstructionRule:
         old = require_instruction(books, identifier)
         if operation.by != old.by:
             raise Refused(Reason.NOT_A_PARTICIPANT, "only its sender corrects an instruction")
+        if old.origin is Origin.VENUE and old.is_unmatched:
+            raise Refused(Reason.BAD_LEGS, "a venue cancels its report, and sends another")
         if not can_be_resent(books, identifier, old):
             require_open(old)
         if old.matched is Matched.MATCHED:
@@ -335,6 +381,7 @@ class CorrectInstructionRule:
             keeps_place = old.is_unmatched and not old.conflict and _keeps_trade(books, old, operation)
             end_rejection(books, identifier, old)
             unlist(books, identifier, old)
+            take_back_holds(books, place, identifier, old.conflict)
         close(books, identifier, old, Processing.CANCELLED, IsoReason.CANI)
         for account, _ in list(participants_of(books, identifier)):
             books.put(AffirmationRow, affirmation_key(identifier, account), None)
@@ -342,15 +389,27 @@ class CorrectInstructionRule:
             books.put(LegRow, leg_key(identifier, index), None)
         terms = operation.reference, operation.trade_day, operation.settle_day, operation.calendar, old.tolerance
         restated = Instruct(old.by, bytes(16), old.origin, counterparty, *terms, len(legs), legs, old.own_reference)
+        stating = operation if operation.venue or operation.otc else old
+        restated = replace(restated, venue=stating.venue, otc=stating.otc)
         row = _begin(books, place, identifier, restated)
+        has_same_terms = place.has(Gate.PLACE_OF_TRADE) and _has_same_terms(books, old, restated)
+        row = replace(row, entry=old.entry if has_same_terms else NEVER)
         for account in holders:
             row = with_participant(books, identifier, row, account, affirmed=False)
             books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(account == old.by, True))
         row = replace(row, holds=len(holders), former_digests=old.former_digests or old.legs_digest)
-        take_legs(books, place, identifier, replace(row, first_trade_day=old.first_trade_day or old.trade_day), legs)
+        row = replace(row, first_trade_day=old.first_trade_day or old.trade_day)
+        is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old)
+        take_legs(books, place, identifier, row, legs, is_changed=is_changed)
         require_before_cut_off(books, place, identifier, restated)
         if not keeps_place:
             require_timely(books, place, identifier, restated)
+
+
+def _has_same_terms(books: Books, old: InstructionRow, restated: Instruct) -> bool:
+    """Return whether a correction keeps the other firm, the dates and the legs, and so the time of entry."""
+    has_same_firm = holder_of(books, restated.counterparty or old.by) == holder_of(books, old.counterparty or old.by)
+    return has_same_firm and restated.digest in (old.legs_digest, old.stated_digest)
 
 
 def _keeps_trade(books: Books, old: InstructionRow, operation: CorrectInstruction) -> bool:
@@ -440,6 +499,9 @@ class CancelRule:
             books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
             row = replace(row, cancels=row.cancels + (not said.cancels))
             reject(books, place, identifier, row, operation.by)
+            return
+        if row.origin is Origin.VENUE and row.rule == IN_DOUBT and operation.by != row.by:
+            cancel_in_doubt(books, place, identifier, row, operation.by)
             return
         if row.matched is Matched.UNMATCHED:
             if operation.by != row.by:

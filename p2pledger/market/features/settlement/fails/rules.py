@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import IndebtedCust
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of, fail_rules_row
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.matching.linking import require_no_conflict
+from p2pledger.market.features.settlement.matching.venue_reports import place_allocations
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.queue.rules import SetPriorityRule
 from p2pledger.market.features.settlement.queue.waking import requeue_all
@@ -60,6 +61,7 @@ from p2pledger.primitives.market.fails import (
     SetFailRules,
     SetPriority,
     SettlePart,
+    part_id,
 )
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
@@ -265,6 +267,11 @@ class AllocateBlockRule:
             pieces = replace(pieces, allocated_by=operation.account, shares=operation.allocations)
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
         terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
+        if place.has(Gate.PLACE_OF_TRADE):
+            first = pieces.parts + 1
+            place_allocations(
+                books, place, [part_id(identifier, first + at) for at in range(len(operation.allocations))]
+            )
 
     def _judge(
         self,

@@ -1,15 +1,15 @@
-"""Matching by account, before rules version 8. ``placing.py`` has the current rule."""
+"""Matching by account, before rules version 8. ``matching/placing.py`` has the current rule."""
 
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.settlement.agreement import (
-    join,
     statement_of,
     wait_for_counterpart,
 )
 from p2pledger.market.features.settlement.legacy import unordered_index
+from p2pledger.market.features.settlement.legacy.joining import join
 from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,

@@ -9,11 +9,10 @@ from collections.abc import Iterable
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import Rekeying, holder_of
 from p2pledger.market.features.settlement.agreement import (
     carry,
     is_live,
-    join,
     match_instruction,
     statement_of,
     stop_waiting,
@@ -25,6 +24,7 @@ from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.matching.late_sides import require_present_units
 from p2pledger.market.features.settlement.matching.linking import sides_with
 from p2pledger.market.features.settlement.matching.near_matches import differing_fields, find_own_side, record_affirmed
+from p2pledger.market.features.settlement.matching.searches import join_waiting, require_no_doubt
 from p2pledger.market.features.settlement.matching.trade_keys import (
     ON_VENUE_TRADE,
     SIDE,
@@ -32,6 +32,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     key_of,
     unbooked_firms,
 )
+from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import (
     SUPERSEDED,
     InstructionRow,
@@ -57,7 +58,7 @@ def match_affirmed(
         _require_affirmable(books, place, identifier, row, is_separate=is_separate)
     stop_waiting(books, identifier, row)
     if place.has(Gate.TRADES_SETTLE_ONCE):
-        statement = statement_of(books, identifier, row)
+        statement = statement_of(books, identifier, row, with_accounts=place.has(Gate.PLACE_OF_TRADE))
         own = None if is_separate else find_own_side(books, place, identifier, row, statement)
         differing = set(differing_fields(statement, own[1])) if own else set()
         if own and place.has(Gate.FIRMS_MATCH):
@@ -66,7 +67,7 @@ def match_affirmed(
             row = _supersede(books, place, identifier, row, own[0])
         elif own:
             match_index.remove(books, *own)
-            join(books, place, identifier, row, own[0])
+            join_waiting(books, place, identifier, row, own[0])
             return
         record_affirmed(books, identifier, row, statement)
     match_instruction(books, place, identifier, row, row.counterparty)
@@ -89,10 +90,14 @@ def _require_affirmable(
     require_present_units(books, (leg.asset for leg in legs_of(books, identifier)), row.trade_day)
     if row.conflict:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
+    if place.has(Gate.PLACE_OF_TRADE):
+        place.effort.is_unusual |= row.is_side and (bool(row.rule) or any(books.rows(Rekeying)))
+        require_no_doubt(books, record_of(books, identifier, row))
     key = key_of(books, identifier, row) if row.is_side and not is_separate else None
     if key is None:
         return
-    list_from_former_keys(books, place, key)
+    if not place.has(Gate.PLACE_OF_TRADE):
+        list_from_former_keys(books, place, key)
     sides = sides_with(books, place, key, SIDE, ON_VENUE_TRADE, besides=identifier)
     if trade := booked_trade(books, key, row.counterparty, sides):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"its common reference names trade {trade.hex()[:16]}")

@@ -1,4 +1,4 @@
-"""Firms match, not accounts: the legs of an instruction by firm, and the exchange of accounts at a match.
+"""Firms match, not accounts: the legs of an instruction by firm, and the accounts that it states.
 
 An account can be registered to a firm while its instruction waits. So the instruction stores the firms under which it
 is indexed, in ``InstructionRow.firms``:
@@ -15,14 +15,16 @@ from collections.abc import Sequence
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.limits import LimitRow, limits_over
-from p2pledger.market.conditions.markets import market_of, member_of
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.settlement.charges import label_charges
 from p2pledger.market.features.settlement.fails.parts import write_legs
+from p2pledger.market.features.settlement.matching.terms import ACCOUNT_BYTES, UNSTATED, sorted_numbers
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     LegRow,
     affirmation_key,
+    leg_key,
     legs_of,
     participants_of,
     require_instruction,
@@ -60,43 +62,41 @@ def legs_by_firm(row: InstructionRow, legs: Sequence[LegRow]) -> Sequence[LegRow
         return legs
     firm_of = dict(zip((SENDER, COUNTERPARTY), firms_of(row), strict=True))
     return [
-        LegRow(firm_of.get(deliverer, leg.giver), firm_of.get(receiver, leg.taker), leg.asset, leg.amount)
+        replace(leg, giver=firm_of.get(deliverer, leg.giver), taker=firm_of.get(receiver, leg.taker))
         for leg, deliverer, receiver in zip(legs, row.firms[64::2], row.firms[65::2], strict=True)
     ]
 
 
-def sorted_numbers(legs: Sequence[LegRow]) -> list[int]:
-    """Return the numbers of legs, in the order in which they correspond to those of a matching instruction."""
-    return sorted(range(len(legs)), key=lambda at: (legs[at].giver, legs[at].taker, legs[at].asset, legs[at].amount))
+def write_labels(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Mark the charges among a complete instruction's legs."""
+    legs = legs_of(books, identifier)
+    for index, leg in enumerate(label_charges(books, legs, row.place_of_trade)):
+        if leg != legs[index]:
+            books.put(LegRow, leg_key(identifier, index), leg)
 
 
-def exchange_accounts(
-    books: Books, identifier: bytes, row: InstructionRow, other: bytes, other_row: InstructionRow
-) -> tuple[InstructionRow, InstructionRow]:
-    """Give each of two matching instructions the accounts that the other's firm has chosen. Return their rows."""
-    if not (row.firms or other_row.firms):
-        return row, other_row
-    legs, other_legs = legs_of(books, identifier), legs_of(books, other)
-    by_firm, their_firm = list(legs_by_firm(row, legs)), firms_of(row)[1]
-    for at, other_at in zip(sorted_numbers(by_firm), sorted_numbers(legs_by_firm(other_row, other_legs)), strict=True):
-        ours, theirs = legs[at], other_legs[other_at]
-        deliverer = theirs.giver if by_firm[at].giver == their_firm else ours.giver
-        receiver = theirs.taker if by_firm[at].taker == their_firm else ours.taker
-        for named in {ours.giver, theirs.giver} - {deliverer}:
-            _require_same_protection(books, row.calendar, named, LegRow(deliverer, receiver, ours.asset, ours.amount))
-        legs[at] = LegRow(deliverer, receiver, ours.asset, ours.amount)
-        other_legs[other_at] = LegRow(deliverer, receiver, theirs.asset, theirs.amount)
-    return restate(books, identifier, row, other_row.by, legs), restate(books, other, other_row, row.by, other_legs)
+def with_clients(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Return a bilateral instruction's row with the clients that it states for the other firm, unwritten."""
+    accounts = (account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker))
+    clients = {account for account, role in zip(accounts, row.firms[64:], strict=False) if role == COUNTERPARTY}
+    return replace(row, clients=b"".join(sorted(clients - {firms_of(row)[1]})))
 
 
-def _require_same_protection(books: Books, calendar: str, named: bytes, leg: LegRow) -> None:
-    """Refuse a deliverer that lacks a protection which is tied to the one account that the other firm named.
+def stated_accounts(row: InstructionRow, legs: Sequence[LegRow]) -> bytes:
+    """Return ``Statement.accounts``. A side states all of its own accounts, and the other firm's but its main one."""
+    by_firm, (ours, theirs), stated = legs_by_firm(row, legs), firms_of(row), []
+    for at in sorted_numbers(by_firm) if len(legs) <= LEGS_IN_BASE_COST else ():
+        for firm, account in ((by_firm[at].giver, legs[at].giver), (by_firm[at].taker, legs[at].taker)):
+            is_stated = firm == ours or (firm == theirs and account != firm)
+            stated.append(account[:ACCOUNT_BYTES] if is_stated else UNSTATED)
+    return b"".join(stated)
+
+
+def require_same_limit(books: Books, named: bytes, leg: LegRow) -> None:
+    """Refuse a deliverer that escapes a counterparty limit on the one account that the other firm named.
 
     A limit on the firm covers whichever account it chooses.
     """
-    market = market_of(books, calendar)
-    if market and member_of(books, market, named) and not member_of(books, market, leg.giver):
-        raise Refused(Reason.BAD_NETTING, "one side names a member, and the other a non-member account")
 
     def is_limited(deliverer: bytes) -> bool:
         keys = limits_over(books, deliverer, leg.taker, leg.asset, by_firm=True)

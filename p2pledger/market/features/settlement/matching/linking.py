@@ -1,63 +1,59 @@
-"""A common reference names one trade: a side that repeats it is linked to that trade, or conflicts with it.
+"""Links a side to the trade that it states, or marks it as conflicting.
 
-A linked side follows its trade as the second half of a pair does. It has its own legs, without other parties' fees.
-The core leaves a side to Python whenever its trade key lists a trade.
+A linked side follows its trade as the second half of a pair does, and settles nothing more than its own new charges.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Sequence
-from contextlib import suppress
-
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.market.features.settlement.agreement import (
-    is_live,
-    require_able_to_trade,
-)
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.features.settlement.added_charges import add_charges
+from p2pledger.market.features.settlement.agreement import is_live, require_able_to_trade
 from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.entry.holds import pass_holds
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
 from p2pledger.market.features.settlement.fails.parts import pass_consent
 from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.matching.comparing import Link, states_all_deliveries
+from p2pledger.market.features.settlement.matching.decision import has_own_accounts
 from p2pledger.market.features.settlement.matching.firms import restate
 from p2pledger.market.features.settlement.matching.trade_keys import (
-    BOTH_FIRMS,
+    AWAITING_REPORT,
+    UNBOOKED,
     KeyedInstruction,
     TradeKey,
     charge,
     find_listing,
-    key_of,
+    list_by_terms,
     list_side,
     list_trade,
     listed,
+    subject_of,
+    terms_key,
     unbooked_firms,
+    unlist_by_terms,
+    with_equal_terms,
 )
 from p2pledger.market.features.settlement.real_time import with_earlier_attempt
+from p2pledger.market.features.settlement.record import TradeId, TradeRecord
 from p2pledger.market.features.settlement.rows import (
-    LINK_REFUSED,
+    IN_DOUBT,
     AffirmationRow,
     InstructionRow,
     IsoReason,
-    LegRow,
     affirmation_key,
     legs_of,
     participants_of,
-    principal_of,
     put_instruction,
     require_instruction,
     require_participant,
     require_revocable,
     with_due,
 )
+from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import (
-    Origin,
-)
-from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 
 
@@ -70,160 +66,57 @@ def sides_with(books: Books, place: BlockContext, key: TradeKey, *classes: int, 
     return sides
 
 
-def is_on_party_trade(books: Books, side: bytes) -> bool:
-    """Return whether a listed side has retired, or belongs to a live trade that no venue entered."""
-    if books.row(InstructionRow, side) is None:
-        return True
-    identifier, trade = principal_of(books, side)
-    return trade.origin is Origin.PARTY and is_live(books, identifier, trade)
+def link_side(
+    books: Books, place: BlockContext, key: TradeKey, side: TradeRecord, principal: TradeId, link: Link
+) -> None:
+    """Make a side follow its trade. It affirms for its accounts if it states exactly what they deliver."""
+    pass_holds(books, place, side.id, side.sender, principal)
+    pass_consents(books, key, side.id, side.row, principal)
+    trade, own_bit = require_instruction(books, principal), key.bit_of(books, side.sender)
+    if trade.is_open and has_own_accounts(books, key, side, link):
+        for account, said in list(participants_of(books, side.id)):
+            is_own = said.affirmed and key.bit_of(books, account) == own_bit
+            if is_own and states_all_deliveries(link.agreed, account, link.legs):
+                trade = with_affirmation(books, place, principal, trade, account)
+    row = with_due(books, side.id, side.row, None, 0)
+    row = replace(row, calendar=trade.calendar, pair=principal, is_principal=False)
+    restate(books, side.id, row, row.counterparty, link.legs)
+    terms = terms_key(books, key, trade, link.agreed)
+    by_terms = unlist_by_terms(books, terms, principal, *UNBOOKED)
+    trade = replace(trade, links=trade.links + side.id)
+    put_instruction(books, principal, trade)
+    add_charges(books, place, principal, link.new_charges)
+    if by_terms:
+        list_by_terms(books, key, principal, trade, by_terms.legs, is_reported=True)
+    if key.reference:
+        list_side(books, key, side.id, trade.origin)
+    named = key._replace(reference=key.reference or trade.reference)
+    if listing := find_listing(books, named, principal):
+        books.put(KeyedInstruction, listing[0], None)
+        list_trade(books, named, principal, trade, listing[1].legs)
+    for doubtful, _ in with_equal_terms(books, terms, AWAITING_REPORT + own_bit):
+        if (other := books.row(InstructionRow, doubtful)) and other.conflict == principal:
+            schedule(books, place.time_ms, DueKind.PLACE_AGAIN, doubtful)
 
 
-def attach_to_trade(
-    books: Books, place: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey, only: bytes = b""
-) -> bool:
-    """Link a side to the trade that it names, or write it as conflicting. Return False if there is no such trade.
-
-    With ``only``, that trade is the one candidate, and the caller has charged for it.
-    """
-    bit = key.bit_of(books, side.by)
-    if only:
-        is_unbooked = unbooked_firms(books, key, require_instruction(books, only)) & bit
-        found = find_listing(books, key, only)
-        candidates = [(only, found[1])] if found and is_unbooked else []
-    else:
-        list_earlier_trades(books, place, key)
-        candidates = listed(books, key, bit, BOTH_FIRMS)
-    conflict, has_retired = b"", False
-    for candidate, listing in candidates:
-        place.effort.is_unusual = True
-        if (trade := books.row(InstructionRow, candidate)) is None or trade.trade_day != key.trade_day:
-            has_retired = True
-        elif is_live(books, candidate, trade):
-            agreed = listing.legs or legs_of(books, candidate)
-            charge(place, 0 if only else len(agreed) * SEARCH_STEP_WORK)
-            if side.settle_day == trade.settle_day and (legs := _stated_legs(books, key, identifier, side, agreed)):
-                _link(books, place, key, identifier, side, candidate, legs, agreed)
-                list_side(books, key, identifier, trade.origin)
-                return True
-            conflict = conflict or candidate
-    if conflict:
-        pass_holds(books, place, identifier, side.by, conflict)
-        _put_conflicting(books, key, identifier, side, conflict)
-    elif has_retired:
-        raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
-    return bool(conflict)
-
-
-def attach_without_refusal(
-    books: Books, place: BlockContext, identifier: bytes, side: InstructionRow, key: TradeKey, only: bytes = b""
-) -> bool:
-    """Like ``attach_to_trade``, for a side that is on the ledger already. A refusal makes it conflicting.
-
-    If it kept waiting, it could match a side without a common reference, and settle beside its trade.
-    """
-    mark = books.savepoint()
-    with suppress(Refused):
-        return attach_to_trade(books, place, identifier, side, key, only)
-    books.roll_back_to(mark)
-    if not only:
-        list_earlier_trades(books, place, key)
-    trades = [only] if only else [each for each, _ in listed(books, key, key.bit_of(books, side.by), BOTH_FIRMS)]
-    if not trades:
-        return False
-    trade = next((each for each in trades if books.row(InstructionRow, each)), trades[0])
-    with suppress(Refused):
-        pass_holds(books, place, identifier, side.by, trade)
-    _put_conflicting(books, key, identifier, replace(side, rule=LINK_REFUSED), trade)
-    return True
-
-
-def _put_conflicting(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:
-    if books.row(InstructionRow, trade):
-        _pass_consents(books, key, identifier, side, trade)
-    list_side(books, key, identifier)
+def put_conflicting(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:
+    if books.row(InstructionRow, trade) and side.rule != IN_DOUBT:
+        pass_consents(books, key, identifier, side, trade)
+    if key.reference:
+        list_side(books, key, identifier)
     put_instruction(books, identifier, replace(side, conflict=trade, reason=IsoReason.NMAT))
 
 
-def is_between_firms(books: Books, key: TradeKey, leg: LegRow) -> bool:
-    return key.bit_of(books, leg.giver) | key.bit_of(books, leg.taker) == BOTH_FIRMS
-
-
-def _stated_legs(
-    books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, agreed: Sequence[LegRow]
-) -> list[LegRow]:
-    """Return the trade's legs in the order in which a side states them; none if the side has other terms."""
-    own_bit = key.bit_of(books, side.by)
-
-    def means(stated: bytes, account: bytes) -> bool:
-        bit = key.bit_of(books, account)
-        is_of_firm = bit != 0 and key.bit_of(books, stated) == bit
-        return stated == account or (is_of_firm and (bit != own_bit or stated in key.firms))
-
-    left = [leg for leg in agreed if own_bit in (key.bit_of(books, leg.giver), key.bit_of(books, leg.taker))]
-    legs = []
-    for stated in legs_of(books, identifier):
-        tolerance = side.tolerance if require_asset(books, stated.asset).kind is AssetKind.MONEY else 0
-        for leg in left:
-            is_near = leg.asset == stated.asset and abs(leg.amount - stated.amount) <= tolerance
-            if is_near and means(stated.giver, leg.giver) and means(stated.taker, leg.taker):
-                left.remove(leg)
-                legs.append(leg)
-                break
-        else:
-            return []
-    return [] if any(is_between_firms(books, key, leg) for leg in left) else legs
-
-
-def _link(
-    books: Books,
-    place: BlockContext,
-    key: TradeKey,
-    identifier: bytes,
-    side: InstructionRow,
-    principal: bytes,
-    legs: Sequence[LegRow],
-    agreed: Sequence[LegRow],
-) -> None:
-    """Make a side follow its trade. ``legs`` are those that it states, of the trade's ``agreed`` ones."""
-    pass_holds(books, place, identifier, side.by, principal)
-    _pass_consents(books, key, identifier, side, principal)
-    trade = require_instruction(books, principal)
-    own_bit = key.bit_of(books, side.by)
-    names_own_accounts = all(
-        account == named or key.bit_of(books, account) != own_bit
-        for leg, stated in zip(legs, legs_of(books, identifier), strict=True)
-        for account, named in ((leg.giver, stated.giver), (leg.taker, stated.taker))
-    )
-    participants = participants_of(books, identifier)
-    accounts = [account for account, said in participants if said.affirmed and key.bit_of(books, account) == own_bit]
-    for account in accounts if trade.is_open else ():
-        if names_own_accounts and states_all_deliveries(agreed, account, legs):
-            trade = _with_affirmation(books, place, principal, trade, account)
-    side = with_due(books, identifier, side, None, 0)
-    side = replace(side, calendar=trade.calendar, pair=principal, is_principal=False)
-    restate(books, identifier, side, side.counterparty, legs)
-    trade = replace(trade, links=trade.links + identifier)
-    put_instruction(books, principal, trade)
-    if listing := find_listing(books, key, principal):
-        books.put(KeyedInstruction, listing[0], None)
-        list_trade(books, key, principal, trade, listing[1].legs)
-
-
-def _pass_consents(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:
+def pass_consents(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:
     """Copy the choices of a side's firm about partial settlement to its open trade."""
-    accounts = {account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)}
-    for account in sorted(accounts) if require_instruction(books, trade).is_open else ():
+    if not require_instruction(books, trade).is_open:
+        return
+    for account in sorted({account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)}):
         if key.bit_of(books, account) == key.bit_of(books, side.by):
             pass_consent(books, identifier, side, account, trade, account)
 
 
-def states_all_deliveries(agreed: Sequence[LegRow], account: bytes, legs: Sequence[LegRow]) -> bool:
-    """Return whether an account delivers in a trade, and in no legs but these."""
-    owed = Counter(leg for leg in agreed if leg.giver == account)
-    return bool(owed) and owed <= Counter(legs)
-
-
-def _with_affirmation(
+def with_affirmation(
     books: Books, place: BlockContext, identifier: bytes, trade: InstructionRow, account: bytes
 ) -> InstructionRow:
     said = require_participant(books, identifier, account)
@@ -241,7 +134,7 @@ def _with_affirmation(
 
 def conflicting_trade(books: Books, identifier: bytes, side: InstructionRow) -> bytes:
     """Return the trade with which a side conflicts; empty if there is none, or if the conflict has lapsed."""
-    if not side.conflict or (key := key_of(books, identifier, side)) is None:
+    if not side.conflict or not side.is_side or (key := subject_of(books, identifier, side)) is None:
         return b""
     trade = books.row(InstructionRow, side.conflict)
     if trade is None:
@@ -251,6 +144,7 @@ def conflicting_trade(books: Books, identifier: bytes, side: InstructionRow) -> 
 
 
 def require_no_conflict(books: Books, identifier: bytes, side: InstructionRow) -> None:
-    """Refuse an operation on a side that would leave the trade with its common reference untouched."""
+    """Refuse an operation on a side that would leave the trade which it may mean untouched."""
     if side.is_open and (trade := conflicting_trade(books, identifier, side)):
-        raise Refused(Reason.NOT_MATCHED, f"it differs from its trade {trade.hex()[:16]}")
+        how = "it may be trade" if side.rule == IN_DOUBT else "it differs from its trade"
+        raise Refused(Reason.NOT_MATCHED, f"{how} {trade.hex()[:16]}")

@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.matching.terms import (
     MATCHING_FIELDS,
     MOST_COUNTERPARTS,
     MOST_NEIGHBOURS,
+    UNSTATED,
     Statement,
 )
 from p2pledger.market.features.settlement.rows import require_instruction
@@ -40,6 +41,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 
 MARKER: Final = b"\xff" * 4
@@ -112,7 +114,7 @@ def _cash(statement: Statement) -> int:
 
 
 def _leg_count(statement: Statement) -> int:
-    return len(statement.quantities) + len(statement.amounts)
+    return len(statement.quantities) + len(statement.amounts) + len(statement.charges)
 
 
 def _cash_in(key: bytes) -> int:
@@ -144,11 +146,18 @@ def _groups(mine: Statement) -> tuple[bytes, bytes]:
 
 
 def take_counterpart(
-    books: Books, place: BlockContext, identifier: bytes, mine: Statement, sender: bytes = b""
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    mine: Statement,
+    sender: bytes = b"",
+    *,
+    prefers_clients: bool = False,
 ) -> bytes | None:
     """Remove the best matching instruction of the counterparty from the index and return it, if one is found.
 
-    Otherwise schedule the rest of the search, if candidates may be left. Among equals, ``sender``'s is preferred.
+    Otherwise schedule the rest of the search, if candidates may be left. Among equals, ``sender``'s is preferred, or
+    with ``prefers_clients`` the one that states most accounts.
     """
     best, is_unfinished, steps = None, False, _Steps(place.effort)
     place.effort.is_unusual |= mine.tolerance.bit_length() > USUAL_TOLERANCE_BITS
@@ -161,6 +170,7 @@ def take_counterpart(
         best, is_unfinished = None, True
     if best is not None:
         found = (sender and _sent_by(books, sender, best[2])) or best[1]
+        found = _most_specific(books, mine, found, best[2]) if prefers_clients else found
         remove(books, found, best[2])
         return found
     if is_unfinished:
@@ -174,6 +184,16 @@ def _sent_by(books: Books, sender: bytes, statement: Statement) -> bytes | None:
         if other == statement and require_instruction(books, key[32:]).by == sender:
             return key[32:]
     return None
+
+
+def _most_specific(books: Books, mine: Statement, found: bytes, statement: Statement) -> bytes:
+    """Return the instruction that states most accounts, among the first that differ from this one only in those."""
+    unstated = statement.stated_accounts.count(UNSTATED)
+    for key, other in islice(books.rows(Statement, keys_of(b"", statement)[0]), MAX_SIMILAR) if unstated else ():
+        is_better = bool(other.accounts) and other.stated_accounts.count(UNSTATED) < unstated
+        if is_better and replace(other, accounts=statement.accounts) == statement and mine.agrees(other, "accounts"):
+            found, unstated = key[32:], other.stated_accounts.count(UNSTATED)
+    return found
 
 
 def continue_search(books: Books, place: BlockContext, identifier: bytes, mine: Statement) -> None:

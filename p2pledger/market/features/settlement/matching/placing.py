@@ -1,76 +1,96 @@
-"""The matching rule from rules version 8 on (docs/reference/protocol/sides.md).
+"""Places an instruction of one firm with another: it is linked, matched or conflicting, or it waits.
 
-Each firm instructs from its own books, and each instruction matches once. Only references and equal terms decide.
+``decision.py`` compares it with existing trades. A new one seeks its counterpart, unless it names a venue. A valid side
+that cannot proceed waits with its time of entry, and is placed again.
 
-The core places the instructions that name no existing trade (``native/market/instruction_entry.c``): keep both in sync.
+The core places the instructions that are new (``native/market/instruction_entry.c``): keep both in sync.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions.parties import signer_of
+from p2pledger.engine.ledger.rule import BlockContext, Refused, truncate_rule_name
+from p2pledger.market.conditions.parties import Rekeying, holder_of, signer_of
 from p2pledger.market.features.settlement.agreement import (
-    join,
     require_able_to_trade,
     statement_of,
     stop_waiting,
     wait_for_counterpart,
 )
-from p2pledger.market.features.settlement.entry.rejections import can_be_resent, end_rejection, reject
-from p2pledger.market.features.settlement.entry.unmatched import with_expiry
-from p2pledger.market.features.settlement.legacy.earlier_trades import list_from_former_keys
+from p2pledger.market.features.settlement.entry.holds import pass_holds, take_back_holds
+from p2pledger.market.features.settlement.entry.rejections import can_be_resent, reject, reopen
 from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.firms import with_firms
-from p2pledger.market.features.settlement.matching.linking import attach_to_trade, attach_without_refusal
+from p2pledger.market.features.settlement.matching.decision import Answer, Decision, decide_side, doubted_trade
+from p2pledger.market.features.settlement.matching.firms import with_clients, with_firms
+from p2pledger.market.features.settlement.matching.linking import link_side, put_conflicting
+from p2pledger.market.features.settlement.matching.pairing import pair
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import (
     SIDE,
     KeyedInstruction,
-    charge,
-    key_of,
+    TradeKey,
     list_side,
+    list_side_by_terms,
+    subject_of,
+    unlist,
 )
+from p2pledger.market.features.settlement.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.rows import (
+    BEING_REGISTERED,
+    IN_DOUBT,
+    LINK_REFUSED,
+    MATCH_REFUSED,
     AffirmationRow,
     InstructionRow,
-    Processing,
+    IsoReason,
     affirmation_key,
     participants_of,
+    put_instruction,
     require_instruction,
 )
-from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
+from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.reasons import Reason
 
 MAX_BARRED: Final = 4
-"""The limit on the counterparts of one instruction that are rejected because their accounts can no longer trade."""
+"""The limit on the counterparts of one instruction that are set aside, because they cannot trade or are in doubt."""
+USUAL_CLIENTS: Final = 4
+"""The number of stated clients for which the core has room."""
+_RETRY_PERIODS_MS: Final = tuple(1_000 * 4**power for power in range(5))
+_TEMPORARY: Final = (Reason.OVER_LIMIT, Reason.NOT_MATCHED)
 
 
 def place_instruction(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, was_waiting: bool = False
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b"", *, is_new: bool = True
 ) -> None:
-    """Link or match a complete bilateral instruction, or let it wait."""
-    row = with_firms(books, identifier, _with_own_affirmations(books, identifier, row))
-    key = key_of(books, identifier, row) if row.is_side else None
-    if key and not was_waiting:
-        list_from_former_keys(books, place, key)
-    attach = attach_without_refusal if was_waiting else attach_to_trade
-    if key and attach(books, place, identifier, row, key):
+    """Place a complete bilateral instruction that no index lists. ``last`` is as in ``pair``.
+
+    One that was on the ledger already is never refused for its link: it conflicts instead.
+    """
+    row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
+    side = record_of(books, identifier, with_clients(books, identifier, row))
+    place.effort.is_unusual |= len(side.row.clients) > 32 * USUAL_CLIENTS
+    key = subject_of(books, identifier, row) if row.is_side else None
+    if key and waits_for_registration(books, place, side, key):
         return
-    statement = statement_of(books, identifier, row)
-    if other := _take_counterpart(books, place, identifier, row, statement):
-        join(books, place, identifier, row, other)
+    if key and _follow_decision(books, place, key, side, decide_side(books, place, side, key), is_new=is_new):
+        return
+    other = b""
+    if key and row.venue:
+        put_instruction(books, identifier, replace(side.row, reason=IsoReason.CMIS))
+        if not key.reference:
+            list_side_by_terms(books, key, identifier, side.row)
     else:
-        match_index.add(books, identifier, statement)
-        wait_for_counterpart(books, place, identifier, row, match_index.nearest(books, statement, ends_at_large=True))
+        other = _match_or_wait(books, place, side, last)
     # One half of a pair stands for both.
-    if key and not (other and books.row(KeyedInstruction, key.row_key(SIDE, other))):
+    if key and key.reference and not (other and books.row(KeyedInstruction, key.row_key(SIDE, other))):
         list_side(books, key, identifier)
 
 
-def _with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Affirm for the deliverers that have the sender's keys. A counterparty always agrees for itself."""
     if row.participants == 2:
         return row
@@ -81,45 +101,126 @@ def _with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow)
     return row
 
 
-def _take_counterpart(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
-) -> bytes | None:
-    """Take a matching instruction from the index. One that can no longer trade is rejected, as it hides others."""
-    named = row.counterparty if row.counterparty != statement.counterparty else b""
-    for _ in range(MAX_BARRED):
-        if (other := match_index.take_counterpart(books, place, identifier, statement, named)) is None:
-            return None
-        other_row = require_instruction(books, other)
+def is_being_rekeyed(books: Books, key: TradeKey) -> bool:
+    return any(any(books.rows(Rekeying, Rekeying.prefix(holder_of(books, firm)))) for firm in key.firms)
+
+
+def waits_for_registration(books: Books, place: BlockContext, record: TradeRecord, key: TradeKey) -> bool:
+    """Let an instruction wait while its firms' trades get new keys (``rekeying.py``). Return whether it does."""
+    if not is_being_rekeyed(books, key):
+        return False
+    place.effort.is_unusual = True
+    put_instruction(books, record.id, replace(record.row, reason=IsoReason.NARR, rule=BEING_REGISTERED))
+    schedule(books, place.time_ms + 1, DueKind.PLACE_AGAIN, record.id)
+    return True
+
+
+def retry_later(books: Books, place: BlockContext, record: TradeRecord) -> None:
+    """Have an instruction placed again: the longer it has waited, the later, but within five minutes.
+
+    The time is a multiple of the period, so that repeated requests give one task.
+    """
+    age_ms = place.time_ms - record.row.entry.time_ms
+    period_ms = max((each for each in _RETRY_PERIODS_MS if each <= age_ms), default=_RETRY_PERIODS_MS[0])
+    schedule(books, (place.time_ms // period_ms + 1) * period_ms, DueKind.PLACE_AGAIN, record.id)
+
+
+def _follow_decision(
+    books: Books, place: BlockContext, key: TradeKey, side: TradeRecord, decision: Decision, *, is_new: bool
+) -> bool:
+    """Link a side or write it as conflicting. Return False if it is new."""
+    if decision.answer is Answer.NEW:
+        return False
+    if decision.is_in_doubt:
+        _put_in_doubt(books, key, side, decision.trade)
+        return True
+    mark, row = books.savepoint(), side.row
+    try:
+        if decision.answer is Answer.REPEAT:
+            raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
+        if decision.link:
+            link_side(books, place, key, side, decision.trade, decision.link)
+            return True
+        pass_holds(books, place, side.id, side.sender, decision.trade, is_conflicting=True)
+    except Refused as refusal:
+        if is_new and refusal.reason is not Reason.OVER_LIMIT:
+            raise
+        # If it kept waiting, it could match another side, and settle beside its trade.
+        books.roll_back_to(mark)
+        row = replace(row, rule=LINK_REFUSED)
+        with suppress(Refused):
+            pass_holds(books, place, side.id, side.sender, decision.trade, is_conflicting=True)
+        if refusal.reason is Reason.OVER_LIMIT:
+            retry_later(books, place, side)
+    put_conflicting(books, key, side.id, row, decision.trade)
+    return True
+
+
+def _put_in_doubt(books: Books, key: TradeKey, side: TradeRecord, trade: bytes) -> None:
+    put_conflicting(books, key, side.id, replace(side.row, rule=IN_DOUBT), trade)
+    list_side_by_terms(books, key, side.id, side.row)
+
+
+def _match_or_wait(books: Books, place: BlockContext, side: TradeRecord, last: bytes) -> bytes:
+    """Match an instruction and return its counterpart, or let it wait for one."""
+    statement, row = statement_of(books, side.id, side.row, with_accounts=True), side.row
+    if other := _take_counterpart(books, place, side, statement):
+        mark = books.savepoint()
         try:
-            require_able_to_trade(books, place, other, other_row)
-        except Refused:
+            pair(books, place, side, other, last)
+        except Refused as refusal:
+            if not row.is_side or refusal.reason not in _TEMPORARY:
+                raise
+            books.roll_back_to(mark)
             place.effort.is_unusual = True
-            reject(books, place, other, other_row, b"")
+            match_index.add(books, other.id, statement_of(books, other.id, other.row, with_accounts=True))
+            row = replace(row, rule=truncate_rule_name(f"{MATCH_REFUSED}: {refusal.rule}"))
+            retry_later(books, place, side)
         else:
-            return other
-    match_index.continue_search(books, place, identifier, statement)
+            return other.id
+    match_index.add(books, side.id, statement)
+    wait_for_counterpart(books, place, side.id, row, match_index.nearest(books, statement, ends_at_large=True))
+    return b""
+
+
+def _take_counterpart(books: Books, place: BlockContext, side: TradeRecord, statement: Statement) -> TradeRecord | None:
+    """Take a matching instruction from the index. Those that cannot match are set aside, as they would hide others."""
+    for _ in range(MAX_BARRED):
+        found = match_index.take_counterpart(books, place, side.id, statement, prefers_clients=bool(side.row.firms))
+        if found is None:
+            return None
+        other = record_of(books, found, require_instruction(books, found))
+        try:
+            require_able_to_trade(books, place, other.id, other.row)
+        except Refused:
+            reject(books, place, other.id, other.row, b"")
+        else:
+            key = subject_of(books, other.id, other.row) if other.row.is_side else None
+            if key is None or not (trade := doubted_trade(books, other, key)):
+                return other
+            _put_in_doubt(books, key, other, trade)
+        place.effort.is_unusual = True
+    match_index.continue_search(books, place, side.id, statement)
     return None
 
 
-def place_again(books: Books, place: BlockContext, identifier: bytes, trade: bytes) -> None:
-    """Offer a new trade to a waiting, conflicting or rejected side with its key. Otherwise the side stays as it is."""
-    row = require_instruction(books, identifier)
-    if not (row.is_unmatched or can_be_resent(books, identifier, row)):
-        return
-    if (key := key_of(books, identifier, row)) is None:
-        return
-    charge(place, row.leg_count * SEARCH_STEP_WORK)
-    mark = books.savepoint()
-    if row.is_unmatched:
+def withdraw(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Take an unmatched instruction out of all indexes and conflicts, to place it again. Return its row, unwritten."""
+    if row.counterparty:
         stop_waiting(books, identifier, row)
-    else:
-        row = _reopen(books, place, identifier, row)
-    if not attach_without_refusal(books, place, identifier, replace(row, conflict=b"", rule=""), key, trade):
-        books.roll_back_to(mark)
+    unlist(books, identifier, row)
+    take_back_holds(books, place, identifier, row.conflict)
+    return replace(row, conflict=b"", rule="")
 
 
-def _reopen(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
-    end_rejection(books, identifier, row)
-    for account, said in list(participants_of(books, identifier)):
-        books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, cancels=False))
-    return with_expiry(books, place, identifier, replace(row, processing=Processing.ACCEPTED, rule="", cancels=0))
+def offer_trade(books: Books, place: BlockContext, identifier: bytes, trade: bytes) -> None:
+    """Offer a new trade to a waiting, conflicting or rejected side. It stays as it is unless it states that trade."""
+    row = books.row(InstructionRow, identifier)
+    if row is None or not (row.is_unmatched or can_be_resent(books, identifier, row)):
+        return
+    if (key := subject_of(books, identifier, row)) is None:
+        return
+    decision = decide_side(books, place, record_of(books, identifier, row), key, trade)
+    if decision.answer is not Answer.NEW and not decision.is_in_doubt:
+        row = withdraw(books, place, identifier, row if row.is_unmatched else reopen(books, place, identifier, row))
+        _follow_decision(books, place, key, record_of(books, identifier, row), decision, is_new=False)

@@ -1,5 +1,5 @@
-"""Indexes existing instructions by their present firms: all when rules version 8 begins, and those of an account
-that is registered to a firm.
+"""Indexes existing instructions by their present firms: all when rules version 8 or 9 begins, and those of an
+account that is registered to a firm.
 
 A pass places the waiting instructions again, and gives the trades their keys. The pass over all instructions reads
 MATCHING first, ahead of other tasks, and then a page of INSTRUCTIONS in each block. An account's pass reads its
@@ -19,19 +19,27 @@ from p2pledger.market.conditions.parties import Rekeying, rekeying_key
 from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.agreement import (
     is_live,
+    require_able_to_trade,
     stop_waiting,
 )
 from p2pledger.market.features.settlement.fails.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
+from p2pledger.market.features.settlement.legacy import placing as legacy_placing
 from p2pledger.market.features.settlement.legacy.earlier_trades import list_existing_trade
+from p2pledger.market.features.settlement.matching.firms import write_labels
 from p2pledger.market.features.settlement.matching.linking import sides_with
-from p2pledger.market.features.settlement.matching.placing import place_again, place_instruction
+from p2pledger.market.features.settlement.matching.placing import offer_trade, place_instruction, retry_later, withdraw
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import (
     SIDE,
     MatchingUpgrade,
+    find_listing,
     key_of,
+    list_by_terms,
+    subject_of,
 )
+from p2pledger.market.features.settlement.matching.venue_reports import place_report
+from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     require_instruction,
@@ -42,6 +50,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SCHEDULED_TASK_WORK
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE_ROWS: Final = 128
@@ -61,6 +70,16 @@ def begin_matching_upgrade(books: Books, place: BlockContext) -> bool:
     return True
 
 
+def begin_terms_upgrade(books: Books, place: BlockContext) -> bool:
+    """Begin the pass again in the first block of rules version 9. Return whether it did."""
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) if place.has(Gate.PLACE_OF_TRADE) else None
+    if upgrade is None or upgrade.terms_height:
+        return False
+    books.put(MatchingUpgrade, MatchingUpgrade.key(), replace(upgrade, terms_height=place.height))
+    _continue(books, _ALL, Rekeying(is_in_matching=True), 0)
+    return True
+
+
 def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) -> None:
     books.put(Rekeying, rekeying_key(books, reference), position)
     schedule(books, time_ms, DueKind.REKEY_INSTRUCTIONS, reference)
@@ -71,16 +90,52 @@ def rekey_instructions(books: Books, place: BlockContext, reference: bytes) -> i
 
     Each instruction costs 1, or its legs if it is placed again. Searches cost their work.
     """
-    place = replace(place, effort=WorkMeter())
-    place.effort.begin(U64_MAX, is_simple=False)  # The page ends early instead of a refusal.
+    place = _with_own_meter(place)
     cost = _take_step(books, place, reference)
     return cost + place.effort.work // SCHEDULED_TASK_WORK
+
+
+def place_again(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: places an instruction that could not proceed. The cost is its legs and the work of searches."""
+    row = books.row(InstructionRow, reference)
+    if row is None or not row.is_unmatched or not (row.is_side or row.origin is Origin.VENUE):
+        return 1
+    place = _with_own_meter(place)
+    if not _place_waiting(books, place, reference, row):
+        retry_later(books, place, record_of(books, reference, row))
+    return row.leg_count + place.effort.work // SCHEDULED_TASK_WORK
+
+
+def _with_own_meter(place: BlockContext) -> BlockContext:
+    place = replace(place, effort=WorkMeter())
+    place.effort.begin(U64_MAX, is_simple=False)  # A page ends early instead of a refusal.
+    return place
+
+
+def _place_waiting(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Place an unmatched instruction again, and return True. After a refusal it waits as before."""
+    mark = books.savepoint()
+    try:
+        if not place.has(Gate.PLACE_OF_TRADE):
+            stop_waiting(books, identifier, row)
+            legacy_placing.place_instruction(books, place, identifier, row, was_waiting=True)
+        elif row.origin is Origin.VENUE:
+            require_able_to_trade(books, place, identifier, row)
+            place_report(books, place, identifier, row)
+        else:
+            row = withdraw(books, place, identifier, row)
+            write_labels(books, identifier, row)
+            place_instruction(books, place, identifier, row, is_new=False)
+    except Refused:
+        books.roll_back_to(mark)
+        return False
+    return True
 
 
 def _take_step(books: Books, place: BlockContext, reference: bytes) -> int:
     position = books.row(Rekeying, rekeying_key(books, reference)) or Rekeying()
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
-    before_height = upgrade.height if reference == _ALL else place.height
+    before_height = max(upgrade.height, upgrade.terms_height) if reference == _ALL else place.height
     if reference == _ALL and position.is_in_matching:
         key = next((key for key, _ in books.rows(Statement, after=position.after or None)), b"")
         _continue(books, reference, Rekeying(key, is_in_matching=bool(key)), 0)
@@ -117,16 +172,17 @@ def _rekey(books: Books, place: BlockContext, identifier: bytes, before_height: 
     if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
         return 1
     if row.is_unmatched and row.is_bilateral and not row.conflict and not only_lists:
-        mark = books.savepoint()
-        try:
-            stop_waiting(books, identifier, row)
-            place_instruction(books, place, identifier, row, was_waiting=True)
-        except Refused:  # It names no trade. It waits as before, and a correction shows why it cannot match.
-            books.roll_back_to(mark)
+        _place_waiting(books, place, identifier, row)
         return row.leg_count
-    if is_live(books, identifier, row) and (key := key_of(books, identifier, row)):
+    if not is_live(books, identifier, row):
+        return 1
+    if key := key_of(books, identifier, row):
         list_existing_trade(books, key, identifier, row)
-        for side in sides_with(books, place, key, SIDE) if only_lists else ():  # They may name only the firm.
-            if books.row(InstructionRow, side):
-                place_again(books, place, side, identifier)
+    if place.has(Gate.PLACE_OF_TRADE) and (subject := subject_of(books, identifier, row)):
+        listing = find_listing(books, subject, identifier)
+        list_by_terms(books, subject, identifier, row, listing[1].legs if listing else ())
+    offer = offer_trade if place.has(Gate.PLACE_OF_TRADE) else legacy_placing.place_again
+    for side in sides_with(books, place, key, SIDE) if key and only_lists else ():  # They may name only the firm.
+        if books.row(InstructionRow, side):
+            offer(books, place, side, identifier)
     return 1

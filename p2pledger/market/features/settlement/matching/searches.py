@@ -8,21 +8,28 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.features.settlement.agreement import (
-    join,
     names_defaulter,
     statement_of,
 )
 from p2pledger.market.features.settlement.legacy import unordered_index
+from p2pledger.market.features.settlement.legacy.joining import join
 from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.match_index import Search
+from p2pledger.market.features.settlement.matching.pairing import pair
+from p2pledger.market.features.settlement.matching.placing import is_being_rekeyed
 from p2pledger.market.features.settlement.matching.terms import MOST_COUNTERPARTS
+from p2pledger.market.features.settlement.matching.trade_keys import subject_of
+from p2pledger.market.features.settlement.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.rows import (
+    BEING_REGISTERED,
     InstructionRow,
     Matched,
     require_instruction,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.reasons import Reason
 
 
 def schedule_reindexing(books: Books, place: BlockContext) -> None:
@@ -43,7 +50,7 @@ def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> in
     identifier, statement = first[0][32:], first[1]
     row = require_instruction(books, identifier)
     unordered_index.strike(books, identifier, statement)
-    if not _join_waiting(
+    if not _try_to_join(
         books, place, identifier, row, lambda: match_index.take_counterpart(books, place, identifier, statement)
     ):
         match_index.add(books, identifier, statement)
@@ -60,9 +67,10 @@ def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
     identifier, row = search.instruction, books.row(InstructionRow, search.instruction)
     rest, cost = None, 1
     if row is not None and row.is_open and row.matched is Matched.UNMATCHED and not row.conflict:
-        statement, cost = statement_of(books, identifier, row), row.leg_count + MOST_COUNTERPARTS // 8
+        statement = statement_of(books, identifier, row, with_accounts=place.has(Gate.PLACE_OF_TRADE))
+        cost = row.leg_count + MOST_COUNTERPARTS // 8
         found, rest = match_index.next_page(books, statement, search)
-        if found is not None and _join_waiting(books, place, identifier, row, lambda: found[0][32:]):
+        if found is not None and _try_to_join(books, place, identifier, row, lambda: found[0][32:]):
             match_index.remove(books, found[0][32:], found[1])
             match_index.remove(books, identifier, statement)
             rest = None
@@ -72,7 +80,7 @@ def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
     return cost
 
 
-def _join_waiting(
+def _try_to_join(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
 ) -> bool:
     """Match a waiting instruction with the counterpart that ``find`` returns, unless a rule forbids it now.
@@ -84,8 +92,31 @@ def _join_waiting(
         require_unexpelled(books, [row.by, row.counterparty])
         if names_defaulter(books, place, identifier, row) or (found := find()) is None:
             return False
-        join(books, place, identifier, row, found)
+        join_waiting(books, place, identifier, row, found)
     except Refused:
         books.roll_back_to(mark)
         return False
     return True
+
+
+def join_waiting(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+    """Match two instructions that have both been waiting."""
+    if not place.has(Gate.PLACE_OF_TRADE):
+        join(books, place, identifier, row, other)
+        return
+    records = record_of(books, identifier, row), record_of(books, other, require_instruction(books, other))
+    for record in records:
+        require_no_doubt(books, record)
+    pair(books, place, *records)
+
+
+def require_no_doubt(books: Books, side: TradeRecord) -> None:
+    """Refuse to match a waiting side that is, or may be, a booking of a venue's trade."""
+    if side.row.venue:
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, "it waits for its venue's report")
+    if (key := subject_of(books, side.id, side.row) if side.row.is_side else None) is None:
+        return
+    if trade := doubted_trade(books, side, key):
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it may be trade {trade.hex()[:16]}")
+    if side.row.rule == BEING_REGISTERED or is_being_rekeyed(books, key):
+        raise Refused(Reason.NOT_PERMITTED, "accounts are being registered; send it again")

@@ -13,6 +13,10 @@ Each side instructs the terms as it understands them, and the fields below are c
     amounts       tolerance    DMON        the amounts of the cash legs: each may differ by the smaller of the two
                                            tolerances; the seller's amount prevails
     reference     optional     NMAT        only if both sides give one
+    accounts      optional     NMAT        each account of the principal legs that both sides state
+    charges       optional     DMON        each charge that a side states for another payer
+
+Charges are no part of the other fields. Before rules version 9 there are no charges, and no accounts are compared.
 
 Legs are compared as sorted lists, so their order is irrelevant.
 
@@ -23,10 +27,10 @@ The core compares the same rows in the same way (``native/market/matching.c``): 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from operator import attrgetter
-from typing import ClassVar, Final, Self
+from typing import Annotated, ClassVar, Final, Self
 
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.features.settlement.rows import LegRow
@@ -35,7 +39,10 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.schema.forms import since
 
+ACCOUNT_BYTES: Final = 16
+UNSTATED: Final = bytes(ACCOUNT_BYTES)
 MOST_COUNTERPARTS: Final = 256
 """The limit on counterparts, equal in all mandatory fields, among which the best is sought."""
 MOST_NEIGHBOURS: Final = 32
@@ -50,6 +57,11 @@ class MatchingField:
     kind: str
     iso_reason: str
 
+    @property
+    def reported_reason(self) -> str:
+        """The code that readers see. Rows store NMAT where ISO 20022 has a more exact one."""
+        return {"reference": "IIND", "accounts": "SAFE"}.get(self.name, self.iso_reason)
+
 
 MATCHING_FIELDS: Final = (
     MatchingField("securities", "mandatory", "DSEC"),
@@ -60,8 +72,11 @@ MATCHING_FIELDS: Final = (
     MatchingField("calendar", "mandatory", "DDAT"),
     MatchingField("amounts", "tolerance", "DMON"),
     MatchingField("reference", "optional", "NMAT"),
+    MatchingField("accounts", "optional", "NMAT"),
+    MatchingField("charges", "optional", "DMON"),
 )
 """The compared fields, in the order in which a mismatch is reported."""
+_LEG_ORDER: Final = attrgetter("giver", "taker", "asset", "amount")
 _mandatory_of: Final = attrgetter(*(field.name for field in MATCHING_FIELDS if field.kind == "mandatory"))
 
 
@@ -86,6 +101,10 @@ class Statement(TableRow):
     quantities: tuple[int, ...]
     cash: bytes
     amounts: tuple[int, ...]
+    accounts: Annotated[bytes, since(9)] = b""
+    """The first bytes of the deliverer and the receiver of each sorted principal leg, or zeros if it is not stated."""
+    charges: Annotated[tuple[LegRow, ...], since(9)] = ()
+    """The charges by firm, sorted."""
 
     @classmethod
     def of(
@@ -139,10 +158,23 @@ class Statement(TableRow):
     def _sides(self, reverse: bool) -> tuple[bytes, bytes]:
         return (self.counterparty, self.by) if reverse else (self.by, self.counterparty)
 
+    @property
+    def stated_accounts(self) -> list[bytes]:
+        return [self.accounts[at : at + ACCOUNT_BYTES] for at in range(0, len(self.accounts), ACCOUNT_BYTES)]
+
+    def _pays_all_but(self, numbers: Iterable[int]) -> bool:
+        return all(self.charges[at].giver == self.by for at in set(range(len(self.charges))).difference(numbers))
+
     def agrees(self, other: Statement, name: str) -> bool:
         """Return whether the other side's value of a field is equal, or within the tolerance."""
+        if name == "accounts":
+            ends = zip(self.stated_accounts, other.stated_accounts, strict=False)
+            return all(one == two or UNSTATED in (one, two) for one, two in ends)
+        most = min(self.tolerance, other.tolerance)
+        if name == "charges":
+            common = _common_charges(self.charges, other.charges, most)
+            return self._pays_all_but(common.keys()) and other._pays_all_but(common.values())
         if name == "amounts":
-            most = min(self.tolerance, other.tolerance)
             if len(self.amounts) != len(other.amounts):
                 return False
             return all(abs(one - two) <= most for one, two in zip(self.amounts, other.amounts, strict=True))
@@ -150,6 +182,35 @@ class Statement(TableRow):
         if name == "reference" and not (mine and theirs):
             return True
         return bool(mine == theirs)
+
+
+def sorted_numbers(legs: Sequence[LegRow], *, is_charge: bool = False) -> list[int]:
+    """Return the numbers of the principal legs, or of the charges, in the order in which they are compared."""
+    numbers = (at for at, leg in enumerate(legs) if leg.is_charge == is_charge)
+    return sorted(numbers, key=lambda at: _LEG_ORDER(legs[at]))
+
+
+def corresponding_legs(ours: Sequence[LegRow], theirs: Sequence[LegRow], tolerance: int) -> dict[int, int]:
+    """Map the numbers of an instruction's legs, by firm, to those of one that agrees. One-sided charges have none."""
+    numbers = dict(zip(sorted_numbers(ours), sorted_numbers(theirs), strict=True))
+    left, right = sorted_numbers(ours, is_charge=True), sorted_numbers(theirs, is_charge=True)
+    common = _common_charges([ours[at] for at in left], [theirs[at] for at in right], tolerance)
+    return numbers | {left[one]: right[other] for one, other in common.items()}
+
+
+def _common_charges(ours: Sequence[LegRow], theirs: Sequence[LegRow], tolerance: int) -> dict[int, int]:
+    """Merge two sorted lists of charges. Return the positions of those that both have, within the tolerance."""
+    common, at, other_at = {}, 0, 0
+    while at < len(ours) and other_at < len(theirs):
+        one, other = _LEG_ORDER(ours[at]), _LEG_ORDER(theirs[other_at])
+        if one[:3] == other[:3] and abs(one[3] - other[3]) <= tolerance:
+            common[at] = other_at
+            at, other_at = at + 1, other_at + 1
+        elif one < other:
+            at += 1
+        else:
+            other_at += 1
+    return common
 
 
 @lru_cache(maxsize=16)  # One operation asks for the same few digests several times.

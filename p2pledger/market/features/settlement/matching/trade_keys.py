@@ -1,10 +1,10 @@
-"""The index by which a common reference finds its trade (docs/reference/protocol/sides.md).
+"""The indexes by which an instruction finds its trade (docs/reference/protocol/sides.md).
 
-    kind | trade date (4) | firms and security (16) | common reference (16) | unbooked (1) | instruction (32)
+    kind | trade date (4) | firms and security (16) | common reference (16) | class (1) | instruction (32)
+    kind | trade date (4) | terms but cash (16) | class (1) | highest cash (8) | lowest cash (8) | instruction (32)
 
-``unbooked`` has a bit for each of the two firms that has no booking on a trade. A new side reads only the rows with its
-firm's bit, so any number of trades may share a reference. With 0 the row lists a side, for a venue's later instruction.
-With 4 it lists one that is linked to a venue's trade, which concerns only affirmations without a reference.
+A trade's class has a bit for each of the two firms that has no booking on it. A new side reads only the rows with its
+firm's bit, so any number of trades may share a reference or their terms. The constants below name the other classes.
 
 A row is deleted when its instruction is cancelled. Otherwise it outlives the instruction, until the duplicate window
 has passed its trade date.
@@ -16,15 +16,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
-from typing import ClassVar, Final, NamedTuple
+from typing import Annotated, ClassVar, Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
 from p2pledger.market.conditions.parties import KeyedAccount, holder_of, party_of
 from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
+from p2pledger.market.conditions.venues import venues_of
+from p2pledger.market.features.settlement.charges import label_charges, principal_legs
 from p2pledger.market.features.settlement.former_legs import agreed_legs
+from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
@@ -32,6 +35,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import (
@@ -39,10 +43,18 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
 
 SIDE: Final = 0
+"""By reference: a side, for a venue's later report."""
 BOTH_FIRMS: Final = 3
 ON_VENUE_TRADE: Final = 4
+"""By reference: a side that is linked to a venue's trade. It concerns only affirmations without a reference."""
+UNBOOKED: Final = (1, 2, BOTH_FIRMS)
+AWAITING_REPORT: Final = 4
+"""By terms, plus its firm's bit: a side without a reference that waits for its venue, or a side in doubt."""
+UNREPORTED: Final = 7
+"""By terms: the firms' own trade, which a venue may yet report."""
 MAX_CANDIDATES: Final = 64
 """The limit on the instructions with one trade key that an operation reads."""
 
@@ -71,6 +83,8 @@ class MatchingUpgrade(PartRow):
     day: int = 0
     height: int = 0
     time_ms: int = 0
+    terms_height: Annotated[int, since(9)] = 0
+    """The height from which instructions are also listed by their terms; 0 before rules version 9."""
 
 
 class TradeKey(NamedTuple):
@@ -104,6 +118,32 @@ class TradeKey(NamedTuple):
         return self.firms.index(firm) + 1 if firm in self.firms else 0
 
 
+class TermsKey(NamedTuple):
+    """The firms, security, direction, quantity and dates of a trade, as a key prefix, and its cash."""
+
+    group: bytes
+    cash: int
+    tolerance: int
+
+    def row_key(self, class_: int, identifier: bytes) -> bytes:
+        tolerance = 0 if class_ in UNBOOKED else self.tolerance
+        reach = min(self.cash + tolerance, U64_MAX).to_bytes(8) + max(self.cash - tolerance, 0).to_bytes(8)
+        return KeyedInstruction.key(self.group + bytes((class_,)) + reach, identifier)
+
+
+def terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey:
+    delivered, cash = [0, 0], 0
+    for leg in principal_legs(label_charges(books, legs, row.place_of_trade)):
+        if leg.asset == key.security:
+            delivered[key.bit_of(books, leg.giver) - 1] += leg.amount
+        else:
+            cash += leg.amount
+    numbers = b"".join(min(each, U64_MAX).to_bytes(8) for each in (row.settle_day, *delivered))
+    digest = tagged_hash(MATCHING_TAG, b"".join(key.firms) + key.security + numbers)
+    tolerance = row.tolerance if row.origin is Origin.PARTY else 0
+    return TermsKey(min(key.trade_day, LAST_DAY).to_bytes(4) + digest[:16], min(cash, U64_MAX), tolerance)
+
+
 def key_of_legs(books: Books, legs: Sequence[LegRow], trade_day: int, reference: str) -> TradeKey | None:
     """Return the trade key of legs that deliver one security between two firms; None for any others."""
     keys = set()
@@ -116,19 +156,42 @@ def key_of_legs(books: Books, legs: Sequence[LegRow], trade_day: int, reference:
 
 
 def key_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey | None:
-    """Return the trade key of an instruction or pair. It has one only if a venue or one of the two firms sent it."""
-    reference = row.reference or (require_instruction(books, row.pair).reference if row.pair else "")
-    if not reference or row.leg_count > LEGS_IN_BASE_COST:
+    """Return the trade key of an instruction or pair; None unless it has a common reference and a subject."""
+    return subject_of(books, identifier, row) if _reference_of(books, row) else None
+
+
+def subject_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey | None:
+    """Return a trade key whose reference may be empty. There is one only if a venue or one of the two firms sent it."""
+    if row.leg_count > LEGS_IN_BASE_COST:
         return None
     legs = agreed_legs(books, identifier, row) or legs_of(books, identifier)
-    key = key_of_legs(books, legs, row.trade_day, reference)
+    key = key_of_legs(books, legs, row.trade_day, _reference_of(books, row))
     return key if key and (row.origin is Origin.VENUE or key.bit_of(books, row.by)) else None
 
 
-def listed(books: Books, key: TradeKey, *classes: int) -> list[tuple[bytes, KeyedInstruction]]:
-    """Return the first instructions with a trade key and one of these values of ``unbooked``."""
-    scans = (books.rows(KeyedInstruction, KeyedInstruction.prefix(key.prefix(each))) for each in classes)
+def _reference_of(books: Books, row: InstructionRow) -> str:
+    return row.reference or (require_instruction(books, row.pair).reference if row.pair else "")
+
+
+def listed(books: Books, key: TradeKey, *classes: int, only: bytes = b"") -> list[tuple[bytes, KeyedInstruction]]:
+    """Return the first instructions of these classes with a trade key, or ``only`` that one."""
+    scans = (books.rows(KeyedInstruction, KeyedInstruction.prefix(key.prefix(each) + only)) for each in classes)
     return [(row_key[38:70], row) for row_key, row in islice(chain.from_iterable(scans), MAX_CANDIDATES)]
+
+
+def with_equal_terms(books: Books, terms: TermsKey, *classes: int) -> list[tuple[bytes, KeyedInstruction]]:
+    """Return the first instructions of these classes whose cash is within reach of these terms."""
+    return [(row_key[38:70], row) for each in classes for row_key, row in _near(books, terms, each)]
+
+
+def _near(books: Books, terms: TermsKey, class_: int) -> Iterator[tuple[bytes, KeyedInstruction]]:
+    prefix, lowest = KeyedInstruction.prefix(terms.group + bytes((class_,))), terms.cash - terms.tolerance
+    after = (prefix + (lowest - 1).to_bytes(8)).ljust(PART_KEY_WIDTH, b"\xff") if lowest > 0 else None
+    for row_key, row in islice(books.rows(KeyedInstruction, prefix, after), MAX_CANDIDATES):
+        if int.from_bytes(row_key[30:38]) <= terms.cash + terms.tolerance:
+            yield row_key, row
+        elif class_ in UNBOOKED:  # These have no tolerance, so the rest is further away.
+            return
 
 
 def unbooked_trades(books: Books, key: TradeKey, bit: int) -> Iterator[bytes]:
@@ -149,11 +212,11 @@ def unbooked_firms(books: Books, key: TradeKey, trade: InstructionRow) -> int:
 def list_side(books: Books, key: TradeKey, identifier: bytes, origin: Origin = Origin.PARTY) -> None:
     """List a side. ``origin`` is that of its trade."""
     books.put(KeyedInstruction, key.row_key(SIDE, identifier), None)
-    _put_listing(books, key, ON_VENUE_TRADE if origin is Origin.VENUE else SIDE, identifier, KeyedInstruction())
+    _put_listing(books, key, key.row_key(ON_VENUE_TRADE if origin is Origin.VENUE else SIDE, identifier))
 
 
-def _put_listing(books: Books, key: TradeKey, unbooked: int, identifier: bytes, row: KeyedInstruction) -> None:
-    books.put(KeyedInstruction, key.row_key(unbooked, identifier), row)
+def _put_listing(books: Books, key: TradeKey, row_key: bytes, legs: Sequence[LegRow] = ()) -> None:
+    books.put(KeyedInstruction, row_key, KeyedInstruction(tuple(legs)))
     for firm in key.firms:
         if party_of(books, firm) is None and books.row(KeyedAccount, KeyedAccount.key(firm)) is None:
             books.put(KeyedAccount, KeyedAccount.key(firm), KeyedAccount())
@@ -169,7 +232,7 @@ def charge(place: BlockContext, work: int) -> None:
 
 def find_listing(books: Books, key: TradeKey, identifier: bytes) -> tuple[bytes, KeyedInstruction] | None:
     """Return the key and row under which a trade is listed, if it lacks a booking."""
-    for unbooked in range(1, BOTH_FIRMS + 1):
+    for unbooked in UNBOOKED:
         row_key = key.row_key(unbooked, identifier)
         if (row := books.row(KeyedInstruction, row_key)) is not None:
             return row_key, row
@@ -181,25 +244,82 @@ def list_trade(
 ) -> None:
     """List a trade for the firms that have no booking on it. ``legs`` are those of its former listing."""
     if unbooked := unbooked_firms(books, key, trade):
-        legs = tuple(legs or agreed_legs(books, identifier, trade))
-        _put_listing(books, key, unbooked, identifier, KeyedInstruction(legs))
+        _put_listing(books, key, key.row_key(unbooked, identifier), legs or agreed_legs(books, identifier, trade))
+
+
+def list_by_terms(
+    books: Books,
+    key: TradeKey,
+    identifier: bytes,
+    trade: InstructionRow,
+    kept: Sequence[LegRow] = (),
+    *,
+    is_reported: bool = False,
+) -> None:
+    """List a trade by its terms, if anybody may seek it. ``kept`` are the legs of its former listing.
+
+    Sides seek a venue's trade, or another that ``is_reported``. Reports seek the firms' own trades.
+    """
+    record, class_ = record_of(books, identifier, trade), 0
+    if is_reported or trade.origin is Origin.VENUE:
+        class_ = unbooked_firms(books, key, trade)
+    elif not trade.venue and any(not side.otc for side in record.sides) and any(venues_of(books, key.security)):
+        class_ = UNREPORTED
+    if class_:
+        kept = kept or agreed_legs(books, identifier, trade)
+        _put_listing(books, key, terms_key(books, key, trade, kept or record.legs).row_key(class_, identifier), kept)
+
+
+def list_side_by_terms(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow) -> None:
+    terms = terms_key(books, key, side, legs_of(books, identifier))
+    _put_listing(books, key, terms.row_key(AWAITING_REPORT + key.bit_of(books, side.by), identifier))
+
+
+def unlist_by_terms(books: Books, terms: TermsKey, identifier: bytes, *classes: int) -> KeyedInstruction | None:
+    """Delete an instruction's row in one of these classes, and return it."""
+    if (found := _find_by_terms(books, terms, identifier, classes)) is None:
+        return None
+    books.put(KeyedInstruction, found[0], None)
+    return found[1]
+
+
+def _find_by_terms(
+    books: Books, terms: TermsKey, identifier: bytes, classes: Sequence[int] = range(1, UNREPORTED + 1)
+) -> tuple[bytes, KeyedInstruction] | None:
+    for row_key in (terms.row_key(each, identifier) for each in classes):
+        if (row := books.row(KeyedInstruction, row_key)) is not None:
+            return row_key, row
+    near = _near(books, terms, UNREPORTED) if UNREPORTED in classes else ()  # A report's cash may differ from a pair's.
+    return next((found for found in near if found[0][38:70] == identifier), None)
+
+
+def _listings(books: Books, identifier: bytes, row: InstructionRow) -> Iterator[tuple[bytes, KeyedInstruction]]:
+    """Yield a trade's row by its reference, and a trade's or a side's row by its present terms."""
+    if (key := key_of(books, identifier, row)) and (found := find_listing(books, key, identifier)):
+        yield found
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
+    if upgrade and upgrade.terms_height and (key := subject_of(books, identifier, row)):
+        terms = terms_key(books, key, row, agreed_legs(books, identifier, row) or legs_of(books, identifier))
+        if found := _find_by_terms(books, terms, identifier):
+            yield found
 
 
 def keep_agreed_legs(books: Books, identifier: bytes, trade: InstructionRow) -> None:
     """Store a listed trade's legs before a part or a transformation first changes them."""
-    key = key_of(books, identifier, trade) if books.row(MatchingUpgrade, MatchingUpgrade.key()) else None
-    if key and (found := find_listing(books, key, identifier)) and not found[1].legs:
-        books.put(KeyedInstruction, found[0], KeyedInstruction(tuple(legs_of(books, identifier))))
+    if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
+        return
+    for row_key, listing in _listings(books, identifier, trade):
+        if not listing.legs:
+            books.put(KeyedInstruction, row_key, KeyedInstruction(tuple(legs_of(books, identifier))))
 
 
 def unlist(books: Books, identifier: bytes, row: InstructionRow) -> None:
-    """Delete the rows of an instruction and its followers, so that its common reference can name another trade."""
-    if (key := key_of(books, identifier, row)) is None:
-        return
-    if found := find_listing(books, key, identifier):
-        books.put(KeyedInstruction, found[0], None)
-    for side in (identifier, *row.followers):
-        books.put(KeyedInstruction, key.row_key(ON_VENUE_TRADE if row.origin is Origin.VENUE else SIDE, side), None)
+    """Delete the rows of an instruction and its followers, so that its reference and terms can name another trade."""
+    for row_key, _ in _listings(books, identifier, row):
+        books.put(KeyedInstruction, row_key, None)
+    if key := key_of(books, identifier, row):
+        for side in (identifier, *row.followers):
+            books.put(KeyedInstruction, key.row_key(ON_VENUE_TRADE if row.origin is Origin.VENUE else SIDE, side), None)
 
 
 def forget_trade_keys(branch: core.Branch, limit: int) -> None:

@@ -17,14 +17,15 @@ from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.indexes import REFERENCES
-from p2pledger.market.features.settlement.matching.linking import is_between_firms
+from p2pledger.market.features.settlement.matching.comparing import is_between_firms
 from p2pledger.market.features.settlement.matching.trade_keys import (
     TradeKey,
     find_listing,
     key_of,
+    subject_of,
     unbooked_firms,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.market.features.settlement.rows import IN_DOUBT, InstructionRow, Matched, legs_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.own_references import (
     day_of_scope,
@@ -38,6 +39,7 @@ from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import is_money
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, encode
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction, Instruct, Leg, Origin
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.responses.matching import Affirmation
@@ -75,7 +77,8 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
         terms = _terms_of_trade(read, target, own, account, with_fees=not chosen)
     else:
         terms = _terms_of_side(read, target, own, account, side)
-    given = terms.common_reference, stated_reference, side.row.reference if side else ""
+    is_unsure = side is not None and is_link and (side.row.rule == IN_DOUBT or side.row.venue) and not side.row.pair
+    given = terms.common_reference, stated_reference, side.row.reference if side and not is_unsure else ""
     references = list(dict.fromkeys(filter(None, given)))
     # Without own references, or under version 7, the common reference can be the subject of a break.
     may_differ = chosen and side and not (side.row.is_side and read.place.has(Gate.FIRMS_MATCH))
@@ -86,6 +89,8 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
         operation: Instruct | CorrectInstruction = _correction(side, target.row, terms)
     else:
         operation = _new_side(read.books, account, own_reference, target.row, terms)
+    if is_link and read.place.has(Gate.PLACE_OF_TRADE):
+        operation = replace(operation, venue=target.row.place_of_trade)
     return Affirmation(encode(operation.values()), signer_of(read.books, operation.by), is_link)
 
 
@@ -94,7 +99,8 @@ def unbooked_key(read: Reading, identifier: bytes, trade: InstructionRow, accoun
     books = read.books
     if not read.place.has(Gate.FIRMS_MATCH) or not is_live(books, identifier, trade):
         return None
-    key = key_of(books, identifier, trade)
+    has_terms = read.place.has(Gate.PLACE_OF_TRADE) and trade.origin is Origin.VENUE
+    key = (subject_of if has_terms else key_of)(books, identifier, trade)
     return key if key and unbooked_firms(books, key, trade) & key.bit_of(books, account) else None
 
 
@@ -111,7 +117,7 @@ def _own_accounts(read: Reading, target: _Instruction, account: bytes) -> set[by
     books, row = read.books, target.row
     read.scope.require("the trades of", [account])
     firm = holder_of(books, account)
-    key = key_of(books, *target) if row.origin is Origin.VENUE else None
+    key = subject_of(books, *target) if row.origin is Origin.VENUE else None
     if all(end and holder_of(books, end) == firm for end in (key.firms if key else (row.by, row.counterparty))):
         return {account}
     accounts = read.with_managed(read.accounts_for("the trades of", firm))
@@ -198,10 +204,14 @@ def _terms_of_side(
         raise NoView("not_affirmable", "your firm is not the instruction's counterparty")
     if (state := state_of(books, *target)[0]) != "waiting":
         raise NoView("not_affirmable", f"the instruction does not wait for your side: it is {state}")
+    if row.venue:
+        raise NoView("not_affirmable", "the instruction waits for its venue's report: enter your side with that venue")
     if row.transformed_ms:
         raise NoView("not_affirmable", "a corporate action has transformed the instruction")
-    legs = tuple(Leg(x.giver, x.taker, x.asset, x.amount) for x in visible_legs(read.scope, books, *target))
-    if len(legs) < row.leg_count:
+    needed = [leg for leg in legs_of(books, target.id) if not leg.is_charge or leg.giver in own]
+    visible = visible_legs(read.scope, books, *target)
+    legs = tuple(Leg(x.giver, x.taker, x.asset, x.amount) for x in needed)
+    if any(leg not in visible for leg in needed):
         raise NoView("not_affirmable", "the instruction has hidden fees, which your side cannot state")
     if read.place.has(Gate.FIRMS_MATCH):
         return _Terms(row.by, row.reference, _with_own_accounts(books, legs, own, account, side))

@@ -10,15 +10,18 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import statement_of
+from p2pledger.market.features.settlement.charges import charges_of, label_charges, principal_legs
 from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, open_instructions
+from p2pledger.market.features.settlement.matching.comparing import is_between_firms
 from p2pledger.market.features.settlement.matching.firms import firms_of
-from p2pledger.market.features.settlement.matching.linking import conflicting_trade, is_between_firms
+from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.matching.match_index import waiting_counterparts
 from p2pledger.market.features.settlement.matching.near_matches import MAX_COMPARED, affirmed_rivals, rival_group
 from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS
 from p2pledger.market.features.settlement.matching.trade_keys import find_listing, key_of
 from p2pledger.market.features.settlement.rows import (
+    IN_DOUBT,
     LINK_REFUSED,
     InstructionRow,
     LegRow,
@@ -88,7 +91,7 @@ class Breaks:
             return None
         sides = terms_of(self._read, identifier, row), terms_of(self._read, other, other_row)
         differences = tuple(
-            Difference(x.name, x.iso_reason.replace("NMAT", "IIND"), *(self._text(side, x.name) for side in sides))
+            Difference(x.name, x.reported_reason, *(self._text(side, x.name) for side in sides))
             for x in MATCHING_FIELDS
             if x.name in differing
         )
@@ -99,7 +102,7 @@ class Breaks:
         read, books = self._read, self._read.books
         other, key = conflicting_trade(books, identifier, row), key_of(books, identifier, row)
         trade = books.row(InstructionRow, other) if other else None
-        if key is None or trade is None or row.rule == LINK_REFUSED or not concerns(read, other, trade):
+        if key is None or trade is None or row.rule in (LINK_REFUSED, IN_DOUBT) or not concerns(read, other, trade):
             return None
         listing = find_listing(books, key, other)
         agreed = (listing and listing[1].legs) or legs_of(books, other)
@@ -109,9 +112,13 @@ class Breaks:
         differences = [
             Difference(field.name, field.iso_reason, self._text(ours, field.name), self._text(theirs, field.name))
             for field in MATCHING_FIELDS
-            if field.name != "calendar"
+            if field.name not in ("calendar", "accounts", "charges")
         ]
         differences = [each for each in differences if each.ours != each.theirs]
+        if not differences and charges_of(legs_of(books, identifier)):
+            paid = self._text(terms_of(read, other, trade), "charges")
+            differences = [Difference("charges", "DMON", self._text(ours, "charges"), paid)]
+            differences = [each for each in differences if each.ours != each.theirs]
         if not differences:  # A sub-account goes by its broker's name.
             accounts = (_own_accounts_text(books, row.by, terms) for terms in (ours, theirs))
             differences = [Difference("accounts", "SAFE", *accounts)]
@@ -122,13 +129,24 @@ class Breaks:
             return day_text(getattr(terms, field))
         if field in ("reference", "calendar"):
             return getattr(terms, field) or "none"
+        books, name = self._read.books, self._read.called
+        legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in terms.legs]
+        if self._read.place.has(Gate.LABELLED_CHARGES):
+            legs = label_charges(books, legs, require_instruction(books, terms.id).place_of_trade)
+        if field == "accounts":  # A sub-account goes by its broker's name.
+            return "; ".join(f"{x.giver.hex()[:16]} to {x.taker.hex()[:16]}" for x in principal_legs(legs))
+        if field == "charges":
+            texts = (f"{self._amount(x)} from {name(x.giver)} to {name(x.taker)}" for x in charges_of(legs))
+            return "; ".join(texts) or "none"
         kind = AssetKind.SECURITY if field in ("securities", "quantities") else AssetKind.MONEY
-        legs = [leg for leg in terms.legs if require_asset(self._read.books, leg.asset).kind is kind]
+        legs = [leg for leg in principal_legs(legs) if require_asset(books, leg.asset).kind is kind]
         legs.sort(key=lambda leg: (leg.giver, leg.taker, leg.asset, leg.amount))
         if field in ("quantities", "amounts"):
-            return "; ".join(amount_text(leg.amount, leg.decimals) for leg in legs) or "none"
-        name = self._read.called
+            return "; ".join(map(self._amount, legs)) or "none"
         return "; ".join(f"{asset_text(x.asset)} from {name(x.giver)} to {name(x.taker)}" for x in legs) or "none"
+
+    def _amount(self, leg: LegRow) -> str:
+        return amount_text(leg.amount, self._read.decimals(leg.asset))
 
 
 def _own_accounts_text(books: Books, sender: bytes, terms: InstructionTerms) -> str:

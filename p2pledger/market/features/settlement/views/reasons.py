@@ -30,11 +30,12 @@ from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
 from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.legacy.unordered_index import nearest
 from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.firms import legs_by_firm, sorted_numbers
+from p2pledger.market.features.settlement.matching.firms import legs_by_firm
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
-from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS
+from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS, sorted_numbers
 from p2pledger.market.features.settlement.queue.views import priority_text
 from p2pledger.market.features.settlement.rows import (
+    BOOKED_BY_FIRMS,
     LINK_REFUSED,
     REJECTED_BY_PARTICIPANT,
     SUPERSEDED,
@@ -48,8 +49,10 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.features.settlement.shortfalls import short_of_legs
+from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.views import SideLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -70,6 +73,8 @@ _DIFFERENCES: Final[Mapping[str, str]] = MappingProxyType(
         "calendar": "the calendars differ",
         "amounts": "the amounts differ",
         "reference": "the references differ",
+        "accounts": "the sides name different accounts",
+        "charges": "a side states a charge that its payer does not state",
     }
 )
 """Maps each matching field to the explanation of a mismatch in it."""
@@ -220,8 +225,8 @@ class Standing:
                 return _Reason("OTHR", f"a rule refuses it{f': {rule}' if rule else ''}")
             case IsoReason.CANI if row.is_open:
                 return _Reason("CANI", f"{self._names(self._who('cancels'))} asked for its cancellation")
-            case IsoReason.CANI if row.rule == SUPERSEDED:
-                return _Reason("CANI", SUPERSEDED)
+            case IsoReason.CANI if row.rule in (SUPERSEDED, BOOKED_BY_FIRMS):
+                return _Reason("CANI", row.rule)
             case IsoReason.CANI if row.rule == REJECTED_BY_PARTICIPANT:
                 return _Reason("CANI", "a participant that had not agreed to it rejected it")
             case IsoReason.CANI if count := self._pieces.allocations:
@@ -269,6 +274,8 @@ class Standing:
     def _unmatched(self) -> _Reason:
         """Return why an instruction is unmatched: how the counterparty's instruction differs, if there is one."""
         row, books = self._row, self._read.books
+        if wait := wait_of(self._read, self._identifier, row):
+            return _Reason(wait.code, wait.sentence)
         if not row.counterparty:
             return _Reason("OTHR", self._unaffirmed())
         if trade := conflicting_trade(books, self._identifier, row):
@@ -277,20 +284,22 @@ class Standing:
             return _Reason("OTHR", f"its terms differ from trade {trade.hex()[:16]}, which its common reference names")
         if row.conflict:
             return _Reason("OTHR", "the trade that it named is cancelled, booked or retired; correct or cancel it")
-        mine = statement_of(books, self._identifier, row)
+        with_accounts = self._read.place.has(Gate.PLACE_OF_TRADE)
+        mine = statement_of(books, self._identifier, row, with_accounts=with_accounts)
         found = match_index.nearest(books, mine) or nearest(books, mine)
         if found is None:
             return _Reason("CMIS", f"{self._read.called(row.counterparty)} has neither affirmed it nor instructed it")
         other = books.row(InstructionRow, found[0])
         assert other is not None, "the state is broken: an instruction waits that is not there"
-        theirs = statement_of(books, found[0], other)
+        theirs = statement_of(books, found[0], other, with_accounts=with_accounts)
         field = next(each for each in MATCHING_FIELDS if not mine.agrees(theirs, each.name))
         values = self._values(field.name, self._identifier, row, found[0], other)
-        code = "IIND" if field.name == "reference" else field.iso_reason
-        return _Reason(code, f"{_DIFFERENCES[field.name]}{values}")
+        return _Reason(field.reported_reason, f"{_DIFFERENCES[field.name]}{values}")
 
     def _values(self, field: str, mine: bytes, row: InstructionRow, theirs: bytes, other: InstructionRow) -> str:
         """Describe the two instructions' values in the field in which they differ, this one's first."""
+        if field in ("accounts", "charges"):
+            return ""
         if field in ("trade_day", "settle_day"):
             return _against(day_text(getattr(row, field)), day_text(getattr(other, field)))
         if field in ("reference", "calendar"):

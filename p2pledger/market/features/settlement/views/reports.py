@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.indexes import (
     queued_instructions,
 )
 from p2pledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
+from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.queue.views import cover_deadline_ms, priority_text, serving_order
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -47,12 +48,14 @@ from p2pledger.market.features.settlement.views.breaks import Breaks, rival_name
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.reasons import Standing, moved_text
 from p2pledger.market.features.settlement.views.sides import rejection_tasks
+from p2pledger.market.features.settlement.views.waits import Wait, wait_of
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.frozen import frozen_amount
 from p2pledger.market.reading.shortfalls import lacks_text, short_line
 from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
@@ -87,7 +90,11 @@ def _instruction_tasks(
         return
     row = foreseen(books, row)
     about = f"instruction {row.name or identifier.hex()[:8]}"
-    if row.conflict and row.by not in accounts:
+    wait = wait_of(read, identifier, row)
+    if wait and row.origin is Origin.VENUE:
+        yield from _report_tasks(read, identifier, row, wait, accounts)
+        return
+    if (row.conflict or wait) and row.by not in accounts:
         return
     if row.by not in accounts:
         about += f" of {read.called(row.by)}"
@@ -107,6 +114,16 @@ def _instruction_tasks(
         missing = f"{row.leg_count - row.legs_there} of {row.leg_count} legs"
         if row.by in accounts:
             yield TaskLine("add_legs", identifier, row.by, deadline_ms, f"{about} lacks {missing}")
+        return
+    if wait:
+        if wait.task:
+            yield TaskLine(wait.task, identifier, row.by, deadline_ms, f"{about} is not matched: {wait.sentence}")
+        if row.holds and not row.conflict:
+            yield from (
+                TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is on hold at your request")
+                for account, said in participants_of(books, identifier)
+                if said.held and account in accounts
+            )
         return
     yield from buy_in_tasks(read, identifier, row, about, accounts)
     is_party = not accounts.isdisjoint((row.by, row.counterparty))
@@ -163,6 +180,23 @@ def _instruction_tasks(
             yield TaskLine("cancel", identifier, account, deadline_ms, f"{about} is asked to be cancelled")
     if takes_part and row.matched is Matched.MATCHED and not is_funded_net(read, row):
         yield from _cover_tasks(read, identifier, row, about, accounts, left)
+
+
+def _report_tasks(
+    read: Reading, identifier: bytes, row: InstructionRow, wait: Wait, accounts: set[bytes]
+) -> Iterator[TaskLine]:
+    """Ask each firm that has not answered whether a venue's report in doubt repeats its own trade."""
+    books, participants = read.books, dict(participants_of(read.books, identifier))
+    if not row.conflict or (key := subject_of(books, identifier, row)) is None:
+        return
+    answered = {0, *(key.bit_of(books, account) for account, said in participants.items() if said.cancels)}
+    what = (
+        f"the report {row.name or identifier.hex()[:8]} of {read.called(row.by)} is held back, because {wait.sentence}"
+    )
+    for account in participants:
+        if account in accounts and key.bit_of(books, account) not in answered:
+            answered.add(key.bit_of(books, account))
+            yield TaskLine(wait.task, identifier, account, row.deadline_ms, what)
 
 
 def _difference(read: Reading, identifier: bytes, row: InstructionRow, account: bytes) -> str:

@@ -71,7 +71,7 @@ def state_of(books: Books, identifier: bytes, row: InstructionRow) -> tuple[str,
     if not row.is_open:
         return "rejected" if can_be_resent(books, identifier, row) else "cancelled", b""
     if row.conflict:
-        return "conflicting", conflicting_trade(books, identifier, row)
+        return "conflicting", conflicting_trade(books, identifier, row) if row.is_side else row.conflict
     return "incomplete" if row.processing is Processing.PENDING else "waiting", b""
 
 

@@ -1,0 +1,55 @@
+"""Joins two matching instructions before rules version 9. ``matching/pairing.py`` has the current rule."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.markets import market_of, member_of
+from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
+from p2pledger.market.features.settlement.matching.firms import firms_of, legs_by_firm, require_same_limit, restate
+from p2pledger.market.features.settlement.matching.terms import sorted_numbers
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.reasons import Reason
+
+
+def join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+    """Join two matching instructions: one becomes the principal, and the other follows it."""
+    other_row = require_instruction(books, other)
+    legs, other_legs = legs_of(books, identifier), legs_of(books, other)
+    mine_counts = is_seller(books, row, legs) and not is_seller(books, other_row, other_legs)
+    if place.has(Gate.FIRMS_MATCH):
+        row, other_row = _exchange_accounts(books, identifier, row, other, other_row)
+        require_able_to_trade(books, place, other, other_row)
+    last = row.by if row.entry.height >= other_row.entry.height else other_row.by
+    if mine_counts:
+        merge_pair(books, place, identifier, row, other, other_row, last)
+    else:
+        merge_pair(books, place, other, other_row, identifier, row, last)
+
+
+def _exchange_accounts(
+    books: Books, identifier: bytes, row: InstructionRow, other: bytes, other_row: InstructionRow
+) -> tuple[InstructionRow, InstructionRow]:
+    """Give each of two matching instructions the accounts that the other's firm has chosen. Return their rows."""
+    if not (row.firms or other_row.firms):
+        return row, other_row
+    legs, other_legs = legs_of(books, identifier), legs_of(books, other)
+    by_firm, their_firm = list(legs_by_firm(row, legs)), firms_of(row)[1]
+    for at, other_at in zip(sorted_numbers(by_firm), sorted_numbers(legs_by_firm(other_row, other_legs)), strict=True):
+        ours, theirs = legs[at], other_legs[other_at]
+        deliverer = theirs.giver if by_firm[at].giver == their_firm else ours.giver
+        receiver = theirs.taker if by_firm[at].taker == their_firm else ours.taker
+        for named in {ours.giver, theirs.giver} - {deliverer}:
+            _require_same_protection(books, row.calendar, named, LegRow(deliverer, receiver, ours.asset, ours.amount))
+        legs[at] = LegRow(deliverer, receiver, ours.asset, ours.amount)
+        other_legs[other_at] = LegRow(deliverer, receiver, theirs.asset, theirs.amount)
+    return restate(books, identifier, row, other_row.by, legs), restate(books, other, other_row, row.by, other_legs)
+
+
+def _require_same_protection(books: Books, calendar: str, named: bytes, leg: LegRow) -> None:
+    """Refuse a deliverer that lacks a protection which is tied to the one account that the other firm named."""
+    market = market_of(books, calendar)
+    if market and member_of(books, market, named) and not member_of(books, market, leg.giver):
+        raise Refused(Reason.BAD_NETTING, "one side names a member, and the other a non-member account")
+    require_same_limit(books, named, leg)

@@ -1,0 +1,122 @@
+"""The matching rule of rules version 8. ``matching/placing.py`` has the current one."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.features.settlement.agreement import (
+    require_able_to_trade,
+    statement_of,
+    stop_waiting,
+    terminate,
+    wait_for_counterpart,
+)
+from p2pledger.market.features.settlement.entry.rejections import can_be_resent, reject, reopen
+from p2pledger.market.features.settlement.legacy.earlier_trades import list_from_former_keys
+from p2pledger.market.features.settlement.legacy.joining import join
+from p2pledger.market.features.settlement.legacy.linking import (
+    attach_to_trade,
+    attach_without_refusal,
+    is_on_party_trade,
+)
+from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.firms import with_firms
+from p2pledger.market.features.settlement.matching.linking import sides_with
+from p2pledger.market.features.settlement.matching.placing import MAX_BARRED, with_own_affirmations
+from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    MAX_CANDIDATES,
+    SIDE,
+    KeyedInstruction,
+    charge,
+    key_of,
+    list_side,
+)
+from p2pledger.market.features.settlement.matching.venue_reports import accept_report
+from p2pledger.market.features.settlement.rows import (
+    REPEATS_TRADE,
+    TOO_MANY_SIDES,
+    InstructionRow,
+    IsoReason,
+    Processing,
+    require_instruction,
+)
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
+from p2pledger.primitives.frozen_records import replace
+
+
+def place_instruction(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, was_waiting: bool = False
+) -> None:
+    """Link or match a complete bilateral instruction, or let it wait."""
+    row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
+    key = key_of(books, identifier, row) if row.is_side else None
+    if key and not was_waiting:
+        list_from_former_keys(books, place, key)
+    attach = attach_without_refusal if was_waiting else attach_to_trade
+    if key and attach(books, place, identifier, row, key):
+        return
+    statement = statement_of(books, identifier, row)
+    if other := _take_counterpart(books, place, identifier, row, statement):
+        join(books, place, identifier, row, other)
+    else:
+        match_index.add(books, identifier, statement)
+        wait_for_counterpart(books, place, identifier, row, match_index.nearest(books, statement, ends_at_large=True))
+    # One half of a pair stands for both.
+    if key and not (other and books.row(KeyedInstruction, key.row_key(SIDE, other))):
+        list_side(books, key, identifier)
+
+
+def _take_counterpart(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
+) -> bytes | None:
+    """Take a matching instruction from the index. One that can no longer trade is rejected, as it hides others."""
+    named = row.counterparty if row.counterparty != statement.counterparty else b""
+    for _ in range(MAX_BARRED):
+        if (other := match_index.take_counterpart(books, place, identifier, statement, named)) is None:
+            return None
+        other_row = require_instruction(books, other)
+        try:
+            require_able_to_trade(books, place, other, other_row)
+        except Refused:
+            place.effort.is_unusual = True
+            reject(books, place, other, other_row, b"")
+        else:
+            return other
+    match_index.continue_search(books, place, identifier, statement)
+    return None
+
+
+def place_again(books: Books, place: BlockContext, identifier: bytes, trade: bytes) -> None:
+    """Offer a new trade to a waiting, conflicting or rejected side with its key. Otherwise the side stays as it is."""
+    row = require_instruction(books, identifier)
+    if not (row.is_unmatched or can_be_resent(books, identifier, row)):
+        return
+    if (key := key_of(books, identifier, row)) is None:
+        return
+    charge(place, row.leg_count * SEARCH_STEP_WORK)
+    mark = books.savepoint()
+    if row.is_unmatched:
+        stop_waiting(books, identifier, row)
+    else:
+        row = reopen(books, place, identifier, row)
+    if not attach_without_refusal(books, place, identifier, replace(row, conflict=b"", rule=""), key, trade):
+        books.roll_back_to(mark)
+
+
+def place_report(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Make a venue's instruction a trade, unless its firms have matched that trade. Also before rules version 8."""
+    key = key_of(books, identifier, row) if place.has(Gate.FIRMS_MATCH) else None
+    if key:
+        list_from_former_keys(books, place, key)
+    sides = sides_with(books, place, key, SIDE) if key else []
+    if any(is_on_party_trade(books, side) for side in sides):
+        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, REPEATS_TRADE)
+        return
+    if len(sides) == MAX_CANDIDATES:  # A pair may be among the others.
+        terminate(books, place, identifier, row, Processing.REJECTED, IsoReason.NARR, TOO_MANY_SIDES)
+        return
+    accept_report(books, place, identifier, row)
+    for side in sides:
+        place_again(books, place, side, identifier)

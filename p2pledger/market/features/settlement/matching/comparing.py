@@ -1,0 +1,117 @@
+"""Whether an instruction states an existing trade, and which charges it would add to it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.market.conditions.parties import signer_of
+from p2pledger.market.features.settlement.charges import charges_of, label_charges, principal_legs
+from p2pledger.market.features.settlement.matching.trade_keys import BOTH_FIRMS, TradeKey
+from p2pledger.market.features.settlement.record import AssetId, FirmId, TradeRecord, firm_of
+from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind
+
+_ChargeKind = tuple[FirmId, FirmId, AssetId]
+"""A charge's payer, payee and asset. Two instructions of a trade that state the same kind mean the same charge."""
+
+
+class Link(NamedTuple):
+    """How a side relates to its trade."""
+
+    legs: list[LegRow]
+    """The side's legs, with the trade's accounts and amounts."""
+    agreed: list[LegRow]
+    """The trade's legs as they were first agreed."""
+    new_charges: list[LegRow]
+
+
+def is_between_firms(books: Books, key: TradeKey, leg: LegRow) -> bool:
+    return key.bit_of(books, leg.giver) | key.bit_of(books, leg.taker) == BOTH_FIRMS
+
+
+def states_all_deliveries(agreed: Sequence[LegRow], account: bytes, legs: Sequence[LegRow]) -> bool:
+    """Return whether an account delivers in a trade, and in no legs but these."""
+    owed = Counter(leg for leg in agreed if leg.giver == account)
+    return bool(owed) and owed <= Counter(legs)
+
+
+def compare_side(
+    books: Books, key: TradeKey, side: TradeRecord, trade: TradeRecord, agreed: Sequence[LegRow]
+) -> Link | None:
+    """Return the link of a side that has a trade's terms; None if they differ.
+
+    The side must state every leg between the two firms. It may omit charges, and add those that it pays itself.
+    """
+    if side.row.settle_day != trade.row.settle_day:
+        return None
+    venue = trade.row.place_of_trade
+    labelled = label_charges(books, agreed, venue)  # Trades from before rules version 9 have no labels.
+    left = [*labelled, *trade.row.added_charges]
+    existing = {_kind_of(books, charge) for charge in charges_of(left)}
+    link = Link([], labelled, [])
+    for stated in label_charges(books, side.legs, venue):
+        if leg := _take_equal(books, key, stated, left, side.row.tolerance):
+            ends = key.bit_of(books, leg.giver), key.bit_of(books, leg.taker)
+            link.legs.append(leg if key.bit_of(books, side.sender) in ends else stated)  # It may not see that one.
+            continue
+        is_own = signer_of(books, stated.giver) == signer_of(books, side.sender)
+        if not (stated.is_charge and is_own) or _kind_of(books, stated) in existing:
+            return None
+        link.legs.append(stated)
+        link.new_charges.append(stated)
+    return None if any(is_between_firms(books, key, leg) for leg in left) else link
+
+
+def has_same_principal(
+    books: Books, key: TradeKey, report: TradeRecord, trade: TradeRecord, agreed: Sequence[LegRow]
+) -> bool:
+    """Return whether a venue's report or an allocation has the settlement date and principal legs of a firms' trade."""
+    left = principal_legs(label_charges(books, agreed, report.row.place_of_trade))
+    stated = [leg for leg in report.principal_legs if is_between_firms(books, key, leg) or leg in left]
+    are_equal = all(_take_equal(books, key, leg, left, trade.row.tolerance) for leg in stated)
+    is_whole = len(stated) == len(report.principal_legs) and not left
+    return are_equal and is_whole and report.row.settle_day == trade.row.settle_day
+
+
+def lacking_charges(books: Books, report: TradeRecord, trade: TradeRecord, agreed: Sequence[LegRow]) -> list[LegRow]:
+    """Return the part of a report's charges that a trade does not pay yet."""
+    present = charges_of(label_charges(books, agreed, report.row.place_of_trade))
+    paid, lacking = _totals(books, [*present, *trade.row.added_charges]), []
+    for charge in report.charges:
+        kind = _kind_of(books, charge)
+        if charge.amount > paid[kind]:
+            lacking.append(replace(charge, amount=charge.amount - paid[kind]))
+        paid[kind] = max(0, paid[kind] - charge.amount)
+    return lacking
+
+
+def _take_equal(books: Books, key: TradeKey, stated: LegRow, legs: list[LegRow], tolerance: int) -> LegRow | None:
+    """Remove and return the first leg that a stated one means. A firm's main account stands for any of its accounts."""
+
+    def means(named: bytes, account: bytes) -> bool:
+        return named == account or (named in key.firms and key.bit_of(books, named) == key.bit_of(books, account))
+
+    if require_asset(books, stated.asset).kind is not AssetKind.MONEY:
+        tolerance = 0
+    for leg in legs:
+        is_near = leg.asset == stated.asset and abs(leg.amount - stated.amount) <= tolerance
+        if is_near and means(stated.giver, leg.giver) and means(stated.taker, leg.taker):
+            legs.remove(leg)
+            return leg
+    return None
+
+
+def _kind_of(books: Books, charge: LegRow) -> _ChargeKind:
+    return firm_of(books, charge.giver), firm_of(books, charge.taker), AssetId(charge.asset)
+
+
+def _totals(books: Books, charges: Iterable[LegRow]) -> Counter[_ChargeKind]:
+    totals = Counter[_ChargeKind]()
+    for charge in charges:
+        totals[_kind_of(books, charge)] += charge.amount
+    return totals

@@ -1,0 +1,184 @@
+"""Is this the same trade? The one decision table for sides and venues' reports (docs/reference/protocol/sides.md).
+
+An instruction is compared with the trades that exist, whichever came first. The first line that applies decides.
+
+    a side finds                                                      answer
+    a live trade with its trade key, and equal terms                  counterpart
+    such a trade with other terms                                     conflict
+    such a trade that has retired                                     repeat
+    an equal trade of the venue that it names, having no reference    counterpart
+    an equal trade of a venue or an allocation, naming no place       conflict, in doubt
+    none of these                                                     new
+
+    a report finds                                                    answer
+    the firms' trade with its trade key, reported or retired          repeat
+    that trade without a report, and equal terms                      counterpart
+    that trade with other terms                                       conflict, in doubt
+    an equal trade of the firms, unless both have a side that waits   conflict, in doubt
+    none of these                                                     new
+
+A side finds only the trades on which its firm has no booking. ``placing.py`` and ``venue_reports.py`` act on the
+answer.
+
+The core decides only that an instruction is new (``native/market/instruction_entry.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import Enum, auto
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.settlement.agreement import is_live
+from p2pledger.market.features.settlement.former_legs import agreed_legs
+from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    AWAITING_REPORT,
+    BOTH_FIRMS,
+    UNREPORTED,
+    KeyedInstruction,
+    TradeKey,
+    charge,
+    listed,
+    terms_key,
+    with_equal_terms,
+)
+from p2pledger.market.features.settlement.record import TradeId, TradeRecord, load_trade
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.instructions import Origin
+
+Listings = Sequence[tuple[bytes, KeyedInstruction]]
+
+
+class Answer(Enum):
+    NEW = auto()
+    REPEAT = auto()
+    COUNTERPART = auto()
+    CONFLICT = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """An answer, and the trade that it concerns."""
+
+    answer: Answer
+    trade: TradeId = TradeId(b"")
+    link: Link | None = None
+    """How a side that is a counterpart relates to the trade."""
+    is_in_doubt: bool = False
+    """Whether only the firms can say if the two are the same trade."""
+
+
+def decide_side(books: Books, place: BlockContext, side: TradeRecord, key: TradeKey, only: bytes = b"") -> Decision:
+    """Compare a side with the existing trades, or by reference with ``only`` that one."""
+    classes = key.bit_of(books, side.sender), BOTH_FIRMS
+    if key.reference:
+        list_earlier_trades(books, place, key)
+        decision = _compare_with_trades(books, place, side, key, listed(books, key, *classes, only=only))
+        if decision.answer is not Answer.NEW:
+            return decision
+    elif side.row.venue:
+        equal = with_equal_terms(books, terms_key(books, key, side.row, side.legs), *classes)
+        decision = _compare_with_trades(books, place, side, key, equal)
+        return Decision(Answer.NEW) if decision.answer is Answer.CONFLICT else decision
+    if trade := doubted_trade(books, side, key):
+        place.effort.is_unusual = True
+        return Decision(Answer.CONFLICT, trade, is_in_doubt=True)
+    return Decision(Answer.NEW)
+
+
+def doubted_trade(books: Books, side: TradeRecord, key: TradeKey) -> TradeId:
+    """Return a venue's trade or an allocation that a side without a place may repeat; empty if there is none."""
+    if side.row.venue or side.row.otc:
+        return TradeId(b"")
+    terms = terms_key(books, key, side.row, side.legs)
+    equal = with_equal_terms(books, terms, key.bit_of(books, side.sender), BOTH_FIRMS)
+    return TradeId(equal[0][0] if equal else b"")
+
+
+def _compare_with_trades(
+    books: Books, place: BlockContext, side: TradeRecord, key: TradeKey, candidates: Listings
+) -> Decision:
+    """Choose among a side's candidates: one with its very accounts, an equal one, a differing one, a retired one."""
+    found: dict[Answer, Decision] = {}
+    for identifier, listing in candidates:
+        place.effort.is_unusual = True
+        trade = load_trade(books, identifier)
+        if trade is None or trade.row.trade_day != key.trade_day:
+            found.setdefault(Answer.REPEAT, Decision(Answer.REPEAT, TradeId(identifier)))
+        elif is_live(books, trade.id, trade.row) and _may_be_its_place(side, trade, key):
+            agreed = first_legs(books, trade, listing)
+            charge(place, len(agreed) * SEARCH_STEP_WORK)
+            link = compare_side(books, key, side, trade, agreed)
+            decision = Decision(Answer.COUNTERPART if link else Answer.CONFLICT, trade.id, link)
+            if link and has_own_accounts(books, key, side, link):
+                return decision
+            found.setdefault(decision.answer, decision)
+    best = (found[answer] for answer in (Answer.COUNTERPART, Answer.CONFLICT, Answer.REPEAT) if answer in found)
+    return next(best, Decision(Answer.NEW))
+
+
+def _may_be_its_place(side: TradeRecord, trade: TradeRecord, key: TradeKey) -> bool:
+    """Return whether a trade can be at a side's venue. With an equal reference, the firms' own trade can."""
+    venue = trade.row.place_of_trade
+    return side.row.venue in (b"", venue) or (not venue and bool(key.reference))
+
+
+def has_own_accounts(books: Books, key: TradeKey, side: TradeRecord, link: Link) -> bool:
+    """Return whether a side names exactly the accounts that its firm has in the trade."""
+    own_bit = key.bit_of(books, side.sender)
+    return all(
+        account == named or key.bit_of(books, account) != own_bit
+        for leg, stated in zip(link.legs, side.legs, strict=True)
+        for account, named in ((leg.giver, stated.giver), (leg.taker, stated.taker))
+    )
+
+
+def first_legs(books: Books, trade: TradeRecord, listing: KeyedInstruction | None = None) -> Sequence[LegRow]:
+    """Return a trade's legs as they were agreed, before any part or transformation."""
+    return (listing and listing.legs) or agreed_legs(books, trade.id, trade.row) or trade.legs
+
+
+def decide_report(
+    books: Books, place: BlockContext, report: TradeRecord, key: TradeKey, sides: Sequence[bytes]
+) -> Decision:
+    """Compare a venue's report with the firms' own trades. ``sides`` are the sides that name it."""
+    equal = dict(with_equal_terms(books, terms_key(books, key, report.row, report.legs), UNREPORTED))
+    waiting_firms, conflict = 0, TradeId(b"")
+    for side in sides:
+        trade = load_trade(books, side)
+        if trade is None:
+            return Decision(Answer.REPEAT, TradeId(side))
+        if trade.row.origin is Origin.PARTY and is_live(books, trade.id, trade.row):
+            if trade.row.venue:
+                return Decision(Answer.REPEAT, trade.id)
+            if has_same_principal(books, key, report, trade, first_legs(books, trade, equal.get(trade.id))):
+                return Decision(Answer.COUNTERPART, trade.id)
+            conflict = conflict or trade.id
+        elif trade.row.matched is Matched.UNMATCHED:
+            waiting_firms |= key.bit_of(books, trade.sender)
+    if not conflict and waiting_firms != BOTH_FIRMS:
+        conflict = _held_back_by(books, report) or TradeId(next(iter(equal), b""))
+    place.effort.is_unusual |= bool(equal)
+    return Decision(Answer.CONFLICT, conflict, is_in_doubt=True) if conflict else Decision(Answer.NEW)
+
+
+def _held_back_by(books: Books, report: TradeRecord) -> TradeId:
+    """Return the trade that a report in doubt may repeat, unless that was cancelled or has got its own report."""
+    trade = load_trade(books, report.row.conflict) if report.row.conflict else None
+    has_ended = trade is not None and (trade.row.venue or not is_live(books, trade.id, trade.row))
+    return TradeId(b"" if has_ended else report.row.conflict)
+
+
+def sides_awaiting(books: Books, place: BlockContext, report: TradeRecord, key: TradeKey) -> list[bytes]:
+    """Return the sides without a reference that wait for a report of this venue with these terms."""
+    terms = terms_key(books, key, report.row, report.legs)
+    sides = [side for bit in (1, 2) for side, _ in with_equal_terms(books, terms, AWAITING_REPORT + bit)]
+    if sides:
+        charge(place, len(sides) * SEARCH_STEP_WORK)
+    rows = ((side, books.row(InstructionRow, side)) for side in sides)
+    return [side for side, row in rows if row and row.venue and row.venue == report.row.place_of_trade]

@@ -1,0 +1,67 @@
+"""Joins the two halves of a pair. Each firm chooses its own accounts, and the seller's amounts settle.
+
+The core does the same (``native/market/firms.c`` and ``instruction_entry.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
+from p2pledger.market.features.settlement.matching.firms import firms_of, legs_by_firm, require_same_limit, restate
+from p2pledger.market.features.settlement.matching.terms import corresponding_legs
+from p2pledger.market.features.settlement.record import TradeRecord
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.reasons import Reason
+
+
+def pair(books: Books, place: BlockContext, new: TradeRecord, waiting: TradeRecord, last: bytes = b"") -> None:
+    """Match two instructions that agree. ``last`` has just entered or changed its terms, and answers for a delay."""
+    is_head = is_seller(books, new.row, new.principal_legs)
+    is_head &= not is_seller(books, waiting.row, waiting.principal_legs)
+    head, tail = (new, waiting) if is_head else (waiting, new)
+    tolerance = min(head.row.tolerance, tail.row.tolerance)
+    numbers = corresponding_legs(legs_by_firm(head.row, head.legs), legs_by_firm(tail.row, tail.legs), tolerance)
+    head_row, tail_row = _exchange_accounts(books, head, tail, numbers)
+    for record, row in ((head, head_row), (tail, tail_row)):
+        require_able_to_trade(books, place, record.id, row)
+    if added := tuple(leg for at, leg in enumerate(tail.legs) if at not in numbers.values()):
+        place.effort.is_unusual = True
+        head_row = replace(head_row, added_charges=added)
+    merge_pair(books, place, head.id, head_row, tail.id, tail_row, last or _late_sender(books, new.row, waiting.row))
+
+
+def _exchange_accounts(
+    books: Books, head: TradeRecord, tail: TradeRecord, numbers: dict[int, int]
+) -> tuple[InstructionRow, InstructionRow]:
+    """Give each instruction the accounts that the other's firm has chosen. Return their rows."""
+    if not (head.row.firms or tail.row.firms):
+        return head.row, tail.row
+    legs, tail_legs = list(head.legs), list(tail.legs)
+    by_firm, (head_firm, tail_firm) = legs_by_firm(head.row, legs), firms_of(head.row)
+    for at, tail_at in numbers.items():
+        ours, theirs = legs[at], tail_legs[tail_at]
+        deliverer = theirs.giver if by_firm[at].giver == tail_firm else ours.giver
+        receiver = theirs.taker if by_firm[at].taker == tail_firm else ours.taker
+        legs[at] = replace(ours, giver=deliverer, taker=receiver)
+        tail_legs[tail_at] = replace(theirs, giver=deliverer, taker=receiver)
+        if ours.is_charge:
+            continue
+        # The index compares the clients of all sides but those that waited under rules version 8.
+        named = ({ours.giver, theirs.giver} - {deliverer}) | ({ours.taker, theirs.taker} - {receiver})
+        if named - {head_firm, tail_firm}:
+            raise Refused(Reason.NOT_MATCHED, "the sides name different accounts")
+        for firm in {ours.giver, theirs.giver} - {deliverer}:
+            require_same_limit(books, firm, legs[at])
+    head_row = restate(books, head.id, head.row, tail.sender, legs)
+    return head_row, restate(books, tail.id, tail.row, head.sender, tail_legs)
+
+
+def _late_sender(books: Books, new: InstructionRow, waiting: InstructionRow) -> bytes:
+    """Return the sender of the later instruction, if that came after the cut-off of its settlement date."""
+    later = new if new.entry.height >= waiting.entry.height else waiting
+    return (
+        later.by if later.entry.time_ms > require_calendar(books, later.calendar).cut_off_ms(later.settle_day) else b""
+    )

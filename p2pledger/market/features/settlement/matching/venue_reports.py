@@ -1,0 +1,194 @@
+"""Places a venue's report or an allocation among the firms' own instructions.
+
+A report that is new is a trade at once. If the firms have matched that trade already, the report is linked to it and
+adds its charges. A report in doubt waits until the firms say whether it repeats their trade (``decision.py``).
+
+The core enters the reports that nothing concerns (``native/market/instruction_entry.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.market.features.settlement.added_charges import add_charges
+from p2pledger.market.features.settlement.agreement import has_authorised, is_live, match_instruction, terminate
+from p2pledger.market.features.settlement.credit.usage import use_commitments
+from p2pledger.market.features.settlement.matching.comparing import lacking_charges
+from p2pledger.market.features.settlement.matching.decision import Answer, decide_report, first_legs, sides_awaiting
+from p2pledger.market.features.settlement.matching.linking import sides_with
+from p2pledger.market.features.settlement.matching.placing import offer_trade, retry_later, waits_for_registration
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    MAX_CANDIDATES,
+    SIDE,
+    UNREPORTED,
+    TradeKey,
+    list_by_terms,
+    list_trade,
+    subject_of,
+    terms_key,
+    unlist_by_terms,
+)
+from p2pledger.market.features.settlement.record import TradeRecord, load_trade, record_of
+from p2pledger.market.features.settlement.rows import (
+    BOOKED_BY_FIRMS,
+    IN_DOUBT,
+    MAX_UNMATCHED_DAYS,
+    REPEATS_TRADE,
+    TOO_MANY_SIDES,
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    Matched,
+    Processing,
+    affirmation_key,
+    legs_of,
+    participants_of,
+    put_instruction,
+    require_instruction,
+    with_due,
+)
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
+
+
+def place_report(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool = False
+) -> None:
+    """Place a venue's complete instruction. With ``is_separate``, a firm has said that it repeats no other trade."""
+    report = record_of(books, identifier, row)
+    if (key := subject_of(books, identifier, row)) is None:
+        accept_report(books, place, identifier, row)
+        return
+    if waits_for_registration(books, place, report, key):
+        return
+    named = sides_with(books, place, key, SIDE) if key.reference else []
+    sides = [*named, *sides_awaiting(books, place, report, key)]
+    decision = decide_report(books, place, report, key, sides)
+    trade = load_trade(books, decision.trade) if decision.trade else None
+    if decision.answer is Answer.REPEAT or len(named) == MAX_CANDIDATES:  # A pair may be among the others.
+        _reject(books, place, report, REPEATS_TRADE if decision.trade else TOO_MANY_SIDES)
+    elif decision.answer is Answer.COUNTERPART and trade:
+        _link_report(books, place, key, report, trade)
+    elif decision.answer is Answer.CONFLICT and not is_separate:
+        _hold_back(books, place, key, report, decision.trade)
+    else:
+        held = load_trade(books, row.conflict) if row.conflict else None
+        if held and is_live(books, held.id, held.row):  # It may be the trade of a later report.
+            list_by_terms(books, key, held.id, held.row)
+        accept_report(books, place, identifier, _without_doubt(books, report))
+        for side in sides:
+            offer_trade(books, place, side, identifier)
+
+
+def accept_report(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """Make a venue's instruction a trade.
+
+    Standing authorities do not count if it moves only money. Depositories enable and disable venues only for
+    securities, so a venue that was disabled for every security could otherwise still take all of an account's money.
+    """
+    if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
+        place.effort.is_unusual = True
+        row = without_authority(books, identifier, row)
+    else:
+        row = use_commitments(books, place, identifier, row)
+    if row.affirmed < row.participants and row.due_kind == DueKind.UNMATCHED_TIMEOUT:
+        place.effort.is_unusual = True  # Matching replaces its task, so the timeout needs a second one.
+        schedule(books, place.time_ms + MAX_UNMATCHED_DAYS * DAY_MS, DueKind.UNAFFIRMED_TIMEOUT, identifier)
+    match_instruction(books, place, identifier, row)
+
+
+def without_authority(
+    books: Books, identifier: bytes, row: InstructionRow, *, only_revoked: bool = False
+) -> InstructionRow:
+    """Withdraw the automatic affirmations of a venue's instruction, and return its row."""
+    for account, said in list(participants_of(books, identifier)):
+        if said.affirmed and account != row.by and not (only_revoked and has_authorised(books, row.by, account)):
+            books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=False))
+            row = replace(row, affirmed=row.affirmed - 1)
+    return row
+
+
+def _reject(books: Books, place: BlockContext, report: TradeRecord, rule: str) -> None:
+    terminate(books, place, report.id, replace(report.row, conflict=b""), Processing.REJECTED, IsoReason.NARR, rule)
+
+
+def _hold_back(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
+    """Let a report wait in doubt. The firms' trade leaves the index of terms, so that it holds back no second one."""
+    place.effort.is_unusual = True
+    unlist_by_terms(books, terms_key(books, key, report.row, report.legs), trade, UNREPORTED)
+    put_instruction(books, report.id, replace(report.row, conflict=trade, reason=IsoReason.NMAT, rule=IN_DOUBT))
+    retry_later(books, place, report)
+
+
+def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
+    """Forget a report's doubt, and the firms' answers to it. Return its row."""
+    for account, said in list(participants_of(books, report.id)):
+        if said.cancels:
+            books.put(AffirmationRow, affirmation_key(report.id, account), replace(said, cancels=False))
+    return replace(report.row, conflict=b"", cancels=0)
+
+
+def _link_report(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> None:
+    """Make a report follow the firms' trade. It is rejected if the venue may not take one of its further charges."""
+    listing = unlist_by_terms(books, terms_key(books, key, report.row, report.legs), trade.id, UNREPORTED)
+    charges = lacking_charges(books, report, trade, first_legs(books, trade, listing))
+    agreeing = {account for account, said in participants_of(books, report.id) if said.affirmed}
+    if any(each.giver not in agreeing for each in charges):
+        _reject(books, place, report, "its trade has matched, and a payer has not authorised the venue")
+        return
+    row = with_due(books, report.id, _without_doubt(books, report), None, 0)
+    books.put(InstructionRow, report.id, replace(row, pair=trade.id, is_principal=False))
+    put_instruction(books, trade.id, replace(trade.row, venue=report.sender, links=trade.row.links + report.id))
+    add_charges(books, place, trade.id, charges)
+
+
+def cancel_in_doubt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
+    """Record that a firm takes a report in doubt for its own trade. Once both do, the report is linked to that."""
+    key, said = subject_of(books, identifier, row), dict(participants_of(books, identifier))
+    if key is None or not key.bit_of(books, account):
+        raise Refused(Reason.NOT_A_PARTICIPANT, "its two firms say whether it repeats their trade")
+    row = replace(row, cancels=row.cancels + (not said[account].cancels))
+    said[account] = replace(said[account], cancels=True)
+    books.put(AffirmationRow, affirmation_key(identifier, account), said[account])
+    asked = {key.bit_of(books, each) for each in said} - {0}
+    report, trade = record_of(books, identifier, row), load_trade(books, row.conflict)
+    if asked - {key.bit_of(books, each) for each in said if said[each].cancels}:
+        put_instruction(books, identifier, row)
+    elif trade and is_live(books, trade.id, trade.row) and not trade.row.venue:
+        _link_report(books, place, key, report, trade)
+    else:
+        terminate(books, place, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
+
+
+def place_allocations(books: Books, place: BlockContext, allocations: Sequence[bytes]) -> None:
+    """List a block's allocations as trades that neither firm has booked, and offer them to the sides that name them.
+
+    If the firms have matched an allocation already, their trade takes its place.
+    """
+    for identifier in allocations:
+        piece = record_of(books, identifier, require_instruction(books, identifier))
+        if (key := subject_of(books, identifier, piece.row)) is None:
+            continue
+        named = sides_with(books, place, key, SIDE)
+        decision = decide_report(books, place, piece, key, named)
+        trade = load_trade(books, decision.trade) if decision.answer is Answer.COUNTERPART else None
+        if trade:
+            add_charges(books, place, trade.id, lacking_charges(books, piece, trade, first_legs(books, trade)))
+            terminate(books, place, identifier, piece.row, Processing.CANCELLED, IsoReason.CANI, BOOKED_BY_FIRMS)
+            continue
+        if decision.answer is not Answer.NEW and any(_has_matched(books, side) for side in named):
+            raise Refused(Reason.BAD_PART, f"{key.reference} already names another trade")
+        list_trade(books, key, identifier, piece.row)
+        list_by_terms(books, key, identifier, piece.row, is_reported=True)
+        for side in (*named, *sides_awaiting(books, place, piece, key)):
+            offer_trade(books, place, side, identifier)
+
+
+def _has_matched(books: Books, side: bytes) -> bool:
+    row = books.row(InstructionRow, side)
+    return row is None or row.matched is Matched.MATCHED

@@ -1,0 +1,71 @@
+"""Why an unmatched side or report waits, when no difference from a counterpart explains it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from p2pledger.market.features.settlement.agreement import statement_of
+from p2pledger.market.features.settlement.matching.decision import doubted_trade
+from p2pledger.market.features.settlement.matching.linking import conflicting_trade
+from p2pledger.market.features.settlement.matching.match_index import find_counterpart
+from p2pledger.market.features.settlement.matching.trade_keys import subject_of
+from p2pledger.market.features.settlement.record import record_of
+from p2pledger.market.features.settlement.rows import (
+    BEING_REGISTERED,
+    IN_DOUBT,
+    MATCH_REFUSED,
+    InstructionRow,
+    require_instruction,
+)
+from p2pledger.market.reading.access import Reading
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
+
+
+class Wait(NamedTuple):
+    code: str
+    """The ISO 20022 reason code."""
+    sentence: str
+    task: str = ""
+    """The kind of task that it gives to a side's sender, or to the two firms of a report; empty for none."""
+
+
+def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | None:
+    """Return why an instruction waits; None if it waits for its counterpart, or differs from a trade."""
+    if not read.place.has(Gate.PLACE_OF_TRADE) or not row.is_unmatched:
+        return None
+    if row.rule == BEING_REGISTERED:
+        return Wait("OTHR", f"it waits while {BEING_REGISTERED}")
+    if row.origin is Origin.VENUE:
+        choice = "if it is, both firms cancel this report; if not, either affirms it as separate"
+        return Wait("OTHR", f"it may be the firms' own trade {row.conflict.hex()[:16]}: {choice}", "compare")
+    if not row.is_side:
+        return None
+    if row.conflict:
+        is_in_doubt = row.rule == IN_DOUBT and bool(conflicting_trade(read.books, identifier, row))
+        return _doubt(row.conflict) if is_in_doubt else None
+    return _wait_of_side(read, identifier, row)
+
+
+def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | None:
+    books = read.books
+    key = subject_of(books, identifier, row)
+    equal = doubted_trade(books, record_of(books, identifier, replace(row, venue=b"")), key) if key else b""
+    if row.venue:
+        sentence = f"it waits for the report of {read.called(row.venue)}"
+        if equal:
+            sentence += f"; if it is the equal trade {equal.hex()[:16]}, correct its reference or its accounts"
+        return Wait("CMIS", sentence, "correct_instruction" if equal else "")
+    if equal:
+        return _doubt(equal)
+    if other := find_counterpart(books, statement_of(books, identifier, row, with_accounts=True)):
+        for rule in (row.rule, require_instruction(books, other).rule):
+            if rule.startswith(MATCH_REFUSED):
+                return Wait("OTHR", f"its counterpart waits too, but {rule}; the ledger tries again", "wait")
+    return None
+
+
+def _doubt(trade: bytes) -> Wait:
+    choice = "correct it with that trade's venue or reference, or as over the counter"
+    return Wait("OTHR", f"it may be the reported trade {trade.hex()[:16]}: {choice}", "correct_instruction")
