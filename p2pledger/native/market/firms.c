@@ -279,9 +279,12 @@ int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruct
             const uint8_t *named = account_at(&chosen[to].legs[numbers[to][i]], end);
             if (is_same(named, account_at(leg, end)))
                 continue;
-            if (!leg->is_charge && ((compares_clients && !is_same(named, firm)) || (end == 0 && !has_same_limit(state, named, leg))))
+            if (!leg->is_charge && compares_clients && !is_same(named, firm))
                 return 0;
-            if (!compares_clients && end == 0 && is_member(state, head->calendar, named) && !is_member(state, head->calendar, leg->giver))
+            if (!leg->is_charge && end == 0 && !has_same_limit(state, named, leg))
+                return 0;
+            if (!leg->is_charge && end == 0 && is_member(state, head->calendar, named) &&
+                !is_member(state, head->calendar, leg->giver) && !(compares_clients && p2l_customer_of(state, leg->giver) != NULL))
                 return 0;
             has_same_legs[to] = 0;
             set_account(&chosen[to], numbers[to][i], end, account_at(leg, end));

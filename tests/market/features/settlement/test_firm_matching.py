@@ -132,15 +132,16 @@ def test_a_party_can_withdraw_until_the_other_deliverers_are_bound():
     assert (state(world, sold.id).is_open, tasks(world, ALICE), tasks(world, BOB)) == (False, ["cancel"], [])
 
 
+@pytest.mark.parametrize("rules_version", [8, 9])
 @pytest.mark.parametrize("position", [0, 1, 2])
-def test_blotters_and_a_venue_settle_a_trade_once_in_any_order(position):
-    world, trade = with_venue(), venue_trade(leg("bob", "sse", CASH, 3))
+def test_blotters_and_a_venue_settle_a_trade_once_in_any_order(position, rules_version):
+    world, trade = with_venue(rules_version=rules_version), venue_trade(leg("bob", "sse", CASH, 3))
     entries = [(sale(reference="T"), "alice"), (purchase(reference="T"), "bob")]
     for made, signer in (*entries[:position], (trade, "sse"), *entries[position:]):
         world.do(made, signer)
     assert {state_of(world, made) for made, _ in entries} == {"matched" if position == 2 else "linked"}
-    assert (state(world, trade.id).rule == REPEATS_TRADE) == (position == 2)
-    assert bought(world) == 7
+    assert (state(world, trade.id).rule == REPEATS_TRADE) == (is_dropped := (position, rules_version) == (2, 8))
+    assert (bought(world), world.free("sse", CASH)) == (7, 0 if is_dropped else 3)
     assert all(state(world, made.id).final.height for made, _ in entries)
 
 

@@ -81,8 +81,9 @@ def test_a_search_that_reaches_its_limit_continues_in_later_blocks(is_cancelled)
     assert not any(world.books.rows(Search))
 
 
-def test_the_search_agrees_with_comparing_everything_on_both_paths():
-    world, generator = founded(), random.Random(5)
+@pytest.mark.parametrize("rules_version", [8, 9])
+def test_the_search_agrees_with_comparing_everything_on_both_paths(rules_version):
+    world, generator = founded(rules_version=rules_version), random.Random(5)
 
     def drawn(by, other):
         base = generator.choice((40, 40, 40, U64_MAX - 40))
@@ -93,9 +94,11 @@ def test_the_search_agrees_with_comparing_everything_on_both_paths():
     def rank(one, two):
         gaps = [abs(x.amount - y.amount) for x, y in zip(one.legs, two.legs, strict=False)]
         references = {one.reference, two.reference}
-        if len(one.legs) != len(two.legs) or max(gaps) > min(one.tolerance, two.tolerance) or references == {"A", "B"}:
+        # From version 9 on, the buyer's own fee needs no counterpart, and a fee does not count for the nearest cash.
+        has_legs = len(one.legs) == len(two.legs) or (rules_version == 9 and len(one.legs) > len(two.legs))
+        if not has_legs or max(gaps) > min(one.tolerance, two.tolerance) or references == {"A", "B"}:
             return None
-        return not one.reference or len(references) == 2, sum(gaps)
+        return not one.reference or len(references) == 2, sum(gaps[: 2 if rules_version == 9 else 3])
 
     waiting = {each.id: each for each in (drawn("alice", "bob") for _ in range(80))}
     arriving = [drawn("bob", "alice") for _ in range(80)]

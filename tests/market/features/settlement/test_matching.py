@@ -60,6 +60,7 @@ DIFFERENCES = {
     "calendar": (instruct("bob", dvp(), "alice", calendar="TARGET"), "DDAT"),
     "amounts": (instruct("bob", dvp(price=1_003), "alice", tolerance=5), "DMON"),
     "reference": (instruct("bob", dvp(), "alice", reference="TRADE 2"), "NMAT"),
+    "charges": (instruct("bob", [*dvp(), leg("alice", "sse", CASH, 3)], "alice"), "DMON"),
 }
 
 
@@ -76,7 +77,7 @@ def test_each_field_that_differs_is_told_to_both_sides(what: str) -> None:
 def test_every_field_of_the_table_has_its_difference() -> None:
     told = {reason for _, reason in DIFFERENCES.values()}
     assert told == {field.iso_reason for field in MATCHING_FIELDS}
-    assert {field.name for field in MATCHING_FIELDS} <= set(DIFFERENCES)
+    assert {field.name for field in MATCHING_FIELDS} <= {*DIFFERENCES, "accounts"}  # test_clients.py has that one.
 
 
 @pytest.mark.parametrize(

@@ -187,7 +187,8 @@ def test_a_firm_cannot_exceed_its_counterparty_limit_by_its_choice_of_account(us
     seller = open_sub(world) if uses_sub_account else BROKER
     grant(world, LimitKind.COUNTERPARTY, "bob", "broker", BOND, 5)
     world.do(side(BOB, BROKER, "P", BROKER), "bob")
-    world.refuse("over_limit", side(BROKER, BOB, "S", seller), "broker")
+    world.do(sold := side(BROKER, BOB, "S", seller), "broker")
+    assert (state_of(world, sold), bought(world)) == ("waiting", 0)
 
 
 @pytest.mark.parametrize("uses_sub_account", [False, True])
@@ -267,7 +268,7 @@ def test_a_side_links_to_a_locked_trade_unless_it_is_on_hold():
     world, trade = with_venue(), venue_trade()
     sold, paid = both_sides()
     world.do([trade, lock(trade.id, "alice"), sold], "sse", "alice")
-    world.do([purchase(reference="U"), SetHold(paid.id, BOB, True)], "bob")
+    world.do([replace(purchase(reference="U"), otc=True), SetHold(paid.id, BOB, True)], "bob")
     world.refuse("irrevocable", correction(paid), "bob")
     world.do([SetHold(paid.id, BOB, False), correction(paid)], "bob")
     assert (state(world, paid.id).is_locked, bought(world)) == (True, 7)
@@ -278,9 +279,9 @@ def test_a_link_that_affirms_uses_the_limit_once():
     world = with_venue("alice")
     grant(world, LimitKind.COUNTERPARTY, "alice", "bob", CASH, 699)
     world.do(venue_trade(), "sse")
-    world.refuse("over_limit", purchase(reference="T"), "bob")
-    grant(world, LimitKind.COUNTERPARTY, "alice", "bob", CASH, 700)
     world.do(both_sides(), "alice", "bob")
+    assert [state_of(world, each) for each in both_sides()] == ["linked", "conflicting"]
+    grant(world, LimitKind.COUNTERPARTY, "alice", "bob", CASH, 700)
     assert (bought(world), figures(world, "counterparty")) == (7, (700, 0, 700, 700))
 
 
@@ -650,7 +651,7 @@ def test_a_venue_does_not_repeat_a_pair_in_the_block_that_registers_its_account(
 
 def test_a_side_with_too_many_former_keys_is_refused_until_the_pass_ends(monkeypatch):
     monkeypatch.setattr(earlier_trades, "MAX_FORMER_STEPS", 1)
-    world, desk = with_unregistered_account()
+    world, desk = with_unregistered_account(rules_version=8)
     world.do(by_venue(sale(seller=desk, reference="T")), "sse")
     assert in_one_block(world, registration(desk), sale(reference="T")) == ["ok", "not_permitted"]
     world.do(both_sides(), "alice", "bob")

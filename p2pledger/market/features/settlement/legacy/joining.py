@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions.markets import market_of, member_of
+from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
-from p2pledger.market.features.settlement.matching.firms import firms_of, legs_by_firm, require_same_limit, restate
+from p2pledger.market.features.settlement.matching.firms import (
+    firms_of,
+    legs_by_firm,
+    require_same_limit,
+    require_same_membership,
+    restate,
+)
 from p2pledger.market.features.settlement.matching.terms import sorted_numbers
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.reasons import Reason
 
 
 def join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
@@ -41,15 +45,8 @@ def _exchange_accounts(
         deliverer = theirs.giver if by_firm[at].giver == their_firm else ours.giver
         receiver = theirs.taker if by_firm[at].taker == their_firm else ours.taker
         for named in {ours.giver, theirs.giver} - {deliverer}:
-            _require_same_protection(books, row.calendar, named, LegRow(deliverer, receiver, ours.asset, ours.amount))
+            require_same_membership(books, row.calendar, named, deliverer)
+            require_same_limit(books, named, LegRow(deliverer, receiver, ours.asset, ours.amount))
         legs[at] = LegRow(deliverer, receiver, ours.asset, ours.amount)
         other_legs[other_at] = LegRow(deliverer, receiver, theirs.asset, theirs.amount)
     return restate(books, identifier, row, other_row.by, legs), restate(books, other, other_row, row.by, other_legs)
-
-
-def _require_same_protection(books: Books, calendar: str, named: bytes, leg: LegRow) -> None:
-    """Refuse a deliverer that lacks a protection which is tied to the one account that the other firm named."""
-    market = market_of(books, calendar)
-    if market and member_of(books, market, named) and not member_of(books, market, leg.giver):
-        raise Refused(Reason.BAD_NETTING, "one side names a member, and the other a non-member account")
-    require_same_limit(books, named, leg)

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.limits import LimitRow, limits_over
+from p2pledger.market.conditions.markets import market_of, member_of
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.charges import label_charges
 from p2pledger.market.features.settlement.fails.parts import write_legs
@@ -90,6 +91,13 @@ def stated_accounts(row: InstructionRow, legs: Sequence[LegRow]) -> bytes:
             is_stated = firm == ours or (firm == theirs and account != firm)
             stated.append(account[:ACCOUNT_BYTES] if is_stated else UNSTATED)
     return b"".join(stated)
+
+
+def require_same_membership(books: Books, calendar: str, named: bytes, chosen: bytes) -> None:
+    """Refuse a deliverer that would take a trade with a clearing member out of the market's guarantee."""
+    market = market_of(books, calendar)
+    if market and member_of(books, market, named) and not member_of(books, market, chosen):
+        raise Refused(Reason.BAD_NETTING, "one side names a member, and the other a non-member account")
 
 
 def require_same_limit(books: Books, named: bytes, leg: LegRow) -> None:

@@ -8,8 +8,15 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.parties import customer_of
 from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
-from p2pledger.market.features.settlement.matching.firms import firms_of, legs_by_firm, require_same_limit, restate
+from p2pledger.market.features.settlement.matching.firms import (
+    firms_of,
+    legs_by_firm,
+    require_same_limit,
+    require_same_membership,
+    restate,
+)
 from p2pledger.market.features.settlement.matching.terms import corresponding_legs
 from p2pledger.market.features.settlement.record import TradeRecord
 from p2pledger.market.features.settlement.rows import InstructionRow
@@ -55,6 +62,8 @@ def _exchange_accounts(
             raise Refused(Reason.NOT_MATCHED, "the sides name different accounts")
         for firm in {ours.giver, theirs.giver} - {deliverer}:
             require_same_limit(books, firm, legs[at])
+            if not customer_of(books, deliverer):  # The other firm cannot know a customer, who is no member.
+                require_same_membership(books, head.row.calendar, firm, deliverer)
     head_row = restate(books, head.id, head.row, tail.sender, legs)
     return head_row, restate(books, tail.id, tail.row, head.sender, tail_legs)
 

@@ -60,7 +60,8 @@ MAX_BARRED: Final = 4
 USUAL_CLIENTS: Final = 4
 """The number of stated clients for which the core has room."""
 _RETRY_PERIODS_MS: Final = tuple(1_000 * 4**power for power in range(5))
-_TEMPORARY: Final = (Reason.OVER_LIMIT, Reason.NOT_MATCHED)
+_OBSTACLES: Final = (Reason.OVER_LIMIT, Reason.NOT_MATCHED, Reason.BAD_NETTING)
+"""The refusals of a match after which both sides wait. The one that came second may not be at fault."""
 
 
 def place_instruction(
@@ -169,7 +170,7 @@ def _match_or_wait(books: Books, place: BlockContext, side: TradeRecord, last: b
         try:
             pair(books, place, side, other, last)
         except Refused as refusal:
-            if not row.is_side or refusal.reason not in _TEMPORARY:
+            if not row.is_side or refusal.reason not in _OBSTACLES:
                 raise
             books.roll_back_to(mark)
             place.effort.is_unusual = True
