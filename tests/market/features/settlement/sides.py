@@ -59,6 +59,10 @@ def tasks(world, party):
     return [line.what for line in seen(world, Tasks, "tasks", party).lines]
 
 
+def sentences(world, party):
+    return [line.sentence for line in seen(world, Tasks, "tasks", party).lines]
+
+
 def bought(world):
     world.pass_days(4)
     return world.free("bob", BOND) - 1_000

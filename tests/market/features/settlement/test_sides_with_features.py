@@ -8,19 +8,16 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.rule import WorkMeter
-from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.entry.rejections import Rejection
 from p2pledger.market.features.settlement.legacy import earlier_trades
 from p2pledger.market.features.settlement.matching import rekeying
-from p2pledger.market.features.settlement.matching.match_index import keys_of
 from p2pledger.market.features.settlement.matching.placing import MAX_BARRED
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction
-from p2pledger.market.features.settlement.rows import NOVATED, AffirmationRow, InstructionRow, LegRow
-from p2pledger.market.overview.views import NoView, view
+from p2pledger.market.features.settlement.rows import NOVATED, InstructionRow, LegRow
+from p2pledger.market.overview.views import NoView
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.work import MAX_EFFORT
 from p2pledger.primitives.market.actions import ActionKind
@@ -66,6 +63,7 @@ from tests.market.features.netting import house
 from tests.market.features.netting.house import NET
 from tests.market.features.parties.customers import BOB, BROKER, CAROL, DAVE, open_sub, owned, with_customer
 from tests.market.features.settlement import fails
+from tests.market.features.settlement.side_audit import audit
 from tests.market.features.settlement.sides import (
     ALICE,
     SSE,
@@ -81,9 +79,7 @@ from tests.market.features.settlement.sides import (
 )
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
 from tests.market.reading.queries import seen
-from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, calendar, leg, lock, salt, state
-from tests.market.walk.credit import recount_credit
 
 CSDC = account("csdc")
 SHARES = {"asset": SHARE, "quantity": 100, "price": 10_000}
@@ -127,30 +123,6 @@ def further_account(world, name="desk", owner="alice"):
 
 def holdings(world):
     return [world.free(name, asset) for name in ("alice", "bob") for asset in (BOND, SHARE, NEW_SHARE, CASH)]
-
-
-def audit(world):
-    """Check that exactly the waiting instructions are indexed, and that the views answer."""
-    books, rows = world.books, dict(world.books.rows(InstructionRow))
-    assert check_invariants(world.version) == []
-    recount_credit(books)
-    waiting = {each: row for each, row in rows.items() if row.is_unmatched and row.counterparty and not row.conflict}
-    expected = {index for each, row in waiting.items() for index in keys_of(each, statement_of(books, each, row))}
-    assert {index for index, _ in books.rows(Statement)} == expected
-    for identifier, row in rows.items():
-        if not row.is_principal:
-            trade = rows[row.pair]
-            assert identifier in trade.followers
-            assert (row.processing, row.settlement, row.final) == (trade.processing, trade.settlement, trade.final)
-        statuses = [each for _, each in books.rows(AffirmationRow, identifier)]
-        counts = len(statuses), sum(each.affirmed for each in statuses), sum(each.held for each in statuses)
-        assert (row.participants, row.affirmed, row.holds) == counts
-    names = ("instruction_reasons", "instruction_terms", "side_status", "forecast")
-    queries = [(name, identifier) for name in names for identifier in rows]
-    for party in ALICE, BOB, BROKER:
-        queries += [("tasks", party), ("trade_breaks", party, b"")]
-    for name, *arguments in queries:
-        view(world.version, world.place, key("regulator").public_key, name, tuple(arguments))
 
 
 def leftovers(world):
