@@ -101,7 +101,9 @@ def test_sides_that_a_limit_stops_match_when_it_has_room(order, resends):
     world.do(SetLimit(bank, BOB, LimitKind.CREDIT, CASH, 100), "icbc", "bob")
     for made, signer in [(sale(**OVERDUE), "alice"), (purchase(**OVERDUE), "bob")][::order]:
         world.do(made, signer)
-    assert [["credit in" in task for task in sentences(world, party)] for party in (ALICE, BOB)] == [[True], [True]]
+    assert [
+        ["its match is refused: leg 1: credit" in task for task in sentences(world, party)] for party in (ALICE, BOB)
+    ] == [[True], [True]]
     run(world, at(TODAY + 3, 9))
     world.do(SetLimit(bank, BOB, LimitKind.CREDIT, CASH, 10**9), "icbc", "bob")
     if resends:
