@@ -547,7 +547,7 @@ AFTER_REFUSAL: Final = {
     "last_signature": "'p2pledger draft sign ID WHO' signs and executes it",
     "bad_recovery": "'p2pledger account recovery show' shows the guardians and any pending recovery",
     "second_approver": "Name two parties of role regulator, who both sign",
-    "identifier_used": "It was entered before, so do not send it again. A new record needs another --salt",
+    "identifier_used": "It was entered before, so do not send it again",
     "before_window": "Check with 'p2pledger instruction show' whether it has settled; if not, agree a later trade date",
     "bad_isin": "Check it for a typing error. 'p2pledger captable isin' generates one for a private company",
     "no_share_class": "The issuer makes a security a share class with 'p2pledger captable class'",
@@ -569,6 +569,18 @@ AFTER_REFUSAL: Final = {
     "retired": "Nothing can change it any more; 'p2pledger proof record' shows how it ended",
 }
 """The hint that is printed after a refusal, by reason. For other reasons it points to the operation's reference."""
+
+AFTER_USED_IDENTIFIER: Final = {
+    "instruct": (
+        "It was entered before, so do not send it again. 'p2pledger instruction correct' changes an unmatched "
+        "instruction. Only a further trade gets a new --own-reference"
+    ),
+    "publish_value": "'p2pledger market correct-value' changes a published value (rules version 7)",
+}
+"""The hint for ``identifier_used``, by operation.
+
+No hint advises a new salt, because the same business would then be entered twice.
+"""
 
 ABOUT_TASKS: Final = {
     "cover": "an instruction that is not covered in time is retried on each business day, until the date shown",

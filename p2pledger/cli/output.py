@@ -21,7 +21,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO, TypeAlias, TypeVar
 from unicodedata import combining, east_asian_width
 
-from p2pledger.cli.layout import AFTER_REFUSAL
+from p2pledger.cli.layout import AFTER_REFUSAL, AFTER_USED_IDENTIFIER
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption, with_groups_expanded, with_signature
 from p2pledger.client.api.references import TYPED_ARGUMENTS
@@ -133,8 +133,8 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
     page = f"operations {operation}" if operation.replace("-", "_") in OPERATIONS_BY_NAME else "operations"
     otherwise = f"'p2pledger docs {page}' lists the preconditions and refusals"
     hint = AFTER_REFUSAL.get(Reason(code).title, otherwise)
-    if code == Reason.IDENTIFIER_USED and operation.replace("-", "_") == "publish_value":
-        hint = "'p2pledger market correct-value' changes a published value (rules version 7)"
+    if code == Reason.IDENTIFIER_USED:
+        hint = AFTER_USED_IDENTIFIER.get(operation.replace("-", "_"), hint)
     say(f"  next:  {hint}")
 
 

@@ -122,6 +122,9 @@ class Instruct(Operation):
     by: Account
     """The sender: a party to the trade, or its venue."""
     salt: Salt
+    """With the sender, it gives the identifier. If omitted, it follows from the own reference, or is random without
+    one. Omit it beside an own reference: other terms under another salt are a second instruction.
+    """
     origin: Origin
     """Whether a party or a venue sends the instruction. A venue's instruction is already matched."""
     counterparty: Annotated[Account, OPTIONAL]
@@ -143,7 +146,9 @@ class Instruct(Operation):
     legs: Annotated[tuple[Leg, ...], within(0, _MAX_LEGS_PER_OPERATION)]
     """The movements; the giver delivers to the taker."""
     own_reference: Annotated[str, within(0, 35), since(7)] = ""
-    """The sender's own reference, which matching ignores. A repeat of it is refused; correct that side instead."""
+    """The sender's own reference, which matching ignores. A repeat is refused, unless it has another salt and other
+    terms. To change a side, correct it.
+    """
     venue: Annotated[Account, OPTIONAL, since(9)] = b""
     """The venue at which a side's trade was made. The side is linked to that venue's report, or waits for it."""
     otc: Annotated[bool, since(9)] = False

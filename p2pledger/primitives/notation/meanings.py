@@ -122,6 +122,8 @@ def _short_format(field: f.Field) -> str:
             return f"may be '{field.zero}'" if field.zero else ""
         case f.Account() | f.AssetName() | f.Instrument() | f.Lei() | f.Switch() | f.TimeOfDay() | f.Blob():
             return ""
+        case f.Salt():  # Its docstring says what it defaults to.
+            return f"{2 * field.width} hexadecimal digits"
         case f.RegisterCode():
             return "a code such as CSDC"
         case f.Number() if type(field) is f.Number:
