@@ -38,6 +38,14 @@ from p2pledger.primitives.reasons import Reason
 _OUTLINE: Final = attrgetter("trade_day", "settle_day", "calendar", "leg_count")
 
 
+class Repeated(Refused):
+    """The refusal of a side that the ledger has as the instruction ``repeated``."""
+
+    def __init__(self, repeated: bytes) -> None:
+        super().__init__(Reason.IDENTIFIER_USED, f"it repeats instruction {repeated.hex()[:16]}")
+        self.repeated = repeated
+
+
 def require_no_repeat(books: Books, place: BlockContext, operation: Instruct) -> None:
     """Refuse a side that has entered under another salt, as when it comes through two interfaces.
 
@@ -86,7 +94,7 @@ def _require_not_sent_by(books: Books, place: BlockContext, operation: Instruct,
             if is_same and sender != operation.by and digest not in digests:
                 is_same = _has_own_accounts(books, key, row, operation)
             if is_same and (digest in digests or has_terms(books, place, key, row, operation, operation.legs)):
-                raise Refused(Reason.IDENTIFIER_USED, f"it repeats instruction {key.hex()[:16]}")
+                raise Repeated(key)
 
 
 def _has_own_accounts(books: Books, identifier: bytes, row: InstructionRow, side: Instruct) -> bool:
