@@ -80,6 +80,17 @@ async def _instruction(client: Client, operation: Any) -> str:
         return f"{others} to cancel too: {about} is not cancelled yet, and {may}"
     if len(found.legs) < found.legs_wanted and line.processing != "accepted":
         return f"the remaining legs of {about}"
+    if line.matching == "unmatched":
+        from p2pledger.client.api.places import fetch_place_of_trade
+
+        place = await fetch_place_of_trade(client, line.id)
+        if place.status == "awaits_report":
+            return f"{place.name} to report the trade of {about}"
+        if place.status == "in_doubt" and found.origin == "venue":
+            return f"its firms to say whether {about} is their trade {place.trade.hex()[:16]}"
+        if place.status == "in_doubt":
+            step = "'instruction correct' takes --venue, --reference or --otc on"
+            return f"the place of trade of {about}, which equals a trade that you have not booked: {step}"
     if line.matching == "unmatched" and line.code != "CMIS":
         from p2pledger.client.api.own_sides import fetch_side_status
 

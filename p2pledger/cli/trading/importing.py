@@ -95,6 +95,12 @@ def import_files(
             help="A further trade with terms that another party has stated; may be repeated.",
         ),
     ] = None,
+    place_of_trade: Annotated[
+        str,
+        typer.Option(
+            "--place-of-trade", metavar="VENUE|OTC", help="Where the trades were made, unless a row has its own place."
+        ),
+    ] = "",
     *,
     sending: PlainSending,
 ) -> None:
@@ -129,7 +135,8 @@ def import_files(
         "own_side": own_side,
     }
     changes: dict[str, Any] = {key: value for key, value in given.items() if value}
-    defaults = {**format.defaults, "party": party} if party else format.defaults
+    stated = {"party": party, "place_of_trade": place_of_trade}
+    defaults = {**format.defaults, **{name: text for name, text in stated.items() if text}}
     format = replace(format, ignore=(*format.ignore, *(ignore or ())), defaults=defaults, **changes)
     if show:
         if sending.as_json:

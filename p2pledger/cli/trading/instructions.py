@@ -41,6 +41,7 @@ from p2pledger.cli.shared.views import (
 )
 from p2pledger.client.api.own_sides import fetch_side_status
 from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.places import fetch_place_of_trade, place_text
 from p2pledger.client.api.references import resolve_instruction
 from p2pledger.primitives.text.display import escape_invisible
 
@@ -154,17 +155,18 @@ def instruction_show(
     Example: p2pledger instruction show T-1
     """
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.responses.matching import NO_PLACE
     from p2pledger.primitives.text.amounts import amount_text
 
-    own = ""
+    own, place = "", NO_PLACE
     status: SideStatus | None = None
 
     async def ask(client: Queries, names: Names) -> Viewed[InstructionReasons]:
-        nonlocal own, status
+        nonlocal own, status, place
         maker = account_named_by(names, by) if by else b""
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
         answer, own = await client.instruction_reasons(wanted), (await _own_references(client, [wanted]))[wanted]
-        status = await fetch_side_status(client, wanted)
+        status, place = await fetch_side_status(client, wanted), await fetch_place_of_trade(client, wanted)
         return answer
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at)
@@ -172,6 +174,7 @@ def instruction_show(
     found, line = reasons.told, reasons.told.line
     if common.as_json:
         more = {"why": reasons.why, "sides": plain_of(reasons.sides), "short": plain_of(reasons.short)}
+        more["place_of_trade"] = plain_of(place)
         emit_statement(
             "instruction.show", answer, found, **more, own_reference=own, side=plain_of(status) if status else None
         )
@@ -183,6 +186,8 @@ def instruction_show(
         print(f"own ref.     {escape_invisible(own)}")
     with_whom = who_text(names, line.counterparty) or "all"
     print(f"by           {who_text(names, line.by)} ({found.origin}), with {with_whom}")
+    if where := place_text(place):
+        print(f"place        {escape_invisible(where)}")
     print(f"processing   {line.processing}")
     print(f"matching     {line.matching}{f' with {found.pair.hex()[:16]}' if found.pair else ''}")
     if status and status.state in ("linked", "conflicting", "rejected"):

@@ -7,12 +7,14 @@ from typing import Any, Final, cast
 
 from p2pledger.client.api.market import EXTRA_FIELDS
 from p2pledger.client.api.own_sides import fetch_own_sides
+from p2pledger.client.api.places import require_places_in_force
 from p2pledger.client.api.prefixes import is_full_id
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import names_with_accounts, resolve_instruction
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
     Affirm,
     CorrectInstruction,
@@ -25,7 +27,7 @@ from p2pledger.primitives.market.instructions import (
 from p2pledger.primitives.notation.operations import parse_operation
 from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.responses.matching import Affirmation, InstructionTerms
-from p2pledger.primitives.schema.fields import Account, Text
+from p2pledger.primitives.schema.fields import Account, Switch, Text
 
 _HINTS: Final = {
     "already_matched": "If their instruction repeats that trade, reject it with 'p2pledger instruction cancel'",
@@ -45,7 +47,7 @@ async def build_affirmation(client: Queries, names: Names, fields: Mapping[str, 
     if not own_reference.strip():
         raise InvalidInput("the own reference of your booking is missing", code="missing_field")
     given = {name: value for name, value in fields.items() if name not in EXTRA_FIELDS["affirm"]}
-    names = await names_with_accounts(client, names, [given.get("account")])
+    names = await names_with_accounts(client, names, [given.get("account"), fields.get("venue")])
     if isinstance(text := given.get("instruction"), str) and not is_full_id(text) and "account" in given:
         own = await fetch_own_sides(client, parse_scalar(Account("account"), given["account"], names), own_reference)
         senders = {own.firm, *(side.sender for side in own.lines)}
@@ -59,9 +61,14 @@ async def build_affirmation(client: Queries, names: Names, fields: Mapping[str, 
     operation = await fetch_affirmation(client, theirs, wanted.account, own_reference, common_reference)
     legs = [Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in theirs.legs]
     if wanted.legs != legs_digest(legs, terms_digest(theirs.trade_day, theirs.settle_day, theirs.calendar)):
-        # Only a venue's trade gets here with hidden fees, and its sender cannot change it.
+        # With hidden fees, the digest is the one that the node shows to this reader.
         if len(legs) == theirs.leg_count or wanted.legs != (await client.instruction(theirs.id)).statement.digest:
             raise _changed(theirs.id)
+    venue = parse_scalar(Account("venue"), fields["venue"], names) if fields.get("venue") else b""
+    otc = parse_scalar(Switch("otc"), fields.get("otc", False), names)
+    if venue or otc:
+        operation = replace(operation, venue=venue, otc=otc)
+        await require_places_in_force(client, operation)
     if isinstance(operation, CorrectInstruction):
         names.say(f"this corrects your side {own_reference}, instruction {operation.instruction.hex()[:16]}")
     return operation
@@ -93,14 +100,15 @@ async def fetch_affirmation(
 
 
 def _has_terms(side: Instruct | CorrectInstruction, theirs: InstructionTerms, *, is_trade: bool) -> bool:
-    """Return whether a side has these dates and legs. One end of a leg may differ, and a trade's fees be omitted."""
+    """Return whether a side has these dates and legs. One end of a leg may differ, and charges be omitted."""
     left = list(theirs.legs)
     for leg in side.legs:
         equal = (each for each in left if (each.asset, each.amount) == (leg.asset, leg.amount))
         if (found := next((x for x in equal if x.giver == leg.giver or x.taker == leg.taker), None)) is None:
             return False
         left.remove(found)
-    if left and not is_trade:
+    traders = {end for leg in theirs.legs if leg not in left for end in (leg.giver, leg.taker)} | {theirs.counterparty}
+    if not is_trade and any({leg.giver, leg.taker} <= traders and leg.taker != theirs.by for leg in left):
         return False
     return (side.trade_day, side.settle_day, side.calendar) == (theirs.trade_day, theirs.settle_day, theirs.calendar)
 

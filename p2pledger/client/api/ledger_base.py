@@ -435,7 +435,7 @@ class LedgerBase:
             operation = try_parse_operation(name, plain, names, say, salt) or parse_with_defaults(
                 name, plain, lambda fields: parse_operation(name, fields, replace(names, say=say), salt)
             )
-        if plan.name == "instruct":
+        if plan.name in ("instruct", "correct_instruction"):
             return await SideDefaults().apply(self.client, operation, plain)
         if plan.name in AMENDING_OPERATIONS:
             return await with_current_terms(self.client, operation, plain)

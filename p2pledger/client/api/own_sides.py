@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from p2pledger.client.api.places import fetch_place_of_trade, require_places_in_force
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
@@ -48,7 +49,11 @@ class SideDefaults:
     _tolerances: dict[str, list[CashTolerance]] = field(default_factory=lambda: {"": []})
 
     async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
-        """Return an operation with the calendar and tolerance that its fields omit, if it has an own reference."""
+        """Return an operation with the calendar and tolerance that its fields omit, if it has an own reference.
+
+        Raises InvalidInput ``not_in_force`` for a place of trade that the ledger's rules do not know.
+        """
+        await require_places_in_force(client, operation)
         if not fields.get("own_reference") or None not in (fields.get("calendar"), fields.get("tolerance")):
             return operation
         from p2pledger.primitives.market.instructions import Instruct, Origin
@@ -76,6 +81,8 @@ class SideDefaults:
             market_tolerances=await self._read_tolerances(client, calendar),
             tolerance=None if fields.get("tolerance") is None else operation.tolerance,
             salt=operation.salt,
+            venue=operation.venue,
+            otc=operation.otc,
         )
 
     async def _read_asset(self, client: Queries, asset: bytes) -> DefaultCalendar:
@@ -102,7 +109,9 @@ class SideDefaults:
 
 def names_booking(operation: str, fields: Mapping[str, Any]) -> bool:
     """Return whether a call affirms by entering the firm's own side (``affirming.py``)."""
-    return operation == "affirm" and ("own_reference" in fields or "common_reference" in fields)
+    return operation == "affirm" and (
+        any(name in fields for name in ("own_reference", "common_reference", "venue", "otc"))
+    )
 
 
 async def fetch_own_sides(client: Queries, account: bytes, own_reference: str) -> OwnSides:
@@ -131,17 +140,28 @@ async def fetch_side_status(client: Queries, identifier: bytes) -> SideStatus | 
 
 
 async def correction_if_rejected(client: Queries, side: Instruct) -> CorrectInstruction | None:
-    """Return the correction that resends a rejected side with new terms; None for any other side, or a duplicate."""
+    """Return the correction for a side that comes again under its identifier; None if that is a duplicate.
+
+    A rejected side may come with any new terms. A side in doubt may come with a place of trade or a common reference.
+    """
     from p2pledger.primitives.market.instructions import CorrectInstruction
 
     status = await fetch_side_status(client, side.id)
-    if status is None or status.state != "rejected":
+    if status is None or status.state not in ("rejected", "conflicting", "waiting"):
         return None
     old = (await client.instruction_terms(side.id)).statement
-    if (status.stated_digest, old.reference, old.counterparty) == (side.digest, side.reference, side.counterparty):
+    place = await fetch_place_of_trade(client, side.id)
+    is_restated = (status.stated_digest, old.counterparty) != (side.digest, side.counterparty)
+    is_placed = bool(side.venue or side.otc) and (place.venue, place.otc) != (side.venue, side.otc)
+    if status.state == "rejected":
+        is_correction = is_restated or is_placed or old.reference != side.reference
+    else:
+        is_answered = is_placed or side.reference not in ("", old.reference)
+        is_correction = place.status == "in_doubt" and is_answered and not is_restated
+    if not is_correction:
         return None
-    dates = side.trade_day, side.settle_day, side.calendar
-    return CorrectInstruction(side.id, side.by, side.reference, *dates, side.legs, side.counterparty)
+    terms = side.reference, side.trade_day, side.settle_day, side.calendar
+    return CorrectInstruction(side.id, side.by, *terms, side.legs, side.counterparty, side.venue, side.otc)
 
 
 async def warn_of_rivals(

@@ -1,20 +1,40 @@
-"""Lists trade breaks, and corrects the instructions that cause them."""
+"""Predicts what becomes of sides, lists trade breaks, and corrects the instructions that cause them."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from functools import partial
 
-from p2pledger.client.api.ledger_base import LedgerBase
+from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.references import correction_fields
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.responses.matching import TradeBreak
+from p2pledger.primitives.responses.matching import MAX_ANSWERED_SIDES, SideAnswer, TradeBreak
 
 
 class TradeBreakCalls(LedgerBase):
-    """The methods of ``Ledger`` for trade breaks."""
+    """The methods of ``Ledger`` for sides and their breaks."""
+
+    @checks_arguments
+    async def side_answers(self, sides: Iterable[Mapping[str, FieldInput]]) -> list[SideAnswer]:
+        """Return new, repeat, counterpart or conflict for each of up to 256 sides, without sending them.
+
+        A side is the fields of ``instruct``, with an own reference. The ledger's rule answers, as if they were sent in
+        this order now.
+        """
+        given = list(sides)
+        if len(given) > MAX_ANSWERED_SIDES or not all(isinstance(fields, Mapping) for fields in given):
+            hint = f"Give a list of up to {MAX_ANSWERED_SIDES} mappings, each with the fields of instruct"
+            raise InvalidInput("sides has too many items, or one that is no side", hint=hint, code="bad_arguments")
+        if not given:
+            return []
+        plain = [("instruct", self._normalise_fields("instruct", dict(fields))) for fields in given]
+        operations = await self._read_with_retry(partial(self._build_operations, plain))
+        ask = partial(self.client.side_answers, [encode(each.values()) for each in operations])
+        return list((await self._read_with_retry(ask)).statement.lines)
 
     @checks_arguments
     async def trade_breaks(self, who: str) -> list[TradeBreak]:

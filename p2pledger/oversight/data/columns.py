@@ -212,6 +212,7 @@ _MEANINGS: Final = {
         "has_penalties": "whether the market has rules for settlement fails",
         "is_high_priority": "whether the account has given the trade high priority",
         "is_open": "whether the link has neither ended nor expired",
+        "is_otc": "whether the trade is declared to be made at no venue",
         "is_forced": "whether governance has stood in for another ledger's vote",
         "is_principal": "false for one half of a pair, and for a linked side; the table trades counts a trade once",
     },

@@ -267,6 +267,16 @@ def _own_references(source: Source) -> Iterator[Row]:
                 yield height, key.hex(), row.by.hex(), row.own_reference
 
 
+def _places_of_trade(source: Source) -> Iterator[Row]:
+    changes = source.index.rows_between(Table.INSTRUCTIONS, source.selection.first, source.selection.last)
+    for height, key, data in changes:
+        if data and ((row := InstructionRow.decode(data)).venue or row.otc) and _shows_instruction(source, height, key):
+            before = Books(source.index.at(height - 1)).row(InstructionRow, key)
+            if before is None or (before.venue, before.otc) != (row.venue, row.otc):
+                venue = Owners(source, [row.venue]).name(row.venue, height) if row.venue else None
+                yield height, key.hex(), row.by.hex(), venue, row.otc and not row.venue
+
+
 def _with_followers(source: Source, changes: Iterable[_Instructed]) -> Iterator[_Instructed]:
     """Yield the changed instructions, adding a pair's other half and linked sides if their reason changed too.
 
@@ -504,6 +514,12 @@ _ALL: Final = (
         "the own reference of an instruction, in the block of its entry",
         "instruction_id account own_reference",
         _own_references,
+    ),
+    DataTable(
+        "places_of_trade",
+        "the place of trade of a firm's instruction, in each block that stated or changed it",
+        "instruction_id account venue is_otc",
+        _places_of_trade,
     ),
     DataTable(
         "legs",

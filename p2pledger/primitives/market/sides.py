@@ -24,19 +24,22 @@ def build_side(
     market_tolerances: Iterable[CashTolerance],
     tolerance: int | None = None,
     salt: bytes = b"",
+    venue: bytes = b"",
+    otc: bool = False,
 ) -> Instruct:
     """Return the instruction of one booking.
 
     Its cash tolerance is ``tolerance``, or else the market's for ``money``, or else zero. ``money`` is empty if the
     legs have none or several, since one tolerance cannot serve two currencies.
 
-    ``salt`` gives the own reference a narrower scope than its account, such as a FIX session or a day.
+    ``salt`` gives the own reference a narrower scope than its account, such as a FIX session or a day. ``venue`` or
+    ``otc`` states the place of trade, and needs rules version 9.
     """
     if tolerance is None:
         tolerance = next((each.amount for each in market_tolerances if each.asset == money), 0)
     salt = salt or own_reference_salt(own_reference)
-    terms = common_reference, trade_day, settle_day, calendar
-    return Instruct(by, salt, Origin.PARTY, counterparty, *terms, tolerance, len(legs), tuple(legs), own_reference)
+    terms = common_reference, trade_day, settle_day, calendar, tolerance
+    return Instruct(by, salt, Origin.PARTY, counterparty, *terms, len(legs), tuple(legs), own_reference, venue, otc)
 
 
 def daily_salt(by: bytes, own_reference: str, trade_day: int) -> bytes:

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.views import LegLine, TaskLine
+
+MAX_ANSWERED_SIDES: Final = 256
+"""The limit on the sides in one query of ``side_answers``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,3 +132,61 @@ class Affirmation:
     operation: bytes
     signer: bytes
     is_link: bool
+
+
+@dataclass(frozen=True, slots=True)
+class PlaceOfTrade:
+    """Where an instruction's trade was made: at ``venue``, at no venue (``otc``), or neither if nobody has said.
+
+    ``status`` is ``awaits_report`` for a side that waits for its venue, ``in_doubt`` for a side or a venue's report
+    that may be the same trade as ``trade``, and ``linked_to_pair`` for a report of the firms' own ``trade``. Otherwise
+    it is empty. ``trade`` is empty too if that trade has ended.
+    """
+
+    venue: bytes
+    name: str
+    otc: bool
+    status: str
+    trade: bytes
+
+
+NO_PLACE: Final = PlaceOfTrade(b"", "", False, "", b"")
+
+
+@dataclass(frozen=True, slots=True)
+class VenueName:
+    """A venue, with the name and the LEI by which a file or a message can state it."""
+
+    account: bytes
+    name: str
+    lei: str
+
+
+@dataclass(frozen=True, slots=True)
+class VenueNames:
+    """The venues that are enabled for an asset."""
+
+    lines: tuple[VenueName, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SideAnswer:
+    """What the ledger would make of a side: ``new``, ``repeat``, ``counterpart``, ``conflict``, or ``refused``.
+
+    ``other`` is the instruction that it repeats, meets or conflicts with; empty if there is none, or it has retired.
+    ``reason`` is a refusal's code, or else waiting, awaits_report, matched, linked, conflicting, in_doubt, rejected or
+    cancelled. ``why`` says it in words.
+    """
+
+    id: bytes
+    answer: str
+    other: bytes
+    reason: str
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class SideAnswers:
+    """The answers to some sides, in the order of the query."""
+
+    lines: tuple[SideAnswer, ...]

@@ -79,6 +79,9 @@ class Trade(NamedTuple):
 
     With ``by``, the row is only that sender's side, and ``salt`` is its ``side_key``. ``as_both`` then has the salt and
     the calendar that an import of both sides gives the row, and ``is_daily`` says that references restart each day.
+
+    ``venue`` and ``otc`` are the place of trade, which only a side carries. ``is_place_explicit``: it comes from the
+    option or the column place_of_trade, and not from a descriptive column.
     """
 
     salt: bytes
@@ -103,6 +106,9 @@ class Trade(NamedTuple):
     as_both: tuple[bytes, str] = (b"", "")
     own: bytes = b""
     tolerance: int | None = None
+    venue: bytes = b""
+    otc: bool = False
+    is_place_explicit: bool = False
 
     @property
     def other(self) -> bytes:
@@ -167,6 +173,8 @@ class Trade(NamedTuple):
                 market_tolerances=market_tolerances,
                 tolerance=self.tolerance,
                 salt=self.salt if self.is_daily else b"",
+                venue=self.venue,
+                otc=self.otc,
             )
         salt = version_salt(self.salt, self.version)
         terms = (self.reference, self.trade_day, self.settle_day, self.calendar)

@@ -87,6 +87,7 @@ _FURTHER: Final = {
         Column("status", "word", is_required=False),
         Column("cancelled", "word", is_required=False),
         Column("common_reference", "reference", is_required=False, max_bytes=35),
+        Column("place_of_trade", is_required=False),
         Column("replaces", "reference", is_required=False, max_bytes=35),
     ),
 }

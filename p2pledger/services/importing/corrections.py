@@ -167,7 +167,9 @@ def _own_correction(trade: Trade, plan: Plan) -> tuple[Operation, ...]:
         [participant] = plan.participants
         return SetHold(plan.instruction, participant, True), Cancel(plan.instruction, participant)
     terms = trade.common_reference, trade.trade_day, trade.settle_day, trade.calendar
-    return (CorrectInstruction(plan.instruction, trade.by, *terms, trade.legs, plan.counterparty),)
+    return (
+        CorrectInstruction(plan.instruction, trade.by, *terms, trade.legs, plan.counterparty, trade.venue, trade.otc),
+    )
 
 
 def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:

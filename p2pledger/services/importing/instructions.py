@@ -214,6 +214,8 @@ class Search:
             is_first &= bool(found.pair) and not self._awaits_import(trade, status, found.calendar)
         is_first &= not (status == PENDING and found.cancels)
         is_first &= bool(trade.by) or not found.links  # A linked side may be another row of this firm.
+        if not found.pair and (trade.venue or trade.otc):
+            is_first &= not trade.by or (found.venue, found.otc) == (trade.venue, trade.otc)
         is_first &= not found.conflict and not (self._needs_exact_cash and found.pair)
         if is_first and status != CANCELLED and (found.stated_digest or found.legs_digest) == trade.instruct().digest:
             self._note_seen(trade, identifier, found.pair)

@@ -24,8 +24,10 @@ from p2pledger.services.importing.vocabulary import (
     NET,
     NO_UNIT,
     PERCENT,
+    PLACE_OF_TRADE,
     QUANTITY_NOTATIONS,
     UTC_OFFSETS,
+    VENUE_HEADERS,
     Unit,
     key_of,
     unit_of,
@@ -103,6 +105,8 @@ class Layout:
         self.charges = [at for at in range(len(self.names)) if self.table == "trades" and self._is_charge(at)]
         """The positions of the columns of charges. An ignored one is among them, since the amount may include it."""
         self.local_codes = [at for at, each in enumerate(self.headings) if each.meaning == LOCAL_CODE]
+        self.venues = self._find_venues()
+        """The positions of the descriptive columns that give the place of trade."""
         self.unnamed = [at for at, each in enumerate(self.headings) if not self.names[at] and not each.is_mapped]
 
     @property
@@ -134,7 +138,9 @@ class Layout:
     def meanings(self) -> dict[str, str]:
         """Return the meaning of each header, as a report shows it."""
         return {
-            self.label(at): each.meaning for at, each in enumerate(self.headings) if self.names[at] or each.is_mapped
+            self.label(at): PLACE_OF_TRADE if at in self.venues else each.meaning
+            for at, each in enumerate(self.headings)
+            if self.names[at] or each.is_mapped
         }
 
     def problems(self) -> Iterator[tuple[str, str]]:
@@ -215,6 +221,12 @@ class Layout:
             if holding.meaning == IGNORE and own.meaning in _OF_TRADES and (own.is_first_choice or is_priced):
                 return True
         return False
+
+    def _find_venues(self) -> list[int]:
+        if self.table != "trades" or PLACE_OF_TRADE in self.places:
+            return []
+        descriptive = (at for at, each in enumerate(self.headings) if each.meaning == DESCRIBES)
+        return [at for at in descriptive if key_of(self.names[at]) in VENUE_HEADERS]
 
     def _is_charge(self, at: int) -> bool:
         if (meaning := self.headings[at].meaning) == IGNORE:

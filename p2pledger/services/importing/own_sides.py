@@ -10,11 +10,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.client.api.client import RequestFailed
+from p2pledger.client.api.places import OTC
 from p2pledger.client.api.queries import Queries
-from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow
+from p2pledger.market.features.settlement.rows import IN_DOUBT, SUPERSEDED, InstructionRow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.responses.matching import SideStatus
-from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.primitives.responses.views import InstructionLine, InstructionStatement
+from p2pledger.services.importing.answers import doubt_text
 from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, reference_salt, reversal_id, side_key
 from p2pledger.services.importing.instructions import (
     CANCELLED,
@@ -26,7 +28,7 @@ from p2pledger.services.importing.instructions import (
     Search,
 )
 from p2pledger.services.importing.staging import Row
-from p2pledger.services.importing.vocabulary import AMEND
+from p2pledger.services.importing.vocabulary import AMEND, PLACE_OF_TRADE
 
 
 class OwnSideSearch(Search):
@@ -180,7 +182,7 @@ class OwnSideSearch(Search):
 
     async def _compare(self, row: Row, trade: Trade, asked: Queries, found: InstructionStatement) -> None:
         (booking, side), line = await self._read_side(trade, asked, found), found.line
-        is_rejected, is_conflicting = side.state == "rejected", side.state == "conflicting" and bool(side.trade)
+        is_rejected, is_conflicting = side.state == "rejected", _differs_from_its_trade(side, line)
         is_stranded = is_rejected or (side.state == "conflicting" and not side.trade)
         is_unmatched = is_rejected or (booking.status == PENDING and line.matching != "matched")
         if is_conflicting and not trade.common_reference:  # An import has paired it, and it keeps its trade.
@@ -188,6 +190,8 @@ class OwnSideSearch(Search):
         column, was = booking.column, booking.was
         if not was and is_unmatched and line.reference != trade.common_reference:
             column, was = "common_reference", f"the common reference {line.reference or 'none'}"
+        if not was and is_unmatched and (place := await self._other_place(trade, asked, line.id)):
+            column, was = PLACE_OF_TRADE, place
         former, digest = b"", trade.instruct().digest
         is_correcting = is_unmatched and self._options.correct and _is_imported(trade, found)
         if was and not is_correcting:
@@ -228,12 +232,27 @@ class OwnSideSearch(Search):
         self._staging.set_plan(row, plan.stored())
         return self._staging.set_status(row, CANCELLING, [])
 
+    async def _other_place(self, trade: Trade, asked: Queries, side: bytes) -> str:
+        """Describe a side's place of trade if its row states another one; otherwise return "".
+
+        A descriptive column counts only in a correction: its file may have entered before it was read.
+        """
+        is_meant = trade.is_place_explicit or self._options.correct or trade.action == AMEND
+        if not (trade.venue or trade.otc) or not is_meant or trade.is_cancellation:
+            return ""
+        place = (await asked.place_of_trade(side)).statement
+        if (place.venue, place.otc) == (trade.venue, trade.otc):
+            return ""
+        return f"the place of trade {place.name or OTC * place.otc or 'unstated'}"
+
     def _note_state(self, row: Row, trade: Trade, booking: Booking, side: SideStatus) -> None:
         """Report a side that cannot settle as it is."""
         if side.state == "rejected":
             detail = "the counterparty rejected it. --correct sends it again"
         elif side.state != "conflicting":
             return self._note_ending(row, trade, booking)
+        elif booking.found.line.rule == IN_DOUBT:
+            detail = doubt_text(side.trade)
         elif side.trade:
             detail = (
                 f"trade {booking.found.line.reference} has other terms. See 'instruction show {side.trade.hex()[:16]}'"
@@ -257,8 +276,10 @@ class OwnSideSearch(Search):
             return "It is cancelled. Give the row a new reference"
         if booking.status != PENDING or booking.has_pieces or found.rules_version:
             return "It has settled, or is locked or divided. To undo it, both sides import an opposite trade"
+        if trade.is_cancellation and line.rule == IN_DOUBT and side.trade:
+            return f"It may be trade {side.trade.hex()[:16]}, which would still settle. Give it a place of trade first"
         if trade.is_cancellation:
-            is_conflicting = side.state == "conflicting" and side.trade
+            is_conflicting = _differs_from_its_trade(side, line)
             return "It differs from the trade with its common reference. Correct it first" if is_conflicting else ""
         if line.matching == "matched":
             return "It is matched. Cancel it, and give the row a new reference"
@@ -269,6 +290,10 @@ class OwnSideSearch(Search):
             return 'If references restart each day, set references = "daily" in a mapping; to correct it, "unique"'
         is_meant = self._options.correct or (trade.action and not is_original)
         return "" if is_meant else "To correct it, give --correct"
+
+
+def _differs_from_its_trade(side: SideStatus, line: InstructionLine) -> bool:
+    return side.state == "conflicting" and bool(side.trade) and line.rule != IN_DOUBT
 
 
 def _is_imported(trade: Trade, found: InstructionStatement) -> bool:

@@ -4,8 +4,12 @@ A row that would book both sides enters as the firm's own side instead, if the l
 
     a trade or a side with its common reference         the ledger links or matches them, or reports a break
     the other firm's booking of equal terms             any draft is signed, and the side is linked to the trade
-    a venue's trade or affirmed side of equal terms     the side is linked to it
+    the other firm's affirmed side of equal terms       the side is linked to it
     the other firm's waiting side of equal terms        the ledger matches them
+    a venue's trade that the side would meet            the ledger links them, or holds the side in doubt
+
+The ledger's own rule answers the last line (``answers.py``), except under older rules (``legacy_pairing.py``). It
+cannot answer the others, since it compares sides only, and a row or a draft of both sides is none.
 
 Own sides meet bookings and venues' trades in the same way. Cash may differ by the row's tolerance, and each trade
 serves one row. If the other firm books in the meantime, the ledger refuses the row (``bookings/rules.py``), which is
@@ -17,6 +21,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
+from itertools import chain
 from typing import Final, NamedTuple
 
 from p2pledger.client.api.client import Outcome, RequestFailed
@@ -28,8 +33,10 @@ from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft
 from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
+from p2pledger.primitives.responses.matching import SideAnswer
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
+from p2pledger.services.importing.answers import doubt_text, fetch_answers
 from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, side_key
 from p2pledger.services.importing.equal_terms import (
     UNAVAILABLE,
@@ -98,6 +105,7 @@ class Pairing:
         self.paired: dict[int, PairedRow] = {}
         self.has_sides = False
         self.has_common_references = False
+        self.has_named_venues = False
         self.needs_all_trades = False
         """Whether the rows must be compared with every trade of their days, which costs more."""
         self.unattributed = UnattributedRows(market, staging, options)
@@ -106,12 +114,15 @@ class Pairing:
         self._links: dict[int, _Link] = {}
         self._named: set[int] = set()
         """The rows whose common reference names an instruction."""
+        self._naming: defaultdict[bytes, list[Trade]] = defaultdict(list)
+        """The sides of those rows that name a venue's trade, by firm."""
         self._repeating: list[Row] = []
         self._shared: list[Job] = []
 
     async def plan(self, sender: Sender, retired_day: int) -> None:
         """Decide how each new row enters. The rows that ``enter`` will send are no longer ``NEW``."""
         self._shared.clear()
+        self._naming.clear()
         self._stated = {firm: await self._load(firm, sender) for firm in self.days}
         has_rivals = len(self.days) > 1 or any(each.trades or each.bookings.lists for each in self._stated.values())
         has_rivals |= any(min(days) <= retired_day + 1 for days in self.days.values())
@@ -119,6 +130,8 @@ class Pairing:
             await self._pair(sender, retired_day)
         if self._market.has_bookings and self.has_common_references:
             self._keep_common_references(sender)
+        if self.has_named_venues:
+            self._keep_named_venues(sender)
         if self._has_blotter:
             booked = {deal for stated in self._stated.values() for deal in stated.booked}
             await self.unattributed.compare_with_drafts(sender, booked)
@@ -133,6 +146,7 @@ class Pairing:
             self._pair_by_reference(row, trade, retired_day)
         for row, trade in self._unpaired_rows(sender):  # A near amount must not take another row's exact one.
             await self._pair_by_terms(row, trade, 0, sender)
+        await self._ask_about_venue_trades(sender, retired_day)
         named: dict[bytes, bytes] = {}
         unpaired = defaultdict[bytes, ByTerms[int]](ByTerms)
         for row, trade in self._unpaired_rows(sender):
@@ -162,6 +176,62 @@ class Pairing:
                     if trade.common_reference:
                         named[self._lists.key_mark(trade)] = firm
         self._find_repeating_corrections(unpaired)
+
+    async def _ask_about_venue_trades(self, sender: Sender, retired_day: int) -> None:
+        """Ask the ledger which rows would meet a venue's trade or an allocation, and plan those as sides."""
+        for firm, rows in self._rows_to_ask_about(sender, retired_day).items():
+            # One query has one firm's rows, or they would match the other firm's. A row that names a trade books it.
+            quantities = {(trade.trade_day, trade.asset, trade.quantity) for _, trade in rows}
+            naming = [x for x in self._naming[firm] if (x.trade_day, x.asset, x.quantity) in quantities]
+            sides = [self._proposed_side(trade) for _, trade in rows]
+            answers = await fetch_answers(self._market.client, (*map(self._proposed_side, naming), *sides))
+            for (row, trade), side in zip(rows, sides, strict=True):
+                self._follow_answer(row, trade, answers.get(side.id))
+
+    def _rows_to_ask_about(self, sender: Sender, retired_day: int) -> dict[bytes, list[tuple[Row, Trade]]]:
+        """Return each firm's rows for which a venue has a trade of that day and security, or may have had one."""
+        market, rows = self._market, defaultdict[bytes, list[tuple[Row, Trade]]](list)
+        subjects = {firm: set(_venue_subjects(stated)) for firm, stated in self._stated.items()}
+        if retired_day < 0 and not any(subjects.values()):
+            return rows
+        links = [(x.row, x.side) for x in self._links.values() if not x.first and x.row.id not in self._named]
+        for row, trade in chain(links, self._unpaired_rows(sender)):
+            firm, day = market.firm(trade.own), trade.trade_day
+            has_trade = not subjects[firm].isdisjoint(((day, trade.asset), (day, b"")))
+            exists = market.absent.isdisjoint((trade.seller, trade.buyer, trade.asset, trade.money))
+            if exists and (has_trade or trade.settle_day <= retired_day + 1):
+                rows[firm].append((row, trade))
+        return rows
+
+    def _proposed_side(self, trade: Trade) -> Instruct:
+        """Return a row as a side. A row of both sides keeps its calendar, so that no cut-off refuses the question."""
+        side = trade if trade.by else trade.own_side(self._market)._replace(calendar=trade.calendar)
+        return side._replace(tolerance=tolerance_of(self._market, trade) if trade.amount else None).instruct()
+
+    def _follow_answer(self, row: Row, trade: Trade, answer: SideAnswer | None) -> None:
+        """Plan a row by the ledger's answer. Only a row that is known to be new may book both sides."""
+        side = trade if trade.by else trade.own_side(self._market)
+        if answer is None or answer.reason not in ("linked", "in_doubt"):
+            if answer and answer.answer == "repeat":
+                self._refuse_planned(row, trade, f"the ledger has it already: {answer.why}")
+            elif not trade.by and not (answer and answer.answer == "new"):
+                self._link(_Link(row, side))
+            return
+        if answer.reason == "in_doubt" and not answer.other:
+            self._refuse_planned(row, trade, "a retired trade has these terms. If it is that, remove the row")
+            return
+        line = self._stated[self._market.firm(trade.own)].trades.pop(answer.other, None)
+        if answer.reason == "linked":
+            self._link(_Link(row, side), answer.other, line.own_reference or line.reference if line else "")
+        else:
+            self.paired.pop(row.id, None)
+            self._link(_Link(row, side))
+            self._staging.note_discrepancy(row, "conflicting", trade.reference, doubt_text(answer.other), side.id)
+
+    def _refuse_planned(self, row: Row, trade: Trade, cause: str) -> None:
+        self._links.pop(row.id, None)
+        self.paired.pop(row.id, None)
+        self.refuse(row, trade, cause)
 
     def _find_repeating_corrections(self, unpaired: defaultdict[bytes, ByTerms[int]]) -> None:
         """Find the rebookings of both sides whose terms another party has stated, on the ledger or in these files."""
@@ -196,6 +266,17 @@ class Pairing:
                 continue
             self._staging.set_data(row, tuple(trade.own_side(self._market)))
             self.has_sides = True
+
+    def _keep_named_venues(self, sender: Sender) -> None:
+        """Turn each row that explicitly names a venue into a side, which waits for that venue's report."""
+        for row, trade in self._new_rows():
+            if trade.by or not (trade.venue and trade.is_place_explicit):
+                continue
+            if sender.has_open_draft(trade.salt, trade.operations()):
+                self._staging.fail(row, "place_of_trade", "an open draft books both sides of it. Decline that first")
+            else:
+                self._staging.set_data(row, tuple(trade.own_side(self._market)))
+                self.has_sides = True
 
     def _unpaired_rows(self, sender: Sender) -> Iterator[tuple[Row, Trade]]:
         for row, trade in self._new_rows():
@@ -235,16 +316,24 @@ class Pairing:
             stated.own_sides[self._options.salt(line.own_reference, line.trade_day)] = line
             return
         stated.by_reference[line.reference].append(line)
-        is_one_sided = line.source == "counterparty" and (line.own_reference or line.status == "unmatched")
         lister = self._lists.other_lister(firm, line.id)
         if self._lists.is_unattributed(firm, line.id):
             line = replace(line, is_unattributed=True)
         for other, terms in terms_by_counterparty(self._market, firm, line):
-            if is_one_sided or line.source == "venue" or line.is_unattributed or other == lister:
+            if self._is_compared_here(line) or other == lister:
                 kind = stated.listed if other == lister else stated.by_terms
                 kind.add(terms, line)
                 if line.has_other_assets or line.has_other_amounts:
                     stated.changed.append(line)
+
+    def _is_compared_here(self, line: FirmTrade) -> bool:
+        """Return whether the importer compares a trade's terms with its rows."""
+        is_one_sided = line.source == "counterparty" and (bool(line.own_reference) or line.status == "unmatched")
+        return is_one_sided or line.is_unattributed
+
+    def _may_repeat(self, trade: Trade, line: FirmTrade) -> bool:
+        """Return whether equal terms pair a row with an instruction. The ledger compares references, and two sides."""
+        return not trade.by and (line.is_unattributed or not (line.reference and trade.common_reference))
 
     async def _load_bookings(self, firm: bytes, stated: _Stated, sender: Sender) -> None:
         for line in (await fetch_all_pages(partial(self._market.client.unpaired_bookings, firm))).statement.lines:
@@ -298,7 +387,7 @@ class Pairing:
         present = {line.id for lines in stated.by_terms.within(*near) for line in lines}
         for lines in earlier.by_terms.within(*near):
             for line in lines:
-                if line.id not in present and _may_repeat(trade, line):
+                if line.id not in present and self._may_repeat(trade, line):
                     lines.remove(line)
                     return True
         return False
@@ -309,7 +398,7 @@ class Pairing:
             for line in each.changed:
                 if (
                     line.id in each.trades
-                    and _may_repeat(trade, line)
+                    and self._may_repeat(trade, line)
                     and may_have_had_terms(self._market, line, trade)
                 ):
                     return line
@@ -343,6 +432,9 @@ class Pairing:
                 for booked in stated.bookings.within(terms_of(self._market, trade), tolerance_of(self._market, trade)):
                     booked[:] = [each for each in booked if each.deal != line.id]
                 self._named.add(row.id)
+                if line.source == "venue":
+                    side = trade.own_side(self._market)._replace(common_reference=line.reference)
+                    self._naming[self._market.firm(trade.own)].append(side)
                 self._take(row, trade, line)
             elif trade.common_reference and not trade.by and trade.settle_day <= retired_day:
                 # Only the ledger knows a retired trade's key.
@@ -376,7 +468,7 @@ class Pairing:
             each
             for equals in stated.by_terms.within(terms, tolerance)
             for each in equals
-            if each.id in stated.trades and _may_repeat(trade, each)
+            if each.id in stated.trades and self._may_repeat(trade, each)
         ]
         if attributed := [each for each in lines if not each.is_unattributed]:
             self._take(row, trade, min(attributed, key=lambda each: each.status == "unmatched"))
@@ -524,11 +616,12 @@ class Pairing:
         return sorted(found, key=lambda each: each.reference)
 
 
-def _may_repeat(trade: Trade, line: FirmTrade) -> bool:
-    """Return whether equal terms pair a row with an instruction. The ledger compares references, and two sides."""
-    if line.is_unattributed:
-        return not trade.by
-    return not (line.reference and trade.common_reference) and (line.source == "venue" or not trade.by)
+def _venue_subjects(stated: _Stated) -> Iterator[tuple[int, bytes]]:
+    """Yield the trade date and assets of each venue's trade and divided trade. A transformation loses the assets."""
+    for line in stated.trades.values():
+        if line.source == "venue" or line.piece_count:
+            assets = [b""] if line.has_other_assets else [leg.asset for leg in line.legs]
+            yield from ((line.trade_day, asset) for asset in assets)
 
 
 def _trade_key(line: FirmTrade) -> tuple[object, ...]:

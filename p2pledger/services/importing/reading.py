@@ -66,7 +66,7 @@ def read_rows(
             for row in staging.rows(table, State.NEW):
                 cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
                 if table == "trades":
-                    action, replaces, _, _, amounts, common, *_ = row.data[len(columns) :]
+                    action, replaces, _, _, amounts, common, _, _, place = row.data[len(columns) :]
                     try:
                         cells |= _show_legs(StatedAmounts(*amounts), format or Format()) if amounts else {}
                     except BadCell as bad:
@@ -74,6 +74,7 @@ def read_rows(
                         continue
                     cells["reference"] = plain_reference(cells["reference"])
                     further = {"action": action, "replaces": plain_reference(replaces), "common_reference": common}
+                    further["place_of_trade"] = " / ".join(place[0]) if place else ""
                     cells |= {name: cell for name, cell in further.items() if cell}
                 elif table == "instruments":
                     face_value, quoted_in, _ = row.data[len(columns) :]

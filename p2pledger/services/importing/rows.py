@@ -4,8 +4,9 @@ A staged row has the cells of ``TABLES``. An instrument then has its face value,
 A holding has its ``StatedAmounts``, and whether its header is the template's.
 A trade has its action, the reference that it replaces, its currency as written if that was translated, its party, and
 its ``StatedAmounts`` if it has more numbers than units and a payment. These are resolved once the face value is known.
-The common reference and the type of its quantity follow. Holdings and trades end with the cause for which the row is
-refused if its instrument is money: only the ledger tells a currency from a ticker of three letters.
+The common reference and the type of its quantity follow. Holdings and trades then have the cause for which the row is
+refused if its instrument is money: only the ledger tells a currency from a ticker of three letters. A trade ends with
+the texts that state its place of trade and their source, if it has any.
 """
 
 from __future__ import annotations
@@ -36,11 +37,15 @@ from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.importing.vocabulary import (
     AMEND,
     CANCEL,
+    COLUMN,
     CURRENCY_NAMES,
+    DESCRIPTION,
     MINOR_UNITS,
     NET,
+    OPTION,
     PER_UNIT,
     PERCENT,
+    PLACE_OF_TRADE,
     UNITS,
     VOID,
     Unit,
@@ -72,6 +77,7 @@ class RowReader:
         self._quantity_type = format.quantity_type or self._headings["quantity"].notation
         stated = {*layout.places, *format.defaults}
         self._has_amount = "amount" in layout.places or ("amount" in stated and not format.price_per)
+        self._has_place = PLACE_OF_TRADE in stated or bool(layout.venues)
         self._terms = [name for name in _TRADE_TERMS if name in stated]
         self._is_template = layout.has_holdings_template and not self._terms and "market_value" not in stated
         self._is_plain = self._quantity_type in ("", UNITS) and not (
@@ -82,7 +88,7 @@ class RowReader:
         self._sign_lines: defaultdict[tuple[str, str, bool], list[int]] = defaultdict(list)
 
     def read(self, line: int, values: dict[str, Any], further: Sequence[Cell]) -> list[Any]:
-        """Return the staged row. ``further`` are the cells of ``Layout.charges`` or ``Layout.local_codes``."""
+        """Return the staged row. ``further`` are the cells of the layout's charges, local codes and venues."""
         if (table := self._layout.table) == "trades":
             return self._trade(line, values, further)
         if table == "holdings":
@@ -142,7 +148,7 @@ class RowReader:
             raise BadCell(name, "its header, its cell and the mapping's scale do not state the same factor")
         return powers.pop()
 
-    def _trade(self, line: int, values: dict[str, Any], charges: Sequence[Cell]) -> list[Any]:
+    def _trade(self, line: int, values: dict[str, Any], further: Sequence[Cell]) -> list[Any]:
         said = values["action"], values["status"], values["cancelled"]
         action = CANCEL if CANCEL in said else VOID if VOID in said else AMEND if AMEND in said else ""
         is_cancelled = action in (CANCEL, VOID)
@@ -168,6 +174,7 @@ class RowReader:
             may_be_face_amount = "quantity" not in self._layout.names
         if may_be_face_amount or not self._is_plain:
             number = (amount, "", 2 - max(power, 0)) if self._has_amount else None
+            charges = further[: len(self._layout.charges)]
             stated = self._state_amounts(values, charges, quantity, number, currency.partition("@")[0], side)
             deferred = tuple(stated)
             if not self._has_amount:
@@ -190,7 +197,18 @@ class RowReader:
             values["common_reference"],
             self._quantity_type,
             money_fault,
+            self._place(values[PLACE_OF_TRADE], further) if self._has_place else None,
         ]
+
+    def _place(self, stated: str, further: Sequence[Cell]) -> tuple[tuple[str, ...], str] | None:
+        """Return the texts of a row's place of trade, and their source. The option is for rows without a cell."""
+        if PLACE_OF_TRADE in self._layout.places and not _BLANK.fullmatch(stated):
+            return (stated,), COLUMN
+        if default := self._format.defaults.get(PLACE_OF_TRADE):
+            return (default,), OPTION
+        texts = (unwrapped(text_in(cell)) for cell in further[len(self._layout.charges) :])
+        described = tuple(text for text in texts if not _BLANK.fullmatch(text))
+        return (described, DESCRIPTION) if described else None
 
     def _amount(self, values: dict[str, Any]) -> tuple[str, str, int]:
         """Return the amount as written, its currency, and the power of ten that gives whole units of that."""

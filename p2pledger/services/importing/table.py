@@ -228,13 +228,14 @@ class TableReader:
         """
         layout, spelling = self._layout, self._spelling
         names, places = layout.names, [*layout.places.values(), *layout.charges, *layout.local_codes]
-        unnamed, width = layout.unnamed, 1 + max(places)
         # A row may end before the columns that only explain its amount.
         min_width = (
             1 + max(at for name, at in layout.places.items() if name not in TERMS)
             if self._is_net or self._table != "trades"
             else 1 + max(at for at in places if layout.headings[at].meaning != IGNORE)
         )
+        places += layout.venues
+        unnamed, width = layout.unnamed, 1 + max(places)
         of_kind = [(at, self._columns[name]) for at, name in enumerate(layout.places)]
         required = [at for at, column in of_kind if column.is_required]
         numbers, dates = ([at for at, column in of_kind if column.kind == kind] for kind in ("number", "date"))

@@ -27,15 +27,17 @@ from p2pledger.services.importing.booking import REPLACE, Trade, reference_salt,
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, RETIRED, SETTLED, Options
+from p2pledger.services.importing.legacy_pairing import LegacyPairing
 from p2pledger.services.importing.mapping import BY_CONTENT, Format
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.own_sides import OwnSideSearch
 from p2pledger.services.importing.pairing import Pairing
+from p2pledger.services.importing.places import Places
 from p2pledger.services.importing.quantities import resolve_trade
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import BadCell, Changes, Progress, Row, Staging, State
 from p2pledger.services.importing.unreferenced import UnreferencedTrades
-from p2pledger.services.importing.vocabulary import AMEND, CANCEL, FACE, UNITS, VOID
+from p2pledger.services.importing.vocabulary import AMEND, CANCEL, FACE, PLACE_OF_TRADE, UNITS, VOID
 
 _parse_day: Final = lru_cache(1_024)(day_of_text)
 _MAX_ROUNDS: Final = 8
@@ -60,7 +62,9 @@ class Trades:
         self.unreferenced = UnreferencedTrades(market, staging, format, cancels_missing=options.correct)
         self.search = OwnSideSearch(market, staging, progress, options)
         self.corrections = Corrections(market, staging, options)
-        self.pairing = Pairing(market, staging, options)
+        has_places = Gate.PLACE_OF_TRADE.applies(market.rules_version)
+        self.pairing = (Pairing if has_places else LegacyPairing)(market, staging, options)
+        self.places = Places(market, format.values.get(PLACE_OF_TRADE, {}))
         self.has_blotter = False
         """Whether a row books both sides, but may be one firm's record: files of a whole market list its parties."""
         self.positions: set[Position] = set()
@@ -116,6 +120,11 @@ class Trades:
                 self.pairing.unattributed.add(row, trade)
         elif all(map(self._market.keys_of, (trade.seller, trade.buyer))):  # A blotter may come with its parties.
             self.pairing.unattributed.add(row, trade)
+        if place := row.data[18]:
+            trade = await self.places.apply(trade, *place)
+            self.pairing.has_named_venues |= trade.is_place_explicit and bool(trade.venue) and not trade.by
+        if self._options.is_separate(trade):
+            trade = self.places.declare_separate(trade)
         self.positions.update(dict(trade.changes()))
         self._by_dates[trade.trade_day, trade.settle_day, trade.calendar] = trade
         if action or replaces or trade.doubt:

@@ -20,6 +20,11 @@ CHARGE: Final = "charge"
 """The meaning of a column of fees or taxes, which a net amount includes."""
 LOCAL_CODE: Final = "local_code"
 """The meaning of a column of instruments whose codes other tables may use in place of the ISIN."""
+PLACE_OF_TRADE: Final = "place_of_trade"
+OPTION: Final = "option"
+COLUMN: Final = "column"
+DESCRIPTION: Final = "description"
+"""The ways in which a file states a row's place of trade (``places.py``)."""
 UNITS: Final = "units"
 FACE: Final = "face"
 FACE_OR_UNITS: Final = "nominal"
@@ -170,6 +175,7 @@ HEADERS: Final = {
         status="status, trade status, 状态, 成交状态, 交易状态",
         cancelled="cancelled, canceled, cancel flag, Storno, storniert, Stornokennzeichen, 撤销标志, 是否撤销",
         common_reference="common reference, common ref",
+        place_of_trade="place of trade",
         replaces="replaces, original reference, original ref, orig ref, original trade id, previous reference, "
         "Ursprungsreferenz, Originalreferenz, ersetzt, 原成交编号, 原交易编号, 原编号",
         charge="charge, commission, comm, brokerage, fee, fees, charges, tax, stamp duty, levy, "
@@ -181,6 +187,9 @@ HEADERS: Final = {
     ),
 }
 """For each table, maps a header's lookup key to its meaning and whether it is a first choice for that meaning."""
+
+VENUE_HEADERS: Final = frozenset(map(key_of, ("venue", "MIC", "Handelsplatz", "Börsenplatz", "交易场所")))
+"""The descriptive headers that also give a side its place of trade. "Exchange" or "market" may mean the listing."""
 
 _ACTIONS: Final = _words(
     new="new, N, NEWM, NEWT, add, live, active, open, booked, confirmed, affirmed, matched, executed, filled, done, "

@@ -85,7 +85,7 @@ class Answers:
         told = reasons.told
         trade = await self._linked_trade(told)
         parts = (
-            [_as_stated(each, told) for each in await parts_of(self.client, trade)]
+            [_as_stated(each, told, trade) for each in await parts_of(self.client, trade)]
             if trade
             else await parts_of(self.client, told)
         )
@@ -101,8 +101,8 @@ class Answers:
         if parts and told.line.settlement != "settled":
             hint = f"Confirm its parts with --part, from 1 to {len(parts)}"
             raise InvalidInput(f"{text} has not settled in full", hint=hint, code="not_settled")
-        settled = _as_stated(trade, told) if trade else await self.principal(told)
-        return confirmation(told, settled, recipient, "PARC" if parts else "")
+        settled = trade or await self.principal(told)
+        return confirmation(told, _as_stated(settled, told, settled), recipient, "PARC" if parts else "")
 
     async def _find(self, text: str, account: bytes) -> bytes | Message:
         if account and (own := await find_instruction(self.client, instruction_id(account, text))):
@@ -129,9 +129,9 @@ class Answers:
     async def own_side(self, identifier: bytes, text: str, account: bytes) -> tuple[InstructionReasons, Recipient]:
         """Return the recipient's own instruction, if both sides have instructed."""
         found = (await self.client.instruction_reasons(identifier)).statement
-        if found.told.pair and account == found.told.line.counterparty:
+        if found.told.pair and account and account == found.told.line.counterparty:
             found = (await self.client.instruction_reasons(found.told.pair)).statement
-        if account not in (b"", found.told.line.by) and found.told.line.reference:
+        if account not in (b"", found.told.line.by):
             status = await fetch_side_status(self.client, found.told.line.id)
             for link in status.links if status else ():
                 if (side := await fetch_side_status(self.client, link)) and side.sender == account:
@@ -154,7 +154,7 @@ class Answers:
 
     async def _linked_trade(self, told: InstructionStatement) -> InstructionStatement | None:
         """Return the trade of a linked side; None for any other instruction."""
-        if not (told.pair and told.line.reference):
+        if not told.pair:
             return None
         trade = (await self.client.instruction(told.pair)).statement
         return None if trade.pair == told.line.id else trade
@@ -179,9 +179,13 @@ class Answers:
         return told
 
 
-def _as_stated(settled: InstructionStatement, side: InstructionStatement) -> InstructionStatement:
-    """Return a venue's trade, or a part of it, without the venue's fees that a linked side does not state."""
-    venue = settled.line.by
-    if settled.origin != "venue" or any(venue in (leg.giver, leg.taker) for leg in side.legs):
-        return settled
-    return replace(settled, legs=tuple(leg for leg in settled.legs if venue not in (leg.giver, leg.taker)))
+def _as_stated(
+    settled: InstructionStatement, side: InstructionStatement, trade: InstructionStatement
+) -> InstructionStatement:
+    """Return a side's trade, or a part of it, without the charges to or from parties that the side does not name."""
+    others = _accounts_of(trade) - _accounts_of(side)
+    return replace(settled, legs=tuple(leg for leg in settled.legs if others.isdisjoint((leg.giver, leg.taker))))
+
+
+def _accounts_of(instruction: InstructionStatement) -> set[bytes]:
+    return {account for leg in instruction.legs for account in (leg.giver, leg.taker)}

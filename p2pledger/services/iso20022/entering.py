@@ -2,7 +2,7 @@
 
 An instruction's identifier derives from its account and the message's TxId, and the ledger refuses a used identifier.
 So a message cannot enter twice, even if it is resent by anybody or the inbox is lost. Only if the counterparty has
-rejected the instruction do new terms under its TxId correct it.
+rejected the instruction do new terms under its TxId correct it. A side in doubt takes a place of trade in that way.
 
 With retention, the ledger forgets an identifier after the duplicate window. It then refuses the old message because of
 its trade date, and the inbox refuses new terms under the old TxId.
@@ -25,6 +25,7 @@ from p2pledger.client.api.names import all_decimals, rows_of_kind
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.own_sides import correction_if_rejected, fetch_side_status
 from p2pledger.client.api.party_cache import PartyCache, fetch_parties
+from p2pledger.client.api.places import StatedPlace, fetch_venues, read_place
 from p2pledger.client.api.queries import Queries
 from p2pledger.client.api.references import resolve_instruction
 from p2pledger.client.api.signing import policy_keys
@@ -53,6 +54,7 @@ from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
+from p2pledger.primitives.responses.matching import VenueName
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
@@ -142,6 +144,8 @@ class Gateway:
     """The cache behind ``names``, which grows with each message. None if ``names`` has all parties."""
     _leis: dict[str, list[bytes]] = field(default_factory=dict, init=False, repr=False, compare=False)
     """Accounts by LEI, for the parties of the messages that had one."""
+    _venues: dict[bytes, Sequence[VenueName]] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """The venues of each security whose messages had a place of trade."""
 
     @classmethod
     async def open(cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair]) -> Gateway:
@@ -162,6 +166,7 @@ class Gateway:
         A network error propagates, and leaves the message open.
         """
         message, tx_id, account = self.inbox.get(number), "", b""
+        has_place = False
         if message.instruction and await self._has_entered(message.instruction):
             return Processed("duplicate", message)
         try:
@@ -187,6 +192,7 @@ class Gateway:
                     identifier, is_new = instruction_id(account, tx_id), False
                 else:
                     account, identifier = instruct.by, instruct.id
+                    has_place = bool(instruct.venue) or instruct.otc
                     is_new = await self._enter(message, request, instruct)
         except Rejected as error:
             return Processed("queued", self.inbox.mark_failed(number, tx_id, account, error.code, str(error)))
@@ -194,7 +200,7 @@ class Gateway:
         if is_new and tx_id:
             self.inbox.mark_replaced(message)
         return (
-            Processed("entered", message, without_effect(envelope.document))
+            Processed("entered", message, without_effect(envelope.document, has_place=has_place))
             if is_new
             else Processed("duplicate", message)
         )
@@ -266,7 +272,7 @@ class Gateway:
             return False
         why = reason_message(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
         if outcome.code == Reason.NOT_MATCHED:
-            why = f"its hold would not stop the trade that CmonId names: {outcome.rule}"
+            why = f"its hold would not stop the trade that it states: {outcome.rule}"
         raise Rejected("the ledger refused it", why=why, code=_CODES.get(outcome.code, "OTHR"))
 
     def _was_entered(self, request: Request, identifier: bytes) -> bool:
@@ -332,6 +338,7 @@ class Gateway:
             or (found.trade_day, line.settle_day) != (instruct.trade_day, instruct.settle_day)
             or (first.on_hold, first.allows_parts) != (request.on_hold, request.allows_parts)
             or first.type_element != request.type_element
+            or (first.place_of_trade != request.place_of_trade and (instruct.venue or instruct.otc))
         ):
             raise _used(request, instruct, "has other terms")
         return True
@@ -354,6 +361,7 @@ class Gateway:
         if request.gross_only and await self._is_netted(calendar):
             what = f"the ledger cannot honour SttlmParams/{request.gross_only}"
             raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
+        place = await self._place_of_trade(request, legs[0].asset)
         return build_side(
             own,
             other,
@@ -366,7 +374,16 @@ class Gateway:
             money=legs[-1].asset if request.amount else b"",
             market_tolerances=market.cash_tolerances if market else (),
             salt=message_salt(request.tx_id),
+            venue=place.venue,
+            otc=place.otc,
         )
+
+    async def _place_of_trade(self, request: Request, security: bytes) -> StatedPlace:
+        if not (request.place_of_trade and Gate.PLACE_OF_TRADE.applies(self.rules_version) and is_security(security)):
+            return StatedPlace()
+        if security not in self._venues:
+            self._venues[security] = await fetch_venues(self.client, security) or ()
+        return read_place(request.place_of_trade, self._venues[security], self.settings.venues)
 
     async def _is_netted(self, calendar: str) -> bool:
         try:

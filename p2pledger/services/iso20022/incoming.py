@@ -32,6 +32,8 @@ from p2pledger.services.iso20022.versions import CANCELLATION, READ, family
 
 __all__ = ["Rejected", "Request", "identity_of", "read_document", "read_request"]
 
+PLACE_OF_TRADE: Final = "TradDtls/PlcOfTrad"
+"""This element is descriptive, unless it names a place that the ledger knows. So its content is not validated."""
 _MAX_FAULTS: Final = 5
 _TRUE: Final = ("true", "1")
 _FALSE: Final = ("false", "0")
@@ -90,6 +92,8 @@ class Request:
     """The elements of a proprietary transaction type, which takes the place of ``transaction_type``."""
     times: tuple[tuple[str, str, str], ...] = field(default=(), compare=False)
     """The dates that the message gives with a time, each as its element, its text and its rejection reason."""
+    place_of_trade: tuple[str, ...] = ()
+    """The texts that name the place of trade: its code or description, its LEI, and OTC for the market type OTCO."""
 
     @property
     def type_element(self) -> dict[str, str | dict[str, str]]:
@@ -228,14 +232,18 @@ def read_request(document: Element) -> Request:
     return request
 
 
-def without_effect(document: Element) -> tuple[str, ...]:
-    """Return the paths of the elements of an accepted message that are stored and not acted on."""
+def without_effect(document: Element, *, has_place: bool = False) -> tuple[str, ...]:
+    """Return the paths of the elements of an accepted message that are stored and not acted on.
+
+    ``has_place``: its place of trade was applied.
+    """
     root, [part] = document[0], INCOMING[family(message_of(document))].parts
     assert isinstance(part.content, Group)
     own = "Dlvrg" if _text(root, "SttlmTpAndAddtlParams/SctiesMvmntTp") == "DELI" else "Rcvg"
     present = [f"{path} (the time)" for path in _TIMES if _all(root, path)]
     present += [path for path in (f"{own}SttlmPties/Pty1",) if _all(root, path)]
-    return tuple(dict.fromkeys((*descriptions(root, part.content), *present)))
+    described = (path for path in descriptions(root, part.content) if not (has_place and path == PLACE_OF_TRADE))
+    return tuple(dict.fromkeys((*described, *present)))
 
 
 def _other_ids(root: Element, under: str = "") -> tuple[str, ...]:
@@ -332,7 +340,15 @@ def _request(root: Element) -> Request:
             if (text := _text(root, f"SttlmParams/SctiesTxTp/Prtry/{path}"))
         ),
         times=tuple((path, text, code) for path, code in _TIMES.items() if (text := _text(root, path))),
+        place_of_trade=_place_of_trade(root),
     )
+
+
+def _place_of_trade(root: Element) -> tuple[str, ...]:
+    under = f"{PLACE_OF_TRADE}/"
+    market = _text(root, "MktTpAndId/Id/MktIdrCd", "MktTpAndId/Id/Desc", under=under)
+    is_otc = _text(root, "MktTpAndId/Tp/Cd", under=under) == "OTCO"
+    return tuple(filter(None, (market, _text(root, "LEI", under=under), "OTC" * is_otc)))
 
 
 def _needed(root: Element, code: str, *paths: str, under: str = "") -> str:

@@ -23,7 +23,7 @@ from p2pledger.services.iso20022.versions import WRITTEN, family
 
 __all__ = ["SETTINGS_FILE", "Settings"]
 
-_TABLES: Final = ("accounts", "registers", "face_values", "securities")
+_TABLES: Final = ("accounts", "registers", "face_values", "securities", "venues")
 _TYPES: Final = {
     **dict.fromkeys(_TABLES, dict[str, str | int]),
     "calendar": str,
@@ -44,7 +44,8 @@ class Settings:
 
     ``securities``: another identifier -> ISIN. ``versions``: outgoing versions to use instead of the defaults.
     ``schemas``: a folder of ISO's schemas, against which messages are validated. ``check_amounts``: whether the
-    price and the components of a settlement amount must agree with it.
+    price and the components of a settlement amount must agree with it. ``venues``: market identifier code -> venue, or
+    OTC.
     """
 
     accounts: Mapping[str, str] = field(default_factory=dict)
@@ -55,6 +56,7 @@ class Settings:
     versions: tuple[str, ...] = ()
     schemas: Path | None = None
     check_amounts: bool = True
+    venues: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def load(cls, directory: Path) -> Settings:
@@ -75,7 +77,7 @@ class Settings:
         if schemas is not None and not any((path.parent / schemas).glob("*.xsd")):
             top.refuse("schemas must name a folder of .xsd files")
         tables = ({key: str(each) for key, each in given.get(name, {}).items()} for name in _TABLES)
-        accounts, registers, _, securities = tables
+        accounts, registers, _, securities, venues = tables
         face_values = load_face_values(directory)
         folder = None if schemas is None else path.parent / schemas
         return cls(
@@ -87,6 +89,7 @@ class Settings:
             tuple(versions),
             folder,
             given.get("check_amounts", True),
+            venues,
         )
 
     async def with_ledger_face_values(self, client: Queries) -> Settings:

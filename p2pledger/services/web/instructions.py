@@ -13,7 +13,7 @@ from p2pledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.holdings.due import DueItem, DueKind, due_key
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.responses.matching import TradeBreaks
+from p2pledger.primitives.responses.matching import NO_PLACE, PlaceOfTrade, TradeBreaks
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL, within
@@ -46,6 +46,7 @@ class InstructionAnswer:
     steps: tuple[MomentLine, ...]
     block_steps: tuple[Step, ...]
     retired: bool = False
+    place_of_trade: PlaceOfTrade = NO_PLACE
 
 
 def instructions(
@@ -145,7 +146,8 @@ def instruction(look: ReadContext, instruction: Annotated[str, within(1, 64)]) -
         steps.insert(1, matched)
     final = next((step.height for step in steps if step.name == "final"), 0)
     way = steps_of(look, look.block(final).header) if final >= look.past.first_height else ()
-    return InstructionAnswer(found, forecast, tuple(steps), way, height < look.height)
+    _, place = look.view_at("place_of_trade", identifier)
+    return InstructionAnswer(found, forecast, tuple(steps), way, height < look.height, place)
 
 
 def _matched(look: ReadContext, identifier: bytes, last: int) -> MomentLine:

@@ -49,6 +49,7 @@ from tests.market.features.netting.house import NET, SSE, house, run, trade
 from tests.market.features.offerings.raising import with_offerings
 from tests.market.features.programs import assembly
 from tests.market.features.repo.repos import TERMS
+from tests.market.features.settlement.sides import purchase
 from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account, opened
 from tests.market.trading import TODAY, dvp, instruct, salt
 
@@ -173,6 +174,7 @@ def market():
     values = {
         **dict.fromkeys(("party", "subject", "member", "who", "owner"), ALICE),
         **{f"{name}()": {"first_day": 0, "last_day": 99_999} for name in ("firm_trades", "booked_trade_lists")},
+        "side_answers()": {"operations": (encode(purchase().values()),)},
         "nearest_party()": {"name": "alise"},
         "published_values()": {"publisher": ALICE, "name": ""},
         "reader": account("regulator"), "account": POOL,

@@ -239,6 +239,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "own_sides": (ALICE, "A-1"),
         "affirmation": (waiting.id, ALICE, "A-1", "", b""),
         "side_status": (trade.id,),
+        "place_of_trade": (trade.id,),
+        "side_answers": ((encode(replace(trade, salt=bytes(16), own_reference="A-2").values()),),),
         "open_trades": (ALICE, "", b"", 100),
         "rivals": ((trade.id,),),
         "frozen_units": ((ALICE,), b""),

@@ -42,6 +42,7 @@ SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
     "recovery reorganisation repo book book_status book_terms trading_order hash_lock instruction_terms side_status",
     "one own reference": "affirmation own_sides",
+    "one instruction's place of trade, or one asset's venues": "place_of_trade venue_names",
     "one offering or campaign": "campaign offering",
     "one program, file or run; a trace has pages of its own (programs/test_views.py)": "program program_file "
     "program_read program_receipt program_simulation program_trace",
@@ -57,7 +58,7 @@ SINGLE = {
     "the network's or a market's settings": "capacity cash_tolerances default_calendar fail_rules money_supply "
     "netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers nearest_party sub_accounts",
-    "the operations in the question": "booking_warnings explain present_terms shortages signers",
+    "the operations in the question": "booking_warnings explain present_terms shortages side_answers signers",
     "the accounts or records in the question": "frozen_units own_references record_summaries rivals venue_standing",
 }
 """The views that need no cursor, by their subject."""

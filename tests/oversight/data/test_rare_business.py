@@ -179,6 +179,15 @@ def test_each_own_reference_is_exported_once(days):
     assert found == [("A", sale.id.hex()), ("B", purchase.id.hex())]
 
 
+def test_each_place_of_trade_is_exported_once(days):
+    sale, purchase = (replace(x, own_reference=own) for x, own in zip(pair("OWN", 1_000, ALICE), "AB", strict=True))
+    days.block(at(TODAY, 9), ([replace(sale, venue=account("sse"))], "alice"), ([replace(purchase, otc=True)], "bob"))
+    finish(days)
+    found = {row["instruction_id"]: (row["venue"], row["is_otc"]) for row in read(days, "places_of_trade")}
+    assert found == {sale.id.hex(): ("sse", False), purchase.id.hex(): (None, True)}
+    assert len(read(days, "places_of_trade")) == 2
+
+
 def test_the_queue_and_unpaid_penalties_are_exported_to_their_parties(days):
     rules = replace(fails.RULES, by=account("sse"), calendar="DAY")
     sale = made(0, "SHORT", [leg("dave", "bob", SHARE, 10_000), leg("bob", "dave", CASH, 70)])

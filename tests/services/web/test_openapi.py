@@ -83,6 +83,11 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
         )
         if path.endswith("/subscriptions"):  # It needs one of two optional parameters.
             query["investor"] = known["party"]
+        if path.endswith("/side_answers"):
+            days = dict.fromkeys(("trade_day", "settle_day"), "2099-01-05")
+            terms = {"by": "broker-1", "counterparty": "broker-2", "legs": f"broker-1,broker-2,{BOND},1", **days}
+            side = market.ledger("broker-1").operation("instruct", own_reference="NEW", **terms)
+            query["operations"] = encode(side.values()).hex()
         operation = schema[path]["GET"]
         response = operation.Case(path_parameters=inside, query=query, headers=token).call(base_url=explorer.address)
         assert response.status_code == 200, (path, response.text)

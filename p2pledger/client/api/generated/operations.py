@@ -104,6 +104,8 @@ class Operations(Generic[_T]):
         separate: bool | str | None = None,
         own_reference: _Number | None = None,
         common_reference: _Number | None = None,
+        venue: _Number | None = None,
+        otc: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Affirms all legs of an instruction for one account."""

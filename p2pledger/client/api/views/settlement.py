@@ -9,7 +9,7 @@ from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.responses.escrow import HashLock
 from p2pledger.primitives.responses.fails import FailRules, Penalties, PenaltyDetails
 from p2pledger.primitives.responses.faults import ParkedTasks
-from p2pledger.primitives.responses.matching import InstructionTerms, TradeBreaks
+from p2pledger.primitives.responses.matching import InstructionTerms, PlaceOfTrade, SideAnswers, TradeBreaks
 from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import (
     Decision,
@@ -57,6 +57,16 @@ class SettlementViews(Views):
     async def instruction_terms(self, identifier: Reference) -> Viewed[InstructionTerms]:
         """Return the terms of one instruction, with its sender's own reference."""
         return await self.view(InstructionTerms, "instruction_terms", identifier)
+
+    @checks_arguments
+    async def place_of_trade(self, identifier: Reference) -> Viewed[PlaceOfTrade]:
+        """Return where an instruction's trade was made, and whether it waits for its venue or is in doubt."""
+        return await self.view(PlaceOfTrade, "place_of_trade", identifier)
+
+    @checks_arguments
+    async def side_answers(self, operations: Sequence[bytes]) -> Viewed[SideAnswers]:
+        """Return new, repeat, counterpart or conflict for up to 256 sides (canonical arrays), as if sent in order."""
+        return await self.view(SideAnswers, "side_answers", tuple(operations))
 
     @checks_arguments
     async def trade_breaks(self, party: Account, *, after: bytes = b"") -> Viewed[TradeBreaks]:

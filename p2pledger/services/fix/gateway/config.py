@@ -87,6 +87,8 @@ class TenantConfig:
     assets: tuple[str, ...] = ()
     mic: str = ""
     """The market identifier code by which orders may name the default venue, or the tenant if it is a venue."""
+    venues: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """Further market identifier codes of trade reports, each with its venue's name on the ledger, or OTC."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +185,7 @@ def config_of(values: Mapping[str, Any], path: Path) -> Config:
         top.refuse(f"without TLS the gateway listens on loopback only, not on {host!r}", "Add a [tls] table")
     tenants: dict[str, TenantConfig] = {}
     dictionaries = cache(read_dictionary)
-    for table in top.tables("tenants", "party key comp_id venue mic assets sessions"):
+    for table in top.tables("tenants", "party key comp_id venue mic venues assets sessions"):
         tenant = _tenant(table, tls, dictionaries)
         if tenants.setdefault(tenant.comp_id, tenant) is not tenant:
             table.refuse(f"two tenants have the comp_id {tenant.comp_id!r}")
@@ -220,7 +222,8 @@ def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path |
             each.refuse(f"the session {session.settings.name} is defined twice")
     venue, assets = table.get("venue", str, ""), tuple(table.get("assets", list[str], []))
     key, mic = table.path("key"), table.get("mic", str, "")
-    return TenantConfig(party, key, comp_id, tuple(sessions.values()), venue, assets, mic)
+    venues = table.get("venues", dict[str, str], {})
+    return TenantConfig(party, key, comp_id, tuple(sessions.values()), venue, assets, mic, venues)
 
 
 def _session(

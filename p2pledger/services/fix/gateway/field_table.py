@@ -316,7 +316,7 @@ TABLES: Final[Mapping[str, FieldTable]] = {
         | _ACCOUNT
         | _AMOUNTS
         | tags(
-            """TradeReportID TradeReportRefID TrdMatchID LastQty LastPx NoSides SideLastQty SideCurrency
+            """TradeReportID TradeReportRefID TrdMatchID LastQty LastPx LastMkt NoSides SideLastQty SideCurrency
             SideSettlCurrency SideGrossTradeAmt SettlCurrAmt Commission NoMiscFees MiscFeeAmt MiscFeeCurr"""
         ),
         _TRADE,

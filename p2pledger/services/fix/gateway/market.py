@@ -18,6 +18,7 @@ from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.names import fetch_node_names, rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.party_cache import PARTIES_PER_LOOKUP, PartyCache, estimate_party_count, fetch_names
+from p2pledger.client.api.places import StatedPlace, fetch_venues, read_place
 from p2pledger.client.api.signing import keys_for
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Table
@@ -31,6 +32,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
 from p2pledger.primitives.names import asset_text, is_valid_isin, suggest_name
 from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.matching import VenueName
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.services.face_values import face_value_of, fetch_face_values
 from p2pledger.services.fix.gateway.config import ALL, SessionConfig, TenantConfig
@@ -88,6 +90,7 @@ class Market:
         """Cached books, by a message's values of ``_OF_BOOKS``."""
         self._found: dict[str, bytes] = {}
         self._rules_version = 0
+        self._venues: dict[bytes, Sequence[VenueName] | None] = {}
         self._calendars: TableReader | None = None
         self._called = {account: name for name, account in names.accounts.items()}
         self.party = self._configured(config.party)
@@ -142,6 +145,7 @@ class Market:
         self._has_all_names = False
         if self._round_s > self._cleared_s + _CACHE_S:
             self._books, self._calendars, self._cleared_s = {}, None, self._round_s
+            self._venues = {}
             self._described, self._found, self._rules_version = {}, {}, 0
 
     async def _fresh_names(self, text: str = "") -> Names:
@@ -359,6 +363,17 @@ class Market:
     async def books_of(self, security: bytes) -> list[BookLine]:
         """Return a security's books at the tenant's venue."""
         return await self.listed(self._venue, "", asset_text(security)) if self._venue else []
+
+    async def place_of_trade(self, report: Fields, security: bytes) -> StatedPlace | None:
+        """Return the place that LastMkt names; None if there is no such field, or it has no effect here."""
+        if self.is_venue or not (text := report.get(Tag.LastMkt)) or not is_valid_isin(code_of(security)):
+            return None
+        known = self._venues  # Another session's round may replace the cache meanwhile.
+        if security not in known:
+            known[security] = await fetch_venues(self.client, security)
+        venues = known[security]
+        default = {self._config.mic: self._venue.hex()} if self._config.mic and self._venue else {}
+        return None if venues is None else read_place([text], venues, {**default, **self._config.venues})
 
     async def has_rule(self, gate: Gate) -> bool:
         self._rules_version = self._rules_version or (await read_standing(self.client)).in_force

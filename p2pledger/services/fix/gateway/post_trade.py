@@ -14,6 +14,7 @@ from typing import Final
 
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.own_sides import fetch_side_status
+from p2pledger.client.api.places import StatedPlace, fetch_place_of_trade
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.decimals import exactly, make_context
@@ -291,6 +292,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     if market.is_venue:
         return Instruct(by, salt, Origin.VENUE, b"", reference, trade_day, settle_day, calendar.name, 0, 2, legs)
     has_own_references = await market.has_rule(Gate.TRADES_SETTLE_ONCE)
+    place = await market.place_of_trade(report, security) or StatedPlace()
     return build_side(
         by,
         seller if by == buyer else buyer,
@@ -303,6 +305,8 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
         money=money,
         market_tolerances=calendar.cash_tolerances,
         salt=salt,
+        venue=place.venue,
+        otc=place.otc,
     )
 
 
@@ -352,8 +356,36 @@ async def find_instruction(market: Market, identifier: bytes) -> InstructionStat
         return None
 
 
-async def describe_side(market: Market, found: InstructionStatement) -> str:
-    """Describe a side's link or conflict, and the payment that settles if a tolerance applies."""
+async def describe_unknown_place(market: Market, report: Message, found: InstructionStatement) -> str:
+    """Say that a report's LastMkt was not applied; empty if it was, or if the field has no effect."""
+    if is_cancellation(report) or await market.place_of_trade(report, found.legs[0].asset) != StatedPlace():
+        return ""
+    return f"{named(Tag.LastMkt)} = {report[Tag.LastMkt][:64]} is no venue of this security, so it was not applied"
+
+
+async def _describe_place(market: Market, report: Message, found: InstructionStatement) -> str:
+    """Describe a side that waits for its venue, a side or a venue's report in doubt, and a linked report."""
+    line = found.line
+    if line.matching == "matched":
+        may_have_status = market.is_venue and bool(found.pair)
+    else:
+        may_have_status = line.code != "CMIS" or Tag.LastMkt in report
+    if not may_have_status:
+        return ""
+    place = await fetch_place_of_trade(market.client, line.id)
+    trade = f"trade {place.trade.hex()[:16]}" if place.trade else "a trade that has ended"
+    step = "its firms decide" if market.is_venue else "send it again with LastMkt or TrdMatchID"
+    return {
+        "awaits_report": f"it waits for the report of {place.name}",
+        "in_doubt": f"it may be {trade}: {step}",
+        "linked_to_pair": f"linked to the firms' {trade}",
+    }.get(place.status, "")
+
+
+async def describe_side(market: Market, report: Message, found: InstructionStatement) -> str:
+    """Describe a side's link, conflict or doubt, and the payment that settles if a tolerance applies."""
+    if place := await _describe_place(market, report, found):
+        return place
     if market.is_venue or found.line.code == "CMIS":
         return ""
     side = await fetch_side_status(market.client, found.line.id)

@@ -223,11 +223,16 @@ def mass_cancel_report(request: Message, version: str, time_ms: int, affected: i
 
 
 def acceptance(
-    request: Message, identifier: bytes, found: InstructionStatement | None, time_ms: int, note: str = ""
+    request: Message,
+    identifier: bytes,
+    found: InstructionStatement | None,
+    time_ms: int,
+    note: str = "",
+    warning: str = "",
 ) -> Message:
     """Return the acceptance of a trade capture (AE) or allocation (J) that the ledger has executed.
 
-    ``found`` is the resulting instruction, and ``note`` relates it to its trade.
+    ``found`` is the resulting instruction, and ``note`` relates it to its trade. ``warning`` ends the text.
     """
     if request.type == "J":
         return _allocation_answer(request, {Tag.AllocStatus: 0}, "", time_ms)
@@ -248,7 +253,7 @@ def acceptance(
         ):
             text += f"; it waits for {others}"
     body: dict[int, Value] = {Tag.ExecType: kind, Tag.TrdRptStatus: 0, Tag.ExecID: identifier.hex()}
-    return _trade_answer(request, body, wire_text(text), time_ms)
+    return _trade_answer(request, body, wire_text("; ".join(filter(None, (text, warning)))), time_ms)
 
 
 def _trade_answer(request: Message, body: dict[int, Value], text: str, time_ms: int) -> Message:

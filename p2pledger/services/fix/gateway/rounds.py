@@ -66,6 +66,7 @@ from p2pledger.services.fix.gateway.orders import trading_order
 from p2pledger.services.fix.gateway.post_trade import (
     allocation,
     describe_side,
+    describe_unknown_place,
     find_instruction,
     instruction,
     is_cancellation,
@@ -306,7 +307,7 @@ class Rounds:
         return entered
 
     async def _correction(self, request: Request) -> Operation:
-        """Build the correction of a rejected side from a later report with its TradeReportID."""
+        """Build the correction of a side that is rejected or in doubt, from a later report with its TradeReportID."""
         first = self._records.request(request.chain)
         used = f"{named(request.kind)} {request.identifier} was used before"
         salt = salt_of(first.session, first.kind, first.reference)
@@ -342,12 +343,11 @@ class Rounds:
             self._draft = None
         if Reason.IDENTIFIER_USED in refusals:
             await self._wait_for_streams()
-        instructions = {
-            request.number: await find_instruction(market, request.record or request.target)
+        captured = {
+            request.number: await self._read_captured(request)
             for request, outcome in zip(signed, outcomes, strict=True)
             if request.type == "AE" and outcome.ok
         }
-        notes = {number: await describe_side(market, found) for number, found in instructions.items() if found}
         open_numbers = [self._records.in_state(self._session, state) for state in (State.SIGNED, State.HELD)]
         if not any(open_numbers):  # The stream has answered them all.
             return
@@ -362,7 +362,7 @@ class Rounds:
                 is_held = request.state == State.HELD
                 if outcome.ok:
                     request.cause, request.text = "", ""
-                    self._executed(request, outcome, instructions.get(number), notes.get(number, ""))
+                    self._executed(request, outcome, *captured.get(number, (None, "", "")))
                 elif is_held and outcome.code == Reason.EXPIRED:
                     self._tenant.refuse(request, Refusal(Cause[request.cause], request.text))
                 elif is_held and (outcome.open_until or not outcome.height):
@@ -382,7 +382,16 @@ class Rounds:
         if unpaid is not None:
             unpaid.check()
 
-    def _executed(self, request: Request, outcome: Outcome, found: InstructionStatement | None, note: str) -> None:
+    async def _read_captured(self, request: Request) -> tuple[InstructionStatement | None, str, str]:
+        """Return the instruction of an executed trade capture, with the note and the warning for its acceptance."""
+        market, report = self._market, unpacked(request.message)
+        if (found := await find_instruction(market, request.record or request.target)) is None:
+            return None, "", ""
+        return found, await describe_side(market, report, found), await describe_unknown_place(market, report, found)
+
+    def _executed(
+        self, request: Request, outcome: Outcome, found: InstructionStatement | None, note: str, warning: str
+    ) -> None:
         if request.type not in ("AE", "J"):
             request.state, request.signed = State.EXECUTED, b""
             self._records.save(request)
@@ -390,7 +399,7 @@ class Rounds:
             self._tenant.refuse(request, Refusal(Cause.OTHER, f"the ledger rejected the trade: {found.line.rule}"))
         else:
             message, identifier = unpacked(request.message), request.record or request.target
-            self._tenant.answer(request, acceptance(message, identifier, found, outcome.time_ms, note))
+            self._tenant.answer(request, acceptance(message, identifier, found, outcome.time_ms, note, warning))
 
     def _was_premature(self, request: Request, outcome: Outcome, executed_height: int) -> bool:
         if request.state == State.HELD and not (request.ends_order and outcome.code in _GONE):

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from p2pledger import sync
+from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
@@ -319,3 +320,32 @@ def test_the_desk_of_a_frozen_firm_shows_the_order_and_the_available_units(close
         desk.ben.picture("desk-frozen")
         assert "1,000,000 999,600 400 Frozen" in desk.ben.text()
         assert f"A-9 {US} {THEM}" in desk.ben.text()
+
+
+def test_a_clerk_states_the_place_of_a_side_in_doubt(office):
+    with sync.Cluster(1, seed=7, processes=False, index=True, members=[MemberPlan("VENUE-A", ("venue",))]) as cluster:
+        ledger, (_, sale) = cluster.ledger(), side(US, "A-1", 7, "70")
+        ledger.market.set_venue(by="CSDC", asset=BOND, venue="VENUE-A", on=True).check()
+        terms = {name: sale[name] for name in ("trade_day", "settle_day", "legs")}
+        ledger.market.instruct(by="VENUE-A", origin="venue", reference="T-1", **terms).check()
+        with office(cluster, [side(US, own, 7, "70") for own in ("A-1", "A-2")]) as desk:
+            for own, place, shown in ("A-1", "otc", "Over the counter"), ("A-2", "VENUE-A", "Venue: VENUE-A"):
+                desk.ann.queue("breaks", 2)
+                desk.ann.review("correct", own)
+                desk.ann.type("dialog [name=place]", place)
+                desk.ann.click("[name=review]")
+                desk.ann.until("return document.querySelector('dialog [name=sign]')")
+                assert shown in desk.ann.text("dialog")
+                desk.ann.sign()
+            desk.ben.queue("approvals", 2)
+            desk.ben.review("approve")
+            desk.ben.sign()
+            places = [
+                desk.web.get(f"instructions/{own}", **bearer(desk.web, key("ann"), "ann")) for own in ("A-1", "A-2")
+            ]
+            assert [(x["place_of_trade"]["otc"], x["place_of_trade"]["name"]) for x in places] == [
+                (True, ""),
+                (False, "VENUE-A"),
+            ]
+            desk.ben.go("?instruction=A-2")
+            desk.ben.sees("Place of trade VENUE-A")

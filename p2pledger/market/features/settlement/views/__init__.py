@@ -4,6 +4,8 @@ instruction_views.py  details, lists, forecasts and a venue's report
 reasons.py            the reason for a status, from each reader's perspective
 sides.py              the state of a side, and its tasks
 waits.py              why a side or a report waits for a venue, an answer or a limit
+answers.py            predicts what becomes of sides, by running the entry rule
+places.py             the place of trade, and the venues that a side can name
 own_references.py     finds a firm's bookings
 affirming.py          builds the operation that affirms with an own reference
 breaks.py             shows how two firms' unmatched instructions differ

@@ -20,7 +20,7 @@ export default async function ({ id, signal }) {
 
 const nameOf = (line) => line.reference || line.id.slice(0, 12);
 
-function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired }) {
+function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired, place_of_trade: place }) {
   const { line } = told;
   return [
     heading(t("instruction"), text(nameOf(line)), instructionState(line)),
@@ -35,6 +35,7 @@ function view({ instruction: { told, why, sides, short }, forecast, steps: reach
         [t("settle_day"), line.settle_day],
         [t("calendar"), text(told.calendar)],
         [t("origin"), said("origin", told.origin)],
+        [t("place"), placeOfTrade(place)],
         [t("identifier"), h("code", {}, line.id)],
         [t("forecast"), forecast && (forecast.code === 0 ? mark("good", t("forecast.settles")) : mark("warn", t("forecast.fails")))],
         [t("pair"), told.pair && instruction(told.pair, t("pair.link"))],
@@ -43,6 +44,12 @@ function view({ instruction: { told, why, sides, short }, forecast, steps: reach
       block(t("instruction.legs"), legs(told.legs), { wide: true }),
       block(t("instruction.participants"), participants(told.participants, sides), { wide: true })),
   ];
+}
+
+function placeOfTrade(place) {
+  const where = place.venue ? account(place, "venue") : place.otc ? t("place.otc") : null;
+  if (!place.status) return where;
+  return [where, " ", mark(place.status === "linked_to_pair" ? "good" : "wait", said("place", place.status)), " ", place.trade && instruction(place.trade, place.trade.slice(0, 12))];
 }
 
 /** What is in the way, who lacks how much, and what each side can do. */

@@ -8,7 +8,7 @@ import { account, accounts, instruction, link, short, text } from "../links.js";
 import { keepFresh } from "../live.js";
 import { acting, allPages, block, empty, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
 import { Description, lookUp } from "../signing/description.js";
-import { encodeOperation, legsDigest, termsOf } from "../signing/operations.js";
+import { encodeOperation, legsDigest, termsOf, withPlace } from "../signing/operations.js";
 import { askForBookings, editTerms, nameOf, review, signatures } from "../signing/review.js";
 import { readRequest } from "../signing/sender.js";
 import { priceOf, securityName, splitLegs } from "../signing/trades.js";
@@ -28,7 +28,7 @@ const OPERATIONS = {
   affirm_own: null, // Its dialog gets the operations from the node.
   affirm: affirmation({}),
   affirm_separate: affirmation({ separate: true }),
-  correct: ({ id }, by, edited) => correction(id, by, edited),
+  correct: ({ id }, by, edited) => withPlace(correction(id, by, edited), edited.place),
   resend: ({ id, terms }, by) => correction(id, by, termsOf(terms)),
   hold: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: true }),
   release: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: false }),

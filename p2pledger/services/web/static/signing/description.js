@@ -129,6 +129,7 @@ export class Description {
     const otherTerms = (trade) => [
       trade.isDraft && h("span", { class: "term" }, t("draft")),
       trade.own_reference && trade.reference && h("span", { class: "term" }, t("review.reference"), ": ", text(visible(trade.reference))),
+      (trade.venue || trade.otc) && h("span", { class: "term" }, t("place"), ": ", trade.venue ? this.#account(trade.venue) : t("place.otc")),
       trade.tolerance > 0n && h("span", { class: "term" }, said("field", "tolerance"), ": ", this.#amount(trade.tolerance, trade.payment?.asset)),
       trade.others.length > 0 && this.#legs(trade.others),
     ].filter(Boolean);

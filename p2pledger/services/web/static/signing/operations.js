@@ -46,6 +46,14 @@ export function decodeOperation(hex) {
   return { name: schema.name, schema, fields: fromValue(schema, values), hex };
 }
 
+/** Returns a side or a correction with a place of trade, which is `{venue}` or `{otc}`. Without one it is unchanged. */
+export function withPlace(hex, place) {
+  if (!place) return hex;
+  const { name, fields } = decodeOperation(hex);
+  const { venue, otc, ...terms } = fields;
+  return encodeOperation(name, { counterparty: "", ...terms, venue: "", ...place });
+}
+
 /** Converts a decimal text to smallest units, exactly. */
 export function unitsOf(text, decimals) {
   const [, whole, fraction = ""] = /^(\d+)(?:\.(\d+))?$/.exec(text.trim()) ?? [];

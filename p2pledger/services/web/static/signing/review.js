@@ -1,6 +1,6 @@
 // The dialogs in which a clerk edits, reads and signs. They show and sign the same encoded operations.
 
-import { Problem, get } from "../api.js";
+import { Problem, get, part } from "../api.js";
 import { h, show } from "../dom.js";
 import { signer } from "../keys.js";
 import { account, keyHolder, short, text } from "../links.js";
@@ -9,7 +9,7 @@ import { acting, failure, inPages, mark, table } from "../parts.js";
 import { ascii } from "../proof/bytes.js";
 import { amount, number, said, t } from "../words.js";
 import { Description, lookUp } from "./description.js";
-import { termsOf } from "./operations.js";
+import { termsOf, withPlace } from "./operations.js";
 import { Sender } from "./sender.js";
 
 export const nameOf = (terms) => visible(terms.own_reference || terms.reference || terms.id.slice(0, 12));
@@ -39,17 +39,25 @@ function limited(value, maxBytes) {
   return value;
 }
 
+/** Returns the place of trade that a clerk has typed: OTC or a venue's name. It is null if she has left it empty. */
+async function placeNamed(typed = "") {
+  const name = typed.trim();
+  if (!name) return null;
+  return name.toUpperCase() === "OTC" ? { otc: true } : { venue: (await get(`parties/${part(name)}`)).account };
+}
+
 /** Lets the clerk edit instructions. Returns their new terms, or null if she gives up. */
 export async function editTerms(instructions) {
   const [edited, result] = [structuredClone(instructions), h("div", {})];
-  const input = (record, name, label, type = "text") => h("label", {}, label, h("input", { type, name, value: record[name], max: type === "date" && "9999-12-31", min: type === "date" && "1970-01-01", required: name !== "reference", oninput: ({ target }) => { record[name] = target.value; } }));
+  const input = (record, name, label, type = "text") => h("label", {}, label, h("input", { type, name, value: record[name], max: type === "date" && "9999-12-31", min: type === "date" && "1970-01-01", required: !["reference", "place"].includes(name), oninput: ({ target }) => { record[name] = target.value; } }));
   const form = h("form", {}, edited.map((terms) => [h("h3", {}, text(nameOf(terms))), h("div", { class: "filter" },
     terms.legs.map((leg) => input(leg, "amount", leg.asset)),
-    ["trade_day", "settle_day"].map((name) => input(terms, name, said("field", name), "date")), input(terms, "reference", t("review.reference")))]));
+    ["trade_day", "settle_day"].map((name) => input(terms, name, said("field", name), "date")), input(terms, "reference", t("review.reference")),
+    terms.own_reference && input(terms, "place", t("review.place")))]));
   let found = null;
-  const next = acting(result, () => {
+  const next = acting(result, async () => {
     if (!form.reportValidity()) return;
-    found = edited.map((terms) => termsOf({ ...terms, reference: limited(terms.reference.trim(), 35) }));
+    found = await Promise.all(edited.map(async (terms) => termsOf({ ...terms, reference: limited(terms.reference.trim(), 35), place: await placeNamed(terms.place) })));
     dialog.close();
   });
   const { dialog, closed } = openDialog(t("act.correct"), form, result, h("button", { class: "first", name: "review", onclick: next }, t("review.next")));
@@ -65,7 +73,7 @@ export async function askForBookings(trades) {
   const form = h("form", {}, bookings.map(({ terms, given, refusal }) => [
     h("h3", {}, text(nameOf(terms))),
     h("p", {}, terms.legs.slice(0, 4).map((leg) => [amount(leg.amount, leg.asset), " ", leg.asset_name && h("small", {}, text(visible(leg.asset_name))), " "])),
-    h("div", { class: "filter" }, input(given, "own_reference", t("review.own_reference")), input(given, "account", t("review.own_account")), input(given, "common_reference", t("review.reference"))),
+    h("div", { class: "filter" }, input(given, "own_reference", t("review.own_reference")), input(given, "account", t("review.own_account")), input(given, "common_reference", t("review.reference")), input(given, "place", t("review.place"))),
     refusal,
   ]));
   let found = null;
@@ -74,8 +82,9 @@ export async function askForBookings(trades) {
     const steps = [];
     for (const booking of bookings) {
       show(booking.refusal);
-      await get("views/affirmation", { ...booking.given, instruction: booking.terms.id, account: booking.given.account || booking.account })
-        .then((answer) => steps.push({ by: answer.signer, operations: [answer.operation] }), (error) => show(booking.refusal, failure(error)));
+      const { place, ...given } = booking.given;
+      await Promise.all([get("views/affirmation", { ...given, instruction: booking.terms.id, account: given.account || booking.account }), placeNamed(place)])
+        .then(([answer, named]) => steps.push({ by: answer.signer, operations: [withPlace(answer.operation, named)] }), (error) => show(booking.refusal, failure(error)));
     }
     form.querySelector(".failure")?.scrollIntoView();
     if (steps.length < bookings.length) return;

@@ -1,0 +1,89 @@
+"""Gives rows their place of trade. Only a side can carry one (``client/api/places.py`` has the rule for the texts).
+
+A file states it in one of three ways:
+
+    ``OPTION``        for all rows. It must name a place
+    ``COLUMN``        in the column place_of_trade. A cell that names none gets a warning
+    ``DESCRIPTION``   in a column such as Venue or MIC, which releases before rules version 9 ignored
+
+A description never makes a row fail, and never turns a row of both sides into a side, so those files keep working.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from p2pledger.client.api.places import StatedPlace, fetch_venues, read_place
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.responses.matching import VenueName
+from p2pledger.primitives.text.display import escape_invisible
+from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade
+from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.staging import BadCell
+from p2pledger.services.importing.vocabulary import DESCRIPTION, OPTION, PLACE_OF_TRADE
+
+_MAX_NAMED: Final = 10
+
+
+class Places:
+    """``codes`` is a mapping's table ``values.place_of_trade``."""
+
+    def __init__(self, market: Market, codes: Mapping[str, str]) -> None:
+        self._market, self._codes = market, codes
+        self._is_in_force = Gate.PLACE_OF_TRADE.applies(market.rules_version)
+        self._venues: dict[bytes, Sequence[VenueName]] = {}
+        self._unknown: dict[str, None] = {}
+
+    async def apply(self, trade: Trade, texts: Sequence[str], source: str) -> Trade:
+        """Return a row with the place that its texts name. Raises ``BadCell``."""
+        if source == DESCRIPTION and not (self._is_in_force and trade.own):
+            return trade
+        if not self._is_in_force:
+            raise BadCell(PLACE_OF_TRADE, "a place of trade needs rules version 9. Leave it out")
+        place = await self._read(trade.asset, texts)
+        if not place.is_stated:
+            if source == OPTION:
+                known = ", ".join([*(each.name for each in self._venues.get(trade.asset, ())), "OTC"])
+                what = f"{texts[0]!r} is no place of trade for {asset_text(trade.asset)}"
+                raise BadCell(PLACE_OF_TRADE, what + f". Known: {known}" * self._is_security(trade.asset))
+            if len(self._unknown) <= _MAX_NAMED:
+                self._unknown[" / ".join(text[:35] for text in texts)] = None
+            return trade
+        if place.venue and source != DESCRIPTION and not self._can_be_side(trade):
+            cause = "only one firm's side can name a venue. Give --own-side and --party, and each row a reference"
+            raise BadCell(PLACE_OF_TRADE, cause)
+        return trade._replace(venue=place.venue, otc=place.otc, is_place_explicit=source != DESCRIPTION)
+
+    def declare_separate(self, trade: Trade) -> Trade:
+        """Return a row that ``--separate`` declares to be no venue's trade, unless it names its venue."""
+        return (
+            trade._replace(otc=True)
+            if self._is_in_force and self._is_security(trade.asset) and not trade.venue
+            else trade
+        )
+
+    def warnings(self) -> Iterator[str]:
+        if unknown := list(self._unknown):
+            shown = escape_invisible(", ".join(unknown[:_MAX_NAMED])) + " and more" * (len(unknown) > _MAX_NAMED)
+            yield (
+                f"the rows with {shown} have no place of trade, since that is no venue of their security on the "
+                "ledger. A mapping translates codes under [values.place_of_trade]"
+            )
+
+    async def _read(self, asset: bytes, texts: Sequence[str]) -> StatedPlace:
+        if not self._is_security(asset):
+            return StatedPlace()
+        if asset not in self._venues:
+            self._venues[asset] = await fetch_venues(self._market.client, asset) or ()
+        return read_place(texts, self._venues[asset], self._codes)
+
+    def _is_security(self, asset: bytes) -> bool:
+        return self._market.assets[asset].kind == AssetKind.SECURITY
+
+    def _can_be_side(self, trade: Trade) -> bool:
+        if trade.by:
+            return True
+        is_between_firms = self._market.firm(trade.seller) != self._market.firm(trade.buyer)
+        return bool(trade.own) and is_between_firms and not DERIVED_REFERENCE.fullmatch(trade.reference)

@@ -1,0 +1,136 @@
+"""A file states its trades' places, and the ledger's own rule says which rows meet a venue's trade."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.services.importing import Format, import_market_sync, read_rows
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
+from tests.services.importing.imports import TODAY, started
+
+VENUE = "VENUE-A"
+
+
+class Market(Firms):
+    def report(self, *quantities):
+        days = {"trade_day": str(TODAY), "settle_day": str(self.due)}
+        legs = [f"{SELLER},{BUYER},{BOND},{units}; {BUYER},{SELLER},CNY@ICBC,10.00" for units in quantities]
+        trades = [{"by": VENUE, "origin": "venue", "legs": each, **days} for each in legs]
+        items = [("instruct", {**each, "reference": f"V{at}"}) for at, each in enumerate(trades)]
+        for outcome in self.cluster.ledger().each_of(items):
+            outcome.check()
+
+    def blotter(self, *rows, header="place_of_trade", party=SELLER):
+        """Write a file whose rows each have a reference, a quantity and a place."""
+        other, side = (BUYER, "sell") if party == SELLER else (SELLER, "buy")
+        names = f"party,counterparty,side,trade_date,settlement_date,instrument,currency,amount,reference,qty,{header}"
+        lines = [f"{party},{other},{side},{TODAY},{self.due},{BOND},CNY@ICBC,10,{row}" for row in rows]
+        (path := self.folder / "blotter.csv").write_text("\n".join([names, *lines]))
+        return path
+
+    def run(self, path, party=SELLER, format=Format(own_side=True), **options):  # noqa: B008
+        """Import a file, after a dry run that must give the same answers."""
+        dry, real = (
+            import_market_sync(path, self.homes[party], format=format, dry_run=is_dry, **options)
+            for is_dry in (True, False)
+        )
+        for field in ("paired", "discrepancies", "problems", "warnings", "tables"):
+            if field != "discrepancies" or not options.get("correct"):
+                assert getattr(dry, field) == getattr(real, field), field
+        return real
+
+    def places(self, *references, party=SELLER):
+        ledger = self.cluster.ledger()
+        account, found = ledger.names().accounts[party], []
+        for reference in references:
+            [each] = ledger.client.instruction_list(by=account, reference=reference).statement.lines
+            place = ledger.client.place_of_trade(each.line.id).statement
+            found.append((place.name or "OTC" * place.otc, place.status or each.line.matching))
+        return found
+
+
+@pytest.fixture
+def market(request, tmp_path):
+    with started(tmp_path, members=[MemberPlan(VENUE, ("venue",))], **getattr(request, "param", {})) as cluster:
+        ledger = cluster.ledger()
+        ledger.do("set_venue", by="CSDC", asset=BOND, venue=VENUE, on=True).check()
+        for party in (SELLER, BUYER):
+            ledger.do("authorise_venue", account=party, venue=VENUE, on=True).check()
+        yield Market(cluster, tmp_path)
+
+
+@pytest.mark.parametrize("header", ["place_of_trade", "Venue"])
+def test_a_column_states_each_rows_place(market, header):
+    market.report(1, 4)
+    path = market.blotter("a,1,XSHG", f"b,1,{VENUE}", "c,4,XOFF", "d,4,XETR", "e,2,", header=header)
+    assert next(read_rows(path))[1]["place_of_trade"] == "XSHG"
+    format = Format(own_side=True, values={"place_of_trade": {"XSHG": VENUE}})
+    report = market.run(path, format=format).check()
+    assert [(each.reference, each.their_reference) for each in report.paired] == [("a", "V0")]
+    assert discrepancies(report) == {"d": "conflicting"}
+    assert "the rows with XETR have no place of trade" in report.warnings[0]
+    assert market.places(*"abcde") == [
+        (VENUE, "matched"),
+        (VENUE, "awaits_report"),
+        ("OTC", "unmatched"),
+        ("", "in_doubt"),
+        ("", "unmatched"),
+    ]
+    again = market.run(path, format=format)
+    assert (entered(again), again.discrepancies) == (0, report.discrepancies)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("own_side", [False, True])
+def test_the_option_answers_a_doubt(market, p2pledger, own_side):
+    market.report(1, 4)
+    path, format = market.blotter("a,1,", "b,4,OTC"), Format(own_side=own_side)
+    assert discrepancies(market.run(path, format=format)) == {"a": "conflicting"}
+    [problem] = market.run(path, format=replace(format, defaults={"place_of_trade": VENUE})).problems
+    assert (problem.column, "give --correct" in problem.cause) == ("place_of_trade", True)
+    words = "import", path, *["--own-side"] * own_side, "-d", market.homes[SELLER], "--correct", "--place-of-trade"
+    refused = p2pledger(*words, "VENUE-X")
+    assert (refused.code, f"Known: {VENUE}, OTC" in refused.data) == (2, True)
+    assert p2pledger(*words, VENUE).code == 0
+    assert market.places("a") == [(VENUE, "matched")]
+    assert market.delivered() == 5
+
+
+@pytest.mark.slow
+def test_a_row_in_doubt_is_declared_separate_before_it_can_be_cancelled(market):
+    market.report(1)
+    assert set(discrepancies(market.load(SELLER, "a,1,10", "b,1,10"))) == {"a", "b"}
+    assert "a place of trade first" in market.load(SELLER, "a,1,10,cancel").problems[0].cause
+    assert entered(market.load(SELLER, "a,1,10", "b,1,10", correct=True, separate=["a", "b"])) == 2
+    assert entered(market.load(SELLER, "a,1,10,cancel")) == 1
+    assert market.places("b") == [("OTC", "unmatched")]
+    market.load(BUYER, "c,1,10", separate=["c"]).check()
+    assert market.delivered() == 2
+
+
+@pytest.mark.slow
+def test_only_an_explicit_venue_turns_a_row_of_both_sides_into_a_side(market):
+    assert len(market.run(market.blotter(f"a,1,{VENUE}", "b,2", header="MIC"), format=Format()).check().drafts) == 2
+    assert not market.run(market.blotter(f"c,4,{VENUE}"), format=Format()).check().drafts
+    assert market.places("c") == [(VENUE, "awaits_report")]
+
+
+@pytest.mark.slow
+def test_more_equal_rows_than_one_query_holds_book_each_trade_once(market, monkeypatch):
+    monkeypatch.setattr("p2pledger.services.importing.answers.MAX_ANSWERED_SIDES", 2)
+    market.report(1, 1, 1)
+    report = market.run(market.blotter(*(f"{at},1,{VENUE}" for at in range(5)), header="Venue"), format=Format())
+    assert (entered(report), report.drafts) == (5, {})
+    assert sorted(status for _, status in market.places(*"01234")) == ["awaits_report"] * 2 + ["matched"] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("market", [{"rules": 8}], indirect=True)
+def test_older_rules_ignore_a_description_and_refuse_a_place(market):
+    [problem] = market.run(market.blotter(f"a,1,{VENUE}")).problems
+    assert (problem.column, "needs rules version 9" in problem.cause) == ("place_of_trade", True)
+    for party in (SELLER, BUYER):
+        assert not market.run(market.blotter(f"a,1,{VENUE}", header="Venue", party=party), party).check().warnings
+    assert market.delivered() == 1

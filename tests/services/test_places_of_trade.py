@@ -1,0 +1,244 @@
+"""A side states its place of trade through every interface, and each interface reports what became of it."""
+
+import re
+from datetime import timedelta
+
+import pytest
+import trio
+
+from p2pledger import InvalidInput, connect
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.api.places import StatedPlace, read_place
+from p2pledger.primitives.responses.matching import VenueName
+from p2pledger.services.iso20022.example import example
+from p2pledger.services.iso20022.settings import SETTINGS_FILE
+from p2pledger.sync import Cluster
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.services.fix.gateway.market import BOND, CASH, Site, session
+from tests.services.two_firms import BUYER, SELLER, TODAY, Firm, Side, open_firms
+
+VENUE, DUE = "VENUE-A", TODAY + timedelta(2)
+DATES = {"trade_day": str(TODAY), "settle_day": str(DUE)}
+
+
+@pytest.fixture
+def cluster(request):
+    members = [MemberPlan(VENUE, ("venue",)), MemberPlan("VENUE-OFF", ("venue",))]
+    with Cluster(1, seed=7, processes=False, index=True, members=members, **getattr(request, "param", {})) as made:
+        market = made.ledger().market
+        market.set_venue(by="CSDC", asset=BOND, venue=VENUE, on=True).check()
+        for firm in (SELLER, BUYER):
+            market.authorise_venue(account=firm, venue=VENUE, on=True).check()
+        yield made
+
+
+async def report(cluster, quantity, reference):
+    async with connect(cluster.directory) as ledger:
+        legs = Side("", quantity, 10).legs
+        return (
+            (await ledger.market.instruct(by=VENUE, origin="venue", reference=reference, legs=legs, **DATES))
+            .check()
+            .made
+        )
+
+
+async def place_of(firm, reference):
+    shown = (await firm.run("instruction", "show", reference, "--by", firm.name, "--json")).values
+    place = shown["place_of_trade"]
+    return place["name"] or "OTC" * place["otc"], place["status"] or shown["side"]["state"]
+
+
+def side(firm, reference, quantity, **more):
+    return {**firm.fields(Side(reference, quantity, 10, DUE)), **more}
+
+
+async def enter(firm, reference, quantity, *more):
+    options = [f"--{name.replace('_', '-')}={value}" for name, value in side(firm, reference, quantity).items()]
+    return await firm.run("instruction", "enter", *options, *more)
+
+
+async def capture(firm, reference, quantity, text, status=0, **more):
+    own = {"Side": 1 + firm.sells, "NoPartyIDs": [{"PartyID": firm.other, "PartyRole": 17}]}
+    firm.trader.trade(reference, own, Symbol=BOND, LastQty=quantity, LastPx=10, SettlDate=DUE, SettlType=None, **more)
+    await firm.trader.expect("AR", text, TrdRptStatus=status)
+
+
+async def message(firm, reference, quantity, market="", kind="EXCH"):
+    """Send a sese.023. Return its outcome, and whether its place of trade had no effect."""
+    text = example(str(TODAY), delivers=firm.sells).decode().replace("<CmonId>TRADE-1</CmonId>", "")
+    text = (
+        re.sub("SELL-1|BUY-1", reference, text).replace("5012.50", f"{quantity}0.00").replace(">50<", f">{quantity}<")
+    )
+    text = re.sub(f"(?s)(<SttlmDt>.*?){TODAY}", rf"\g<1>{DUE}", text)
+    if market or kind == "OTCO":
+        code = f"<Id><MktIdrCd>{market}</MktIdrCd></Id>" * bool(market)
+        place = f"<PlcOfTrad><MktTpAndId>{code}<Tp><Cd>{kind}</Cd></Tp></MktTpAndId></PlcOfTrad>"
+        text = text.replace("<TradDtls>", f"<TradDtls>{place}")
+    (path := firm.directory / "message.xml").write_text(text)
+    [line] = (await firm.run("message", "in", path, "--json")).values["lines"]
+    return line["code"] or line["outcome"], "TradDtls/PlcOfTrad" in line["without_effect"]
+
+
+async def advice(firm, reference):
+    done = await firm.run("message", "out", "status", reference)
+    assert done.code == 0, done.talk
+    return done.data
+
+
+@pytest.mark.parametrize(
+    ("texts", "expected"),
+    [
+        (["venue-a"], StatedPlace(b"A")),
+        (["XSHG", "LEI-A"], StatedPlace(b"A")),
+        (["XOFF"], StatedPlace(otc=True)),
+        (["XETR", "OTC"], StatedPlace(otc=True)),
+        (["XETR"], StatedPlace()),
+        (["XSHG", "OTC"], StatedPlace()),
+        (["VENUE-A", "VENUE-B"], StatedPlace()),
+        (["", "XLON"], StatedPlace()),
+    ],
+)
+def test_an_unknown_or_contradictory_text_states_no_place(texts, expected):
+    venues = [VenueName(b"A", "VENUE-A", "LEI-A"), VenueName(b"B", "VENUE-B", "")]
+    assert read_place(texts, venues, {"XSHG": "VENUE-A", "XLON": ""}) == expected
+
+
+async def test_commands_and_the_library_state_a_place(cluster, tmp_path, p2pledger):
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
+        assert f"waits for {VENUE} to report" in (await enter(seller, "S-1", 7, "--venue", VENUE)).data
+        assert f"place        {VENUE}, whose report" in (await seller.run("instruction", "show", "S-1")).data
+        trade = await report(cluster, 7, "T-1")
+        assert await place_of(seller, "S-1") == (VENUE, "linked")
+        sides = [
+            side(buyer, "B-1", 7, otc=True),
+            side(buyer, "B-2", 7, venue=VENUE),
+            side(buyer, "B-3", 7, venue=VENUE),
+        ]
+        answers = await buyer.ledger.side_answers(sides)
+        assert [(x.answer, x.other.hex()) for x in answers] == [("new", ""), ("counterpart", trade), ("new", "")]
+        assert "--venue, --reference or --otc on" in (await enter(buyer, "B-0", 7)).data
+        assert await place_of(buyer, "B-0") == ("", "in_doubt")
+        assert (
+            await buyer.run("instruction", "correct", "--instruction", "B-0", "--by", BUYER, "--venue", VENUE)
+        ).code == 0
+        assert await place_of(buyer, "B-0") == (VENUE, "linked")
+
+        await report(cluster, 9, "T-2")
+        sides = [side(buyer, "B-4", 9, otc=True), side(buyer, "B-5", 3, venue=VENUE)]
+        theirs, _ = (x.check().made for x in await buyer.ledger.each_of([("instruct", each) for each in sides]))
+        assert await place_of(buyer, "B-5") == (VENUE, "awaits_report")
+        digest = (await seller.ledger.client.instruction(bytes.fromhex(theirs))).statement.digest.hex()
+        words = "--instruction", theirs, "--account", SELLER, "--legs", digest, "--own-reference", "S-2"
+        assert (await seller.run("instruction", "affirm", *words, "--otc", "on")).code == 0
+        assert await place_of(seller, "S-2") == ("OTC", "matched")
+
+
+async def test_a_repeated_own_reference_is_advised_to_correct_the_side(cluster, tmp_path, p2pledger):
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, _):
+        await enter(seller, "S-1", 7)
+        refused = await enter(seller, "S-1", 8)
+    assert (refused.code, "instruction correct" in refused.talk, "--salt" in refused.talk) == (1, True, False)
+    assert "it follows from the own reference" in " ".join(p2pledger("instruction", "enter", "--help").data.split())
+
+
+@pytest.mark.slow
+async def test_fix_reads_the_last_market(cluster, tmp_path, p2pledger):
+    site = Site(cluster.directory, tmp_path, None)
+    feed = site.tenant(VENUE, session("FEED", [SELLER, BUYER], ["trade_capture"]), assets=[BOND, CASH])
+    brokers = [
+        site.tenant(x, session(x, [x], ["trade_capture"]), assets=[BOND, CASH], **codes)
+        for x, codes in ((SELLER, {"venue": VENUE, "mic": "XSHG"}), (BUYER, {"venues": {"XSHG": VENUE}}))
+    ]
+    async with (
+        site.gateway(feed, *brokers),
+        site.trader("FEED", VENUE) as venue,
+        site.trader(SELLER, SELLER) as selling,
+        site.trader(BUYER, BUYER) as buying,
+    ):
+        seller, buyer = (
+            Firm(x, cluster.directory, None, y, p2pledger) for x, y in ((SELLER, selling), (BUYER, buying))
+        )
+
+        async def fill(reference, quantity, text):
+            sides = {"Side": 1, "Account": BUYER}, {"Side": 2, "Account": SELLER}
+            venue.trade(reference, *sides, Symbol=BOND, LastQty=quantity, LastPx=10, SettlDate=DUE, SettlType=None)
+            await venue.expect("AR", text, TrdRptStatus=0)
+
+        await capture(seller, "S-1", 7, f"waits for the report of {VENUE}", LastMkt="XSHG")
+        await fill("T-1", 7, "matched")
+        await capture(buyer, "B-1", 7, "it may be trade")
+        await capture(buyer, "B-1", 7, "used before", 1, LastMkt="XETR")
+        await capture(buyer, "B-1", 7, "linked to trade", LastMkt="XSHG")
+        await capture(seller, "S-2", 2, "LastMkt (30) = VENUE-OFF is no venue", LastMkt="VENUE-OFF")
+        await capture(buyer, "B-2", 2, "accepted, matched", LastMkt="XOFF")
+        await fill("T-2", 2, "its firms decide")
+        for firm in (seller, buyer):
+            await capture(firm, "3", 3, "accepted", TrdMatchID="T-3")
+        await fill("T-3", 3, "linked to the firms' trade")
+        assert await place_of(seller, "S-1") == (VENUE, "linked")
+
+
+@pytest.mark.slow
+async def test_iso_20022_reads_the_place_of_trade(cluster, tmp_path, p2pledger):
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
+        for firm in (seller, buyer):
+            (settings := firm.directory / SETTINGS_FILE).parent.mkdir(exist_ok=True)
+            settings.write_text(f'[venues]\nXSHG = "{VENUE}"')
+        assert await message(seller, "S-1", 7, "XSHG") == ("entered", False)
+        assert re.search(f"(?s)<Umtchd>.*{VENUE}", await advice(seller, "S-1"))
+        trade = await report(cluster, 7, "T-1")
+        assert "<Mtchd" in await advice(seller, "S-1")
+        assert await message(buyer, "B-1", 7, "XETR") == ("entered", True)
+        assert re.search(f"(?s)<Umtchd>.*{trade[:16]}", await advice(buyer, "B-1"))
+        assert [(await message(buyer, "B-1", 7, x))[0] for x in ("XSHG", "XSHG", "XETR", "XOFF")] == [
+            *("entered", "duplicate", "duplicate", "REFE")
+        ]
+        assert await place_of(buyer, "B-1") == (VENUE, "linked")
+        assert await message(seller, "S-2", 2, kind="OTCO") == ("entered", False)
+        assert await place_of(seller, "S-2") == ("OTC", "waiting")
+        await message(buyer, "B-2", 2)
+        await message(buyer, "B-3", 3)  # It comes before the report, and is in doubt all the same.
+        await report(cluster, 3, "T-3")
+        assert await place_of(buyer, "B-3") == ("", "in_doubt")
+        assert await message(buyer, "B-3", 3, "XSHG") == ("entered", False)
+        doubted, pair = await report(cluster, 2, "T-2"), (await seller.run("instruction", "show", "S-2", "--json"))
+        pair = pair.values["side"]["trade"]
+        assert re.search(f"(?s)<Umtchd>.*{pair[:16]}", await advice(seller, doubted))
+        for firm in (seller, buyer):
+            (await firm.ledger.market.cancel(instruction=doubted, by=firm.name)).check()
+        assert re.search(f"(?s)<CtrPtyMktInfrstrctrTxId>{pair[:32]}<.*<Mtchd", await advice(seller, doubted))
+
+
+@pytest.mark.slow
+async def test_a_side_omits_the_other_firms_commission(cluster, tmp_path, p2pledger):
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
+        sales = {}
+        for quantity in (7, 8):
+            fields = side(seller, f"S-{quantity}", quantity)
+            fields["legs"] += f"; {SELLER},broker-3,{CASH},0.50"
+            sales[quantity] = (await seller.ledger.market.instruct(**fields)).check().made
+        await message(buyer, "B-7", 7)
+        digest = (await buyer.ledger.client.instruction(bytes.fromhex(sales[8]))).statement.digest
+        (
+            await buyer.ledger.market.affirm(instruction=sales[8], account=BUYER, legs=digest, own_reference="B-8")
+        ).check()
+        assert await place_of(buyer, "B-8") == ("", "matched")
+        await trio.to_thread.run_sync(cluster.advance, timedelta(4))
+        (await seller.ledger.transfer(SELLER, BUYER, CASH, "0.01")).check()
+        confirmation = await buyer.run("message", "out", "confirmation", "B-7")
+        assert re.findall("<(?:Unit|Amt [^>]*)>([0-9.]+)", confirmation.data) == ["7", "70.00"], confirmation.talk
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cluster", [{"rules": 8}], indirect=True)
+async def test_older_rules_ignore_a_messages_place_and_refuse_the_options(cluster, tmp_path, p2pledger):
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
+        assert await message(seller, "S-1", 7, "XOFF") == ("entered", True)
+        await capture(buyer, "B-1", 7, "accepted, matched", LastMkt=VENUE)
+        refused = await enter(seller, "S-2", 8, "--venue", VENUE)
+        assert (refused.code, "venue needs rules version 9" in refused.talk) == (2, True)
+        await enter(seller, "S-2", 8)
+        with pytest.raises(InvalidInput, match="otc needs rules version 9"):
+            await seller.ledger.market.correct_instruction(instruction="S-2", by=SELLER, otc=True)
+        with pytest.raises(InvalidInput, match="otc needs rules version 9"):
+            await seller.ledger.each_of([("instruct", side(seller, "S-3", 1, otc=True))])
