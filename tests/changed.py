@@ -44,7 +44,9 @@ UNMIRRORED = {
     "p2pledger/engine/server/": f"tests/cluster {STORED_DATA}",
     "p2pledger/engine/storage/": STORED_DATA,
     "p2pledger/gossip.py": "tests/test_gossip*.py",
-    "p2pledger/market/": f"tests/market/interplay tests/market/twins tests/market/walk {FROZEN_RULES}",
+    "p2pledger/market/": (
+        f"tests/market/days tests/market/interplay tests/market/twins tests/market/walk {FROZEN_RULES}"
+    ),
     "p2pledger/market/features/governance/": "tests/released/test_governing.py tests/released/test_halted_network.py",
     "p2pledger/market/index/": STORED_DATA,
     "p2pledger/market/reading/": "tests/closed",
