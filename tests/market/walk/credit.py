@@ -19,6 +19,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, L
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import BOND, CASH, SHARE, account
+from tests.market.walk.charges import with_charges
 
 if TYPE_CHECKING:
     from tests.market.walk.room import Room
@@ -49,6 +50,7 @@ def draw_credit(room: Room, kind: type[Operation]) -> list[Operation]:
         seller, buyer = (other, holder) if asset == CASH else (holder, other)
         legs = (Leg(seller, buyer, security, room.pick((3, 40))), Leg(buyer, seller, CASH, room.pick((4, 45))))
         trade = Instruct(SSE, room.salt(), Origin.VENUE, b"", "", room.today, room.today, "", 0, 2, legs)
+        trade = with_charges(room, trade)
         drawn += [trade, Settle(trade.id, SSE)] if room.one_in(3) else [trade]
     return drawn
 

@@ -23,6 +23,7 @@ from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 from tests.market.trading import calendar
+from tests.market.walk.charges import with_charges
 
 if TYPE_CHECKING:
     from tests.market.walk.room import Room
@@ -41,6 +42,7 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
     def trade(quantity: int, market: str = "") -> tuple[bytes, list[Operation]]:
         legs = Leg(seller, buyer, asset, quantity), Leg(buyer, seller, CASH, 1_001)
         made = Instruct(seller, room.salt(), Origin.PARTY, buyer, "", room.today, room.today, market, 0, 2, legs)
+        made = with_charges(room, made)
         return made.id, [made, Affirm(made.id, buyer, made.digest)]
 
     if kind is fails.SettlePart:
@@ -76,6 +78,7 @@ def late_match(room: Room) -> list[Operation]:
     buyer, series = room.other(seller), (account("sse"), asset_text(asset), day)
     legs = Leg(seller, buyer, asset, free + room.pick((0, 1_000))), Leg(buyer, seller, CASH, 1_001)
     made = Instruct(buyer, room.salt(), Origin.PARTY, seller, "", day, day, MARKET, 0, 2, legs)
+    made = with_charges(room, made)
     value, is_known = room.pick(("5", "50", "70")), room.books.row(PublishedValue, published_key(*series))
     price = CorrectValue(*series, value, "typing error") if is_known else PublishValue(*series, value)
     return [*_market(room, asset)[:2], price, made, Affirm(made.id, seller, made.digest)]
@@ -88,6 +91,7 @@ def _back_to_back(room: Room, seller: bytes, buyer: bytes, asset: bytes) -> list
     for giver, taker in ((seller, broker), (broker, buyer)) if broker != buyer else ():
         legs = Leg(giver, taker, asset, units), Leg(taker, giver, CASH, price)
         made = Instruct(giver, room.salt(), Origin.PARTY, taker, "", room.today, room.today, REAL_TIME, 0, 2, legs)
+        made = with_charges(room, made)
         drawn += [made, Affirm(made.id, taker, made.digest)]
     return drawn
 

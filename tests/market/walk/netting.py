@@ -31,6 +31,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account
 from tests.market.trading import calendar
+from tests.market.walk.charges import with_charges
 
 if TYPE_CHECKING:
     from tests.market.walk.room import Room
@@ -97,6 +98,7 @@ def _instructed(
 ) -> list[Operation]:
     legs = (Leg(seller, buyer, asset, units), Leg(buyer, seller, market.money, price))
     made = Instruct(seller, room.salt(), Origin.PARTY, buyer, "", room.today, room.today, market.name, 0, 2, legs)
+    made = with_charges(room, made)
     return [made, Affirm(made.id, buyer, made.digest)]
 
 

@@ -80,6 +80,7 @@ from p2pledger.primitives.names import asset_text
 from tests.market.walk import (
     board,
     cap_table,
+    charges,
     confidential,
     cross_ledger,
     exchange,
@@ -218,6 +219,7 @@ class _Walked:
         repos.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         obligations.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], due)
         board.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
+        charges.add_ways(self.found, self.before, self.after)
         cap_table.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts])
         cross_ledger.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], self._earned)
         exchange.add_ways(self.found, self.before, self.after, [act.operation for act in self.acts], self.rules_version)

@@ -42,6 +42,7 @@ from tests.market.walk.books.ballots import Ballots
 from tests.market.walk.books.board import Board
 from tests.market.walk.books.cap_table import CapTables
 from tests.market.walk.books.channels import Channels
+from tests.market.walk.books.charges import Charges
 from tests.market.walk.books.company_records import CompanyRecords
 from tests.market.walk.books.contracts import Contracts
 from tests.market.walk.books.customers import Customers
@@ -112,6 +113,7 @@ class Auditor:
         self._sides = Sides(self.counts)
         self._real_time = RealTime(self.counts)
         self._stops = Stops(self.counts)
+        self._charges = Charges(self.counts)
         self._limits = Limits(self.counts)
         self._frozen_stakes = FrozenStakes(self.counts)
         self._stake_amounts = StakeAmounts(self.counts)
@@ -283,6 +285,7 @@ class Auditor:
         self._findings += self._sides.block(block)
         self._findings += self._real_time.block(block)
         self._findings += self._stops.block(block)
+        self._findings += self._charges.block(block)
         self._findings += self._limits.block(block)
         self._findings += self._channels.block(block, place.height, sent, outcome)
         self._findings += undescribed_issues(block, self.counts)

@@ -98,7 +98,8 @@ class Debts:
             if 0 < left[key] - amount <= _may_give_up(block, row):
                 continue
             # A close-out by transaction may add to a debt, and so may a payment that is held (``segregation.py``).
-            may_grow = row.cause in (DebtCause.REPO, DebtCause.CLEARING, DebtCause.HELD)
+            # ``charges.py`` accounts for the debts of charges.
+            may_grow = row.cause in (DebtCause.REPO, DebtCause.CLEARING, DebtCause.HELD, DebtCause.CHARGE)
             if amount < left[key] or (amount > left[key] and not may_grow):
                 yield f"{name(row.debtor)} owes {name(row.creditor)} {amount} instead of {left[key]}"
 

@@ -1,7 +1,7 @@
 """Only a party at fault pays a settlement penalty.
 
 The books watch the debtor of each pending penalty until the cut-off. It is excused if it had its units and no hold was
-set, or an asset of the trade was in quarantine, in the last two blocks: the second gives the ledger time for a retry.
+set, or a principal asset was in quarantine, in the last two blocks: the second gives the ledger time for a retry.
 It is also excused if the network made no block around the cut-off. Where both legs are netted, the cycle's blame
 (``cycles.py``) stands unless all sides come to have their units.
 """
@@ -17,6 +17,7 @@ from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.primitives.market.netting import NettingMode
+from tests.market.walk.books.charges import needed_units
 from tests.market.walk.books.records import Block, is_quarantined, may_lack, name
 
 _OUTAGE_MS = 31 * 60_000
@@ -62,15 +63,14 @@ class Penalties:
 
 
 def _excuse(block: Block, trade: bytes, debtor: bytes) -> str:
-    books, needed = block.after, Counter()
+    books = block.after
     row = books.row(InstructionRow, trade)
     market = market_of(books, row.calendar)
     is_netted = market is not None and market.mode is NettingMode.BOTH
-    for _, leg in books.rows(LegRow, trade):
-        if is_quarantined(books, leg.asset):
-            return "an asset was in quarantine"
-        if leg.giver == debtor or is_netted:
-            needed[leg.giver, leg.asset] += leg.amount
+    legs = [leg for _, leg in books.rows(LegRow, trade)]
+    if any(is_quarantined(books, leg.asset) and not leg.is_charge for leg in legs):
+        return "an asset was in quarantine"
+    needed = {holding: units for holding, units in needed_units(legs).items() if holding[0] == debtor or is_netted}
     is_short = any(may_lack(books, who, asset, amount) for (who, asset), amount in needed.items())
     return "" if is_short or block.has_backlog or row.holds else "it could deliver"
 

@@ -15,6 +15,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
 from p2pledger.primitives.market.instructions import Origin, SetHold
+from tests.market.walk.books.charges import needed_units
 from tests.market.walk.books.records import Block, may_lack, name
 
 
@@ -64,9 +65,8 @@ def _may_be_hindered(books: Books, key: bytes, row: InstructionRow) -> bool:
         return True
     if row.calendar_version != require_calendar(books, row.calendar).version:  # It keeps its scheduled attempt.
         return True
-    needed = Counter()
+    needed = needed_units(legs_of(books, key))
     for leg in legs_of(books, key):
-        needed[leg.giver, leg.asset] += leg.amount
         is_ruled = books.account(leg.giver).flags or books.account(leg.taker).flags
         if is_ruled or books.asset(leg.asset).flags & ~AssetFlag.CLAIMS.value:
             return True
