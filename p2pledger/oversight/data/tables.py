@@ -7,8 +7,9 @@ them. Rows are read in pages, so no table is ever in memory.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, partial
+from heapq import merge
 from itertools import chain, groupby
 from operator import itemgetter
 from typing import Final, TypeAlias
@@ -20,7 +21,7 @@ from p2pledger.engine.ledger.tables import Asset, Holding, Lock, Party, Table
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.settlement.fees import hidden_legs
+from p2pledger.market.features.settlement.fees import hidden_legs, visible_added_charges
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
@@ -351,6 +352,10 @@ def _shows_instruction(source: Source, height: int, identifier: bytes, read_at: 
     return any(source.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs)
 
 
+_WrittenLeg = tuple[int, bytes, int | None, LegRow]
+"""The height, the instruction, the leg's number (None for an added charge) and the leg."""
+
+
 def _hidden_legs(source: Source, height: int, identifier: bytes) -> set[int]:
     if source.scope is None:
         return set()
@@ -358,23 +363,50 @@ def _hidden_legs(source: Source, height: int, identifier: bytes) -> set[int]:
     return hidden_legs(source.scope, books, require_instruction(books, identifier), legs_of(books, identifier))
 
 
-def _legs(source: Source) -> Iterator[Row]:
+def _written_legs(source: Source) -> Iterator[_WrittenLeg]:
     found = source.index.rows_between(Table.LEGS, source.selection.first, source.selection.last)
     changes = ((height, key, data) for height, key, data in found if data)  # Retirement is no event.
-    shown = (
-        (height, key, LegRow.decode(data))
+    return (
+        (height, key[:32], int.from_bytes(key[32:], "big"), LegRow.decode(data))
         for (height, identifier), legs in groupby(changes, lambda change: (change[0], change[1][:32]))
         if _shows_instruction(source, height, identifier)
         for hidden in [_hidden_legs(source, height, identifier)]
         for _, key, data in legs
         if int.from_bytes(key[32:], "big") not in hidden
     )
-    for page in pages(shown):
-        owners = Owners(source, (side for _, _, leg in page for side in (leg.giver, leg.taker)))
-        for height, key, leg in page:
+
+
+def _added_charges(source: Source) -> Iterator[_WrittenLeg]:
+    changes = source.index.rows_between(Table.INSTRUCTIONS, source.selection.first, source.selection.last)
+    for height, key, data in changes:
+        if not data or not (row := InstructionRow.decode(data)).added_charges:
+            continue
+        was, books = Books(source.index.at(height - 1)).row(InstructionRow, key), Books(source.index.at(height))
+        row = replace(row, added_charges=row.added_charges[len(was.added_charges) if was else 0 :])
+        for each in row.added_charges if source.scope is None else visible_added_charges(source.scope, books, key, row):
+            if source.selects(height, (each.asset,), (each.giver, each.taker)) or _shows_instruction(
+                source, height, key
+            ):
+                yield height, key, None, each
+
+
+def _legs(source: Source) -> Iterator[Row]:
+    return _leg_rows(source, _written_legs(source))
+
+
+def _charges(source: Source) -> Iterator[Row]:
+    """A table of their own keeps the released schema of ``legs``."""
+    own = (each for each in _written_legs(source) if each[3].is_charge)
+    return _leg_rows(source, merge(own, _added_charges(source), key=itemgetter(0)))
+
+
+def _leg_rows(source: Source, legs: Iterable[_WrittenLeg]) -> Iterator[Row]:
+    for page in pages(legs):
+        owners = Owners(source, (side for *_, leg in page for side in (leg.giver, leg.taker)))
+        for height, identifier, number, leg in page:
             asset, decimals = source.asset(leg.asset)
             yield (
-                height, key[:32].hex(), int.from_bytes(key[32:], "big"), asset, decimal_text(leg.amount, decimals),
+                height, identifier.hex(), number, asset, decimal_text(leg.amount, decimals),
                 leg.giver.hex(), owners.name(leg.giver, height), leg.taker.hex(), owners.name(leg.taker, height),
             )  # fmt: skip
 
@@ -526,6 +558,12 @@ _ALL: Final = (
         "a leg of an instruction at its entry, and its rest after each partial settlement",
         "instruction_id leg_index asset amount from_account from_party to_account to_party",
         _legs,
+    ),
+    DataTable(
+        "charges",
+        "a row of legs that is a charge, or a charge that was added to a trade, whose leg_index is null",
+        "instruction_id leg_index asset amount from_account from_party to_account to_party",
+        _charges,
     ),
     DataTable(
         "transactions",

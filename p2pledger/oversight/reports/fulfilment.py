@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple, Protocol
 
 from p2pledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
 from p2pledger.market.features.settlement.rows import LegRow, Settlement, legs_of
 from p2pledger.oversight.reports.instructions import Found, Instructions
@@ -118,6 +119,8 @@ def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibil
                     rests = unsettled(side)
                 for at, rest in zip(positions, rests, strict=True):
                     larger[at] = _Rest(*map(max, larger.get(at, _NOTHING), rest))
+            if all(rest == _NOTHING for rest in larger.values()):  # The sides have taken the charges along.
+                larger |= {at: _NOTHING for at, leg in enumerate(legs) if leg.is_charge}
             # A leg of no shown side counts as unsettled.
             return [larger.get(at, _Rest(leg.amount, leg.amount)) for at, leg in enumerate(legs)]
         if instructions.is_allocated(found):
@@ -157,10 +160,10 @@ def _shown_sides(instructions: Instructions, whole: Found, height: int, visibili
     sides = [
         _Side(
             account,
-            [at for at, leg in enumerate(legs) for end in (leg.giver, leg.taker) if end == account],
+            [at for at, leg in enumerate(legs) if not leg.is_charge and account in (leg.giver, leg.taker)],
             instructions.latest(side_id(whole.key, account), since, height),
         )
-        for account in dict.fromkeys(account for leg in legs for account in (leg.giver, leg.taker))
+        for account in dict.fromkeys(account for leg in principal_legs(legs) for account in (leg.giver, leg.taker))
     ]
     central = next((side.found.row.by for side in sides if side.found), None)
     if central is None:

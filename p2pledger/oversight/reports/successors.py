@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.features.netting.novation import NOVATED, side_id
+from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
 from p2pledger.primitives.market.fails import part_id
@@ -25,7 +26,8 @@ def made_from(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
     pieces = books.row(Pieces, Pieces.key(key)) or Pieces()
     made = [part_id(key, number + 1) for number in range(pieces.parts + pieces.allocations)]
     if row.rule == NOVATED:
-        made += sorted({side_id(key, side) for leg in legs_of(books, key) for side in (leg.giver, leg.taker)})
+        legs = principal_legs(legs_of(books, key))
+        made += sorted({side_id(key, side) for leg in legs for side in (leg.giver, leg.taker)})
     return made
 
 

@@ -13,6 +13,7 @@ from p2pledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.holdings.due import DueItem, DueKind, due_key
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.matching import NO_PLACE, PlaceOfTrade, TradeBreaks
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
 from p2pledger.primitives.schema.field_types import Account, Reference
@@ -38,7 +39,7 @@ class InstructionAnswer:
 
     ``forecast`` is the outcome if it settled now; null once it has ended. ``steps`` are the steps reached, out of
     entry, matched, irrevocable and final. ``block_steps`` are those of its settlement block. If ``retired``, it has
-    left the state, and ``/records`` proves it.
+    left the state, and ``/records`` proves it. ``charges`` says which legs are charges, and lists the added ones.
     """
 
     instruction: InstructionReasons
@@ -47,6 +48,7 @@ class InstructionAnswer:
     block_steps: tuple[Step, ...]
     retired: bool = False
     place_of_trade: PlaceOfTrade = NO_PLACE
+    charges: InstructionCharges | None = None
 
 
 def instructions(
@@ -147,7 +149,8 @@ def instruction(look: ReadContext, instruction: Annotated[str, within(1, 64)]) -
     final = next((step.height for step in steps if step.name == "final"), 0)
     way = steps_of(look, look.block(final).header) if final >= look.past.first_height else ()
     _, place = look.view_at("place_of_trade", identifier)
-    return InstructionAnswer(found, forecast, tuple(steps), way, height < look.height, place)
+    _, charges = look.view_at("instruction_charges", identifier)
+    return InstructionAnswer(found, forecast, tuple(steps), way, height < look.height, place, charges)
 
 
 def _matched(look: ReadContext, identifier: bytes, last: int) -> MomentLine:

@@ -235,6 +235,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "instruction": (trade.id,),
         "instructions": (b"", b"", 100),
         "forecast": (trade.id,),
+        "instruction_charges": (trade.id,),
         "instruction_terms": (trade.id,),
         "own_sides": (ALICE, "A-1"),
         "affirmation": (waiting.id, ALICE, "A-1", "", b""),

@@ -40,6 +40,7 @@ TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_
 """Released views without a cursor, and the views that give the same lines in pages."""
 SINGLE = {
     "one record": "contract contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
+    "instruction_charges "
     "recovery reorganisation repo book book_status book_terms trading_order hash_lock instruction_terms side_status",
     "one own reference": "affirmation own_sides",
     "one instruction's place of trade, or one asset's venues": "place_of_trade venue_names",

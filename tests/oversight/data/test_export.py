@@ -60,6 +60,7 @@ def test_all_formats_have_the_same_rows_and_the_types_that_dry_prints(run: Comma
             (
                 "obligations",
                 "own_references",
+                "charges",
                 "places_of_trade",
                 "penalties",
                 "executions",

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.escrow import HashLock
 from p2pledger.primitives.responses.fails import FailRules, Penalties, PenaltyDetails
 from p2pledger.primitives.responses.faults import ParkedTasks
@@ -45,6 +46,11 @@ class SettlementViews(Views):
     async def instruction_reasons(self, identifier: Reference) -> Viewed[InstructionReasons]:
         """Return one instruction, with each side's reason for its status and any shortfalls."""
         return await self.view(InstructionReasons, "instruction_reasons", identifier)
+
+    @checks_arguments
+    async def instruction_charges(self, identifier: Reference) -> Viewed[InstructionCharges]:
+        """Return which legs of an instruction are charges, and the own and added charges of its trade."""
+        return await self.view(InstructionCharges, "instruction_charges", identifier)
 
     @checks_arguments
     async def instruction_list(

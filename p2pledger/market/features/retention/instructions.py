@@ -36,6 +36,7 @@ from p2pledger.market.features.netting.cycles import CycleRow, Entry, rank_of
 from p2pledger.market.features.netting.guarantees import Guarantee
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, NOVATED, side_id
 from p2pledger.market.features.retention.rows import Bookmark, Remnant, Sighting, sighting_key
+from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.entry.rejections import rejection_of
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces, link_piece
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
@@ -174,7 +175,7 @@ def _is_in_cycle(books: Books, key: bytes, row: InstructionRow, finished_ms: int
 
 
 def _sides_of(books: Books, key: bytes, row: InstructionRow) -> tuple[bytes, ...]:
-    legs = legs_of(books, key) if row.rule == NOVATED else []
+    legs = principal_legs(legs_of(books, key)) if row.rule == NOVATED else []
     return tuple(sorted({side_id(key, account) for leg in legs for account in (leg.giver, leg.taker)}))
 
 

@@ -1,4 +1,4 @@
-"""Tells a trade's charges from its principal legs (docs/reference/protocol/trade-record.md).
+"""Tells a trade's charges from its principal legs (docs/reference/protocol/settlement.md#charges).
 
 An instruction lists legs without labels. They are labelled once, when the last one has arrived. The *traders* are the
 firms at the ends of its security legs, or the accounts if all those legs stay within one firm. A money leg is a charge

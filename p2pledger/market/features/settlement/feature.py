@@ -129,6 +129,7 @@ SETTLEMENT: Final = Feature(
     views=(
         View("instruction", views.instruction, _INSTRUCTION, Tells.OWN),
         View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Tells.OWN),
+        View("instruction_charges", views.instruction_charges, _INSTRUCTION, Tells.OWN),
         View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Tells.OWN),
         View("side_status", side_status, _INSTRUCTION, Tells.OWN),
         View("side_answers", side_answers, (SIDES,), Tells.OWN),

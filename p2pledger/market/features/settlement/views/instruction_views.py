@@ -10,9 +10,10 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.conditions.venues import Venue
+from p2pledger.market.features.settlement.charges import charges_of
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fees import digest_for, visible_legs
+from p2pledger.market.features.settlement.fees import digest_for, visible_added_charges, visible_legs
 from p2pledger.market.features.settlement.indexes import (
     OUTCOME_COUNTS,
     OUTCOMES,
@@ -24,6 +25,7 @@ from p2pledger.market.features.settlement.indexes import (
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
+    LegRow,
     Matched,
     Moment,
     Processing,
@@ -42,6 +44,7 @@ from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.indexes import count_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, encode
+from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.views import (
     Forecast,
     InstructionLine,
@@ -97,6 +100,22 @@ def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
     return InstructionReasons(_told(read, identifier, row, standing), standing.sentence, standing.sides(), short)
 
 
+def instruction_charges(read: Reading, fields: Fields) -> InstructionCharges:
+    """Which legs of an instruction are charges, and all charges of its trade."""
+    scope, books, identifier = read.scope, read.books, fields.binary("instruction", 32)
+    legs = visible_legs(scope, books, identifier, _require_instruction(read, identifier))
+    trade = principal_of(books, identifier)
+    return InstructionCharges(
+        tuple(position for position, leg in enumerate(legs) if leg.is_charge),
+        _leg_lines(read, charges_of(visible_legs(scope, books, *trade))),
+        _leg_lines(read, visible_added_charges(scope, books, *trade)),
+    )
+
+
+def _leg_lines(read: Reading, legs: Iterable[LegRow]) -> tuple[LegLine, ...]:
+    return tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs)
+
+
 def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Standing) -> InstructionStatement:
     legs = visible_legs(read.scope, read.books, identifier, row)
     principal = identifier if row.is_principal else row.pair
@@ -124,7 +143,7 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
         tuple(orders),
         row.leg_count,
         row.legs_digest if len(legs) == row.legs_there else _digest_to_affirm(read, principal),
-        tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs),
+        _leg_lines(read, legs),
     )
 
 
