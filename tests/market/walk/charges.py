@@ -1,7 +1,7 @@
 """Charges in the walks: how they are drawn, and by which ways they move money.
 
 from    by                                                                to
-free    the end of its trade, or a later instruction that adds it         its payee; an allocation pays its share
+free    the end of its trade, or a later instruction that adds it         its payee
 free    the close of the cash cycle that has its trade                    its payee
 """
 

@@ -220,3 +220,27 @@ def test_frozen_units_are_exported_to_their_readers(days):
     days.block(at(TODAY, 11))
     days.index()
     assert pick(read(days, "frozen_units"), columns) == [cash]
+
+
+def test_own_and_added_charges_are_exported_to_those_who_may_see_them(days):
+    def stating(half, charge):
+        return replace(half, reference="T", own_reference="T", leg_count=3, legs=(*half.legs, charge))
+
+    sale, purchase = map(stating, pair("T", 1_000, ALICE), (leg("alice", "sse", CASH, 3), leg("bob", "court", CASH, 5)))
+    days.block(at(TODAY, 9), ([sale], "alice"))
+    days.block(at(TODAY, 9, 1), ([purchase], "bob"))
+    finish(days)
+    days.close_network()
+    columns, of_trade = "leg_index from_party amount", {"instruction_id": sale.id.hex()}
+    assert pick(read(days, "charges"), columns, **of_trade) == [(2, "alice", "0.03"), (None, "bob", "0.05")]
+    assert pick(read(days, "charges", key=key("alice").public_key), columns) == [(2, "alice", "0.03")]
+
+
+def test_a_novated_trade_with_a_fee_counts_as_settled(days):
+    netted = made(0, "NET", [leg("alice", "court", CASH, 3), *dvp()], calendar=NET)
+    days.block(at(TODAY, 9), ([netted, SetHold(netted.id, ALICE, True)], "sse alice"))
+    finish(days)
+    days.block(at(TODAY + 1, 9), ([SetHold(side_id(netted.id, ALICE), ALICE, False)], "alice"))
+    finish(days, TODAY + 1)
+    assert pick(read(days, "trades"), "settled_quantity settled_amount status") == [("10", "10.00", "settled")]
+    assert pick(read(days, "postings", asset=CASH), "change", party="court", business_cause="fee") == [("0.03",)]

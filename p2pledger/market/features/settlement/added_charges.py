@@ -3,35 +3,44 @@
 The payer pays as much as it can, and the rest becomes an obligation. This applies to the charges of a netted trade,
 and to *added charges*. Those are stated by an instruction that joins a trade, and are not among the trade's own legs.
 
-Added charges fall due once: when the trade settles, is replaced by allocations or by novation, or ends after a part
-has settled. They stay in the trade's record afterwards, so that a further instruction does not add them again.
-The accounts of a block's allocations share them as they share its legs, so the order of arrival does not decide who
-pays.
+Added charges fall due once: when the trade settles, is novated, or ends after a part has settled. They stay in the
+trade's record afterwards, so that a further instruction does not add them again.
+
+An allocated block pays none itself. Each allocation gets its share of them, as of a leg. So it does not matter whether
+a charge was stated before or after the allocation, for the block or for each allocation, or in both ways.
 
 The core pays the charges of a netted trade in the same way, if it can pay them in full (``native/market/netting.c``).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.market.features.settlement.charges import charges_of, firm_route
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.rows import (
     REPLACED,
     InstructionRow,
     LegRow,
     Settlement,
+    legs_of,
     require_instruction,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards, move
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.fails import part_id
+
+_MAX_SHARES: Final = 256
+"""The most allocations among which one operation shares charges. Only allocations of allocations can exceed it."""
 
 
 def add_charges(books: Books, place: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
@@ -39,47 +48,101 @@ def add_charges(books: Books, place: BlockContext, identifier: bytes, charges: S
 
     It writes the instruction's row, so the caller must read that again. The payers must have agreed.
     """
-    if not charges:
-        return
-    row, added = require_instruction(books, identifier), [replace(each, is_charge=True) for each in charges]
-    books.put(InstructionRow, identifier, replace(row, added_charges=(*row.added_charges, *added)))
-    if _have_fallen_due(books, identifier, row):
+    if charges:
+        added = [replace(each, is_charge=True) for each in charges]
+        _append(books, identifier, added)
         _collect(books, place, identifier, added)
 
 
 def collect_added_charges(books: Books, place: BlockContext, identifier: bytes) -> None:
-    """Pay or owe the added charges of a trade that has just been cancelled or replaced, unless nothing came of it."""
+    """Pay, owe or pass on the added charges of a trade that has just been cancelled or replaced."""
+    if charges := require_instruction(books, identifier).added_charges:
+        _collect(books, place, identifier, charges)
+
+
+def note_replacements(books: Books, place: BlockContext, block: bytes, trades: Mapping[bytes, bytes]) -> None:
+    """Record the firms' own trades that replace allocations of a block, by allocation. They take over its shares."""
+    if trades:
+        replacements = tuple(allocation + trade for allocation, trade in trades.items())
+        books.put(Pieces, Pieces.key(block), replace(_pieces_of(books, block), replacements=replacements))
+        collect_added_charges(books, place, block)
+
+
+def _append(books: Books, identifier: bytes, charges: Sequence[LegRow]) -> None:
     row = require_instruction(books, identifier)
-    if row.added_charges and _have_fallen_due(books, identifier, row):
-        _collect(books, place, identifier, row.added_charges)
+    books.put(InstructionRow, identifier, replace(row, added_charges=(*row.added_charges, *charges)))
 
 
-def _have_fallen_due(books: Books, identifier: bytes, row: InstructionRow) -> bool:
-    if row.is_open:
-        return False
-    has_pieces = books.row(Pieces, Pieces.key(identifier)) is not None
-    return row.settlement is Settlement.SETTLED or row.rule in REPLACED or has_pieces
+def _pieces_of(books: Books, identifier: bytes) -> Pieces:
+    return books.row(Pieces, Pieces.key(identifier)) or Pieces()
 
 
 def _collect(books: Books, place: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
-    pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
+    if _pieces_of(books, identifier).shares:
+        _share_out(books, place, identifier)
+    elif _have_fallen_due(books, identifier):
+        pay_or_owe_charges(books, place, identifier, charges)
+
+
+def _have_fallen_due(books: Books, identifier: bytes) -> bool:
+    row, pieces = require_instruction(books, identifier), _pieces_of(books, identifier)
+    return not row.is_open and (row.settlement is Settlement.SETTLED or row.rule in REPLACED or pieces.parts > 0)
+
+
+def _share_out(books: Books, place: BlockContext, block: bytes) -> None:
+    """Add to each allocation of a block what it lacks of its share of the block's charges.
+
+    The shares that are due already become obligations, since there may be many, and their collection is paced.
+    """
+    blocks, room = [block], _MAX_SHARES - len(_pieces_of(books, block).shares)
+    for each in blocks:
+        for trade, shares in _shares_of(books, each):
+            if books.row(InstructionRow, trade) is None or not (lacking := _lacking(books, trade, shares)):
+                continue
+            _append(books, trade, lacking)
+            if 0 < (count := len(_pieces_of(books, trade).shares)) <= room:
+                blocks.append(trade)
+                room -= count
+            elif _have_fallen_due(books, trade):
+                for charge in lacking:
+                    owe_charge(books, place, trade, charge, charge.amount)
+
+
+def _shares_of(books: Books, block: bytes) -> Iterator[tuple[bytes, list[LegRow]]]:
+    """Yield each allocation, or the trade that replaces it, with its share of all charges of its block.
+
+    The shares are rounded as those of legs are (``fails/parts.py``).
+    """
+    pieces = _pieces_of(books, block)
+    rest = [*charges_of(legs_of(books, block)), *require_instruction(books, block).added_charges]
+    quantity = sum(each.quantity for each in pieces.shares)
+    replacements = {each[:32]: each[32:] for each in pieces.replacements}
+    for number, allocation in enumerate(pieces.shares, pieces.parts + 1):
+        heirs, shares = {pieces.allocated_by: allocation.account}, []
+        for at, charge in enumerate(rest):
+            share = charge.amount * allocation.quantity // quantity
+            rest[at] = replace(charge, amount=charge.amount - share)
+            payer, payee = (heirs.get(end, end) for end in (charge.giver, charge.taker))
+            shares.append(replace(charge, giver=payer, taker=payee, amount=share))
+        quantity -= allocation.quantity
+        piece = part_id(block, number)
+        yield replacements.get(piece, piece), shares
+
+
+def _lacking(books: Books, trade: bytes, charges: Iterable[LegRow]) -> list[LegRow]:
+    """Return the part of these charges that a trade does not have in its legs, its parts or its added charges."""
+    parts = (part_id(trade, number + 1) for number in range(_pieces_of(books, trade).parts))
+    own = charges_of(leg for each in (trade, *parts) for leg in legs_of(books, each))
+    present, lacking = Counter[tuple[bytes, bytes, bytes]](), []
+    for charge in (*own, *require_instruction(books, trade).added_charges):
+        present[firm_route(books, charge)] += charge.amount
     for charge in charges:
-        if pieces.allocated_by in (charge.giver, charge.taker):
-            # There may be many shares. As obligations, they are collected by paced tasks, from this block on.
-            for share in _shares_of(charge, pieces):
-                owe_charge(books, place, identifier, share, share.amount)
-        else:
-            pay_or_owe_charges(books, place, identifier, [charge])
-
-
-def _shares_of(charge: LegRow, block: Pieces) -> Iterator[LegRow]:
-    """Yield each allocation's share of a charge, rounded as that of a leg (``fails/parts.py``)."""
-    amount, quantity = charge.amount, sum(each.quantity for each in block.shares)
-    for each in block.shares:
-        share = amount * each.quantity // quantity
-        amount, quantity = amount - share, quantity - each.quantity
-        payer, payee = (each.account if end == block.allocated_by else end for end in (charge.giver, charge.taker))
-        yield replace(charge, giver=payer, taker=payee, amount=share)
+        route = firm_route(books, charge)
+        found = min(present[route], charge.amount)
+        present[route] -= found
+        if found < charge.amount and charge.giver != charge.taker:
+            lacking.append(replace(charge, amount=charge.amount - found))
+    return lacking
 
 
 def pay_or_owe_charges(books: Books, place: BlockContext, identifier: bytes, charges: Iterable[LegRow]) -> None:

@@ -1,5 +1,7 @@
 """Charges that are added to a matched trade fall due once, and never stop it."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.engine.ledger.books import Books
@@ -10,14 +12,18 @@ from p2pledger.market.features.settlement.views.reports import cash_flows, expos
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
-from p2pledger.primitives.market.instructions import Cancel
+from p2pledger.primitives.market.instructions import Cancel, Leg
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
+from p2pledger.primitives.responses.charges import InstructionCharges
+from p2pledger.primitives.responses.views import InstructionStatement
 from tests.market.closing import close
 from tests.market.features.netting import house
 from tests.market.features.netting.house import cleared
-from tests.market.features.settlement.fails import ALICE, BOB, DAVE, allow, market, run, sold
+from tests.market.features.settlement.fails import ALICE, BOB, CSDC, DAVE, allow, market, run, sold
 from tests.market.market_world import BOND, CASH, SHARE, account
+from tests.market.reading.queries import asked
 from tests.market.small_market import key
-from tests.market.trading import TODAY, at
+from tests.market.trading import TODAY, at, instruct
 
 COURT = account("court")
 
@@ -109,3 +115,62 @@ def test_exposure_and_the_cash_ladder_have_it_for_its_two_ends_only():
         read = Reading(world.version, world.place, key(name).public_key)
         assert [each.amount for each in cash_flows(read, {account(name)})] == flows
         assert (300 in [each.amount for each in exposure(read)]) is (name != "alice")
+
+
+def block_with_funds():
+    """Return a market, a block of 12 shares whose buyer has stated a duty of 30, and its allocation to two funds."""
+    world = market()
+    funds = [world.open("bob", name) for name in ("first", "second")]
+    entries = [RegisterAccount(each, BOB, CSDC, Tier.INVESTOR, AccountKind.OWN) for each in funds]
+    world.do([*entries, *(Issue(CASH, each, 700) for each in funds)], "bob", "first", "second", "csdc", "icbc")
+    world.do(sale := booking(ALICE, BOB, "B", 12), "alice")
+    world.do(booking(BOB, BOB, "B", 12, duty=30), "bob")
+    return (
+        world,
+        funds,
+        AllocateBlock(sale.id, BOB, SHARE, (Allocation(funds[0], 4), Allocation(funds[1], 8)), (ALICE,)),
+    )
+
+
+def booking(by, buyer, reference, quantity, duty=0):
+    legs = [Leg(ALICE, buyer, SHARE, quantity), Leg(buyer, ALICE, CASH, 50 * quantity)]
+    legs += [Leg(buyer, COURT, CASH, duty)] * bool(duty)
+    made = instruct("alice", legs, "bob", reference=reference, calendar="TARGET")
+    return replace(made, by=by, counterparty=BOB if by == ALICE else ALICE, own_reference=reference)
+
+
+@pytest.mark.parametrize("duty", [0, 10], ids=["for the block", "for the allocation too"])
+@pytest.mark.parametrize("is_early", [False, True], ids=["booked afterwards", "booked before"])
+def test_an_allocation_pays_its_share_once(is_early, duty):
+    world, funds, allocation = block_with_funds()
+    steps = [
+        (allocation, "bob", "alice", "first", "second"),
+        (booking(ALICE, BOB, "B/1", 4), "alice"),
+        (replace(booking(BOB, funds[0], "B/1", 4, duty), by=funds[0]), "bob", "first"),
+    ]
+    for step in steps[::-1] if is_early else steps:
+        world.do(*step)
+    run(world, at(TODAY, 15))
+    assert [world.books.holding(CASH, each).free for each in funds] == [490, 280]
+    assert (world.free("court", CASH), owed(world)) == (30, [])
+
+
+def test_a_firm_learns_nothing_of_the_other_firms_charges():
+    world = market()
+    allow(world)
+    sale, purchase = booking(ALICE, BOB, "T", 2_000), booking(BOB, BOB, "T", 2_000, duty=77)
+    sale = replace(sale, leg_count=3, legs=(*sale.legs, Leg(ALICE, DAVE, CASH, 54)))
+    world.do(sale, "alice")
+    world.do(purchase, "bob")
+    close(world)
+    for fee in 54, 27:
+        for name, own, other, amounts in ("alice", sale, purchase, {fee}), ("bob", purchase, sale, {77}):
+            for side in own, other:
+                charges = asked(world, name, InstructionCharges, "instruction_charges", side.id)
+                assert {each.amount for each in (*charges.own, *charges.added)} == amounts
+                found = asked(world, name, InstructionStatement, "instruction", side.id)
+                assert {each.amount for each in found.legs[2:]} <= amounts
+                assert charges.positions == tuple(range(2, len(found.legs)))
+                shown = replace(side, legs=tuple(Leg(x.giver, x.taker, x.asset, x.amount) for x in found.legs))
+                assert found.digest in (shown.digest, bytes(32))
+        run(world, at(TODAY, 15) + fee % 2)  # Half of it settles.

@@ -1,6 +1,6 @@
 """Each charge is paid or owed exactly once, when it falls due (docs/market/charges.md).
 
-A trade's own charges fall due when it settles. Added ones also do when it is replaced, or ends after a part. A market
+A trade's own charges fall due when it settles. Added ones also do when it is novated, or ends after a part. A market
 that nets cash alone may wait for its cycle. No charge enters a cycle, bears a penalty, or is lost in a novation.
 """
 
@@ -49,8 +49,9 @@ def _due(books: Books, trade: bytes, row: InstructionRow | None) -> Counter[Rout
         return Counter()
     if row.settlement is Settlement.SETTLED:
         return _by_route([*(leg for leg in legs_of(books, trade) if leg.is_charge), *row.added_charges])
-    has_successors = row.rule == NOVATED or books.row(Pieces, Pieces.key(trade))
-    return _by_route(row.added_charges if has_successors else ())
+    pieces = books.row(Pieces, Pieces.key(trade)) or Pieces()
+    is_due = row.rule == NOVATED or (pieces.parts + pieces.allocations > 0 and not pieces.shares)
+    return _by_route(row.added_charges if is_due else ())
 
 
 class Charges:
@@ -77,12 +78,10 @@ class Charges:
             market, cycle = self._cycles.get(trade, ("", 0))
             if market and +amounts and not -amounts and market_of(block.after, market).cycle == cycle:
                 continue
-            pieces = block.after.row(Pieces, Pieces.key(trade))
-            if not (pieces and pieces.allocations and amounts.total() == 0):  # Its accounts pay in the block's place.
-                for (payer, payee, _), amount in amounts.items():
-                    if amount:
-                        fault = "neither paid nor owed" if amount > 0 else "paid or owed without being due"
-                        yield f"{abs(amount)} of a charge of {name(payer)} to {name(payee)} is {fault}"
+            for (payer, payee, _), amount in amounts.items():
+                if amount:
+                    fault = "neither paid nor owed" if amount > 0 else "paid or owed without being due"
+                    yield f"{abs(amount)} of a charge of {name(payer)} to {name(payee)} is {fault}"
             del self._open[trade]
             self._cycles.pop(trade, None)
         yield from _misplaced(block)

@@ -90,7 +90,9 @@ class Pieces(PartRow):
     allocated_by: Annotated[bytes, since(9)] = b""
     """The account whose place the allocations have taken."""
     shares: Annotated[tuple[Allocation, ...], since(9)] = ()
-    """The allocations, by which that account's added charges are shared."""
+    """The allocations, by which the block's added charges are shared (``added_charges.py``)."""
+    replacements: Annotated[tuple[bytes, ...], since(9)] = ()
+    """For each allocation that its firms had matched already: its identifier and that trade's, joined."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -270,7 +270,7 @@ class AllocateBlockRule:
         if place.has(Gate.PLACE_OF_TRADE):
             first = pieces.parts + 1
             place_allocations(
-                books, place, [part_id(identifier, first + at) for at in range(len(operation.allocations))]
+                books, place, identifier, [part_id(identifier, first + at) for at in range(len(operation.allocations))]
             )
 
     def _judge(

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.market.features.settlement.added_charges import add_charges
+from p2pledger.market.features.settlement.added_charges import add_charges, note_replacements
 from p2pledger.market.features.settlement.agreement import has_authorised, is_live, match_instruction, terminate
 from p2pledger.market.features.settlement.credit.usage import use_commitments
 from p2pledger.market.features.settlement.matching.comparing import lacking_charges
@@ -165,11 +165,12 @@ def cancel_in_doubt(books: Books, place: BlockContext, identifier: bytes, row: I
         terminate(books, place, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
 
 
-def place_allocations(books: Books, place: BlockContext, allocations: Sequence[bytes]) -> None:
+def place_allocations(books: Books, place: BlockContext, block: bytes, allocations: Sequence[bytes]) -> None:
     """List a block's allocations as trades that neither firm has booked, and offer them to the sides that name them.
 
     If the firms have matched an allocation already, their trade takes its place.
     """
+    replacements: dict[bytes, bytes] = {}
     for identifier in allocations:
         piece = record_of(books, identifier, require_instruction(books, identifier))
         if (key := subject_of(books, identifier, piece.row)) is None:
@@ -180,6 +181,7 @@ def place_allocations(books: Books, place: BlockContext, allocations: Sequence[b
         if trade:
             add_charges(books, place, trade.id, lacking_charges(books, piece, trade, first_legs(books, trade)))
             terminate(books, place, identifier, piece.row, Processing.CANCELLED, IsoReason.CANI, BOOKED_BY_FIRMS)
+            replacements[identifier] = trade.id
             continue
         if decision.answer is not Answer.NEW and any(_has_matched(books, side) for side in named):
             raise Refused(Reason.BAD_PART, f"{key.reference} already names another trade")
@@ -187,6 +189,7 @@ def place_allocations(books: Books, place: BlockContext, allocations: Sequence[b
         list_by_terms(books, key, identifier, piece.row, is_reported=True)
         for side in (*named, *sides_awaiting(books, place, piece, key)):
             offer_trade(books, place, side, identifier)
+    note_replacements(books, place, block, replacements)
 
 
 def _has_matched(books: Books, side: bytes) -> bool:

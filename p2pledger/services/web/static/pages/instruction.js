@@ -20,8 +20,9 @@ export default async function ({ id, signal }) {
 
 const nameOf = (line) => line.reference || line.id.slice(0, 12);
 
-function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired, place_of_trade: place }) {
+function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired, place_of_trade: place, charges }) {
   const { line } = told;
+  const charged = charges ? [...charges.own, ...charges.added] : [];
   return [
     heading(t("instruction"), text(nameOf(line)), instructionState(line)),
     retired && h("p", { class: "prose" }, t("instruction.retired"), " ", link(address("record", line.id), t("record"))),
@@ -41,7 +42,8 @@ function view({ instruction: { told, why, sides, short }, forecast, steps: reach
         [t("pair"), told.pair && instruction(told.pair, t("pair.link"))],
         [t("stopped_by"), told.stopped_by.length ? told.stopped_by.map((order) => [link(address("order", order), t("order")), " "]) : null],
       ])),
-      block(t("instruction.legs"), legs(told.legs), { wide: true }),
+      block(t("instruction.legs"), legs(told.legs, t("instruction.legs")), { wide: true }),
+      charged.length > 0 && block(t("instruction.charges"), legs(charged, t("instruction.charges")), { wide: true }),
       block(t("instruction.participants"), participants(told.participants, sides), { wide: true })),
   ];
 }
@@ -91,9 +93,9 @@ function steps({ line, participants, expires_at }, moments, why) {
   ];
 }
 
-const legs = (lines) =>
+const legs = (lines, caption) =>
   lines.length ? table({
-    caption: t("instruction.legs"),
+    caption,
     rows: lines,
     columns: [
       { head: t("giver"), cell: (leg) => account(leg, "giver") },
