@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import count
@@ -48,11 +48,13 @@ from p2pledger.primitives.text.display import escape_invisible
 if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
+    from p2pledger.primitives.responses.charges import InstructionCharges
     from p2pledger.primitives.responses.matching import InstructionTerms, SideStatus, TradeBreaks
     from p2pledger.primitives.responses.views import (
         Forecast,
         InstructionLine,
         InstructionReasons,
+        LegLine,
         ReasonLine,
         ReasonList,
         ShortLine,
@@ -155,18 +157,20 @@ def instruction_show(
     Example: p2pledger instruction show T-1
     """
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.responses.charges import InstructionCharges
     from p2pledger.primitives.responses.matching import NO_PLACE
     from p2pledger.primitives.text.amounts import amount_text
 
-    own, place = "", NO_PLACE
+    own, place, charges = "", NO_PLACE, InstructionCharges()
     status: SideStatus | None = None
 
     async def ask(client: Queries, names: Names) -> Viewed[InstructionReasons]:
-        nonlocal own, status, place
+        nonlocal own, status, place, charges
         maker = account_named_by(names, by) if by else b""
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
         answer, own = await client.instruction_reasons(wanted), (await _own_references(client, [wanted]))[wanted]
         status, place = await fetch_side_status(client, wanted), await fetch_place_of_trade(client, wanted)
+        charges = await _fetch_charges(client, wanted)
         return answer
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at)
@@ -174,7 +178,7 @@ def instruction_show(
     found, line = reasons.told, reasons.told.line
     if common.as_json:
         more = {"why": reasons.why, "sides": plain_of(reasons.sides), "short": plain_of(reasons.short)}
-        more["place_of_trade"] = plain_of(place)
+        more |= {"place_of_trade": plain_of(place), "charges": plain_of(charges)}
         emit_statement(
             "instruction.show", answer, found, **more, own_reference=own, side=plain_of(status) if status else None
         )
@@ -223,16 +227,30 @@ def instruction_show(
     )
     print()
     number = count()
-    print(
-        listing(
-            found.legs,
-            (">leg", lambda leg: next(number)),
-            ("from", lambda leg: who_text(names, leg.giver)),
-            ("to", lambda leg: who_text(names, leg.taker)),
-            ("asset", lambda leg: asset_text(leg.asset)),
-            (">amount", lambda leg: amount_text(leg.amount, leg.decimals)),
-        )
+    columns: tuple[tuple[str, Callable[[LegLine], object]], ...] = (
+        ("from", lambda leg: who_text(names, leg.giver)),
+        ("to", lambda leg: who_text(names, leg.taker)),
+        ("asset", lambda leg: asset_text(leg.asset)),
+        (">amount", lambda leg: amount_text(leg.amount, leg.decimals)),
     )
+    print(listing(found.legs, (">leg", lambda leg: next(number)), *columns))
+    if charges.own or charges.added:
+        kinds = iter(["own"] * len(charges.own) + ["added"] * len(charges.added))
+        print()
+        print(listing((*charges.own, *charges.added), ("charge", lambda leg: next(kinds)), *columns))
+
+
+async def _fetch_charges(client: Queries, identifier: bytes) -> InstructionCharges:
+    """Return an instruction's charges; none if the node is of a release without that view."""
+    from p2pledger.engine.rpc.connection import RequestFailed
+    from p2pledger.primitives.responses.charges import InstructionCharges
+
+    try:
+        return (await client.instruction_charges(identifier)).statement
+    except RequestFailed as error:
+        if error.code != "unknown_view":
+            raise
+        return InstructionCharges()
 
 
 @instruction_app.command("simulate")
