@@ -57,11 +57,11 @@ from p2pledger.market.features.governance import progress
 from p2pledger.market.features.obligations.collection import claimed_action
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
-from p2pledger.market.features.settlement.entry.unmatched import schedule_review
 from p2pledger.market.features.settlement.fails.corrections import upgrade_penalties
+from p2pledger.market.features.settlement.legacy.reindexing import schedule_reindexing
+from p2pledger.market.features.settlement.legacy.unmatched_review import schedule_review
 from p2pledger.market.features.settlement.market_claims import claims_of
 from p2pledger.market.features.settlement.matching.rekeying import begin_matching_upgrade, begin_terms_upgrade
-from p2pledger.market.features.settlement.matching.searches import schedule_reindexing
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, next_due_ms, park, postpone

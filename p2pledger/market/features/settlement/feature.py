@@ -30,8 +30,6 @@ from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.entry import rules as instruction_rules
 from p2pledger.market.features.settlement.entry.rejections import Rejection, expire_rejection
 from p2pledger.market.features.settlement.entry.unmatched import (
-    UnmatchedReview,
-    review_unmatched,
     time_out_unaffirmed,
     time_out_unmatched,
 )
@@ -50,11 +48,12 @@ from p2pledger.market.features.settlement.fails.settings import CategoryRow, Fai
 from p2pledger.market.features.settlement.fails.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.former_legs import FormerLeg
 from p2pledger.market.features.settlement.invariants import check_settlement
+from p2pledger.market.features.settlement.legacy.reindexing import reindex_unmatched
+from p2pledger.market.features.settlement.legacy.unmatched_review import UnmatchedReview, review_unmatched
 from p2pledger.market.features.settlement.market_claims import LateLeg, MarketClaim, pay_claims
 from p2pledger.market.features.settlement.matching.match_index import Search
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides, forget_affirmed
 from p2pledger.market.features.settlement.matching.rekeying import place_again, rekey_instructions
-from p2pledger.market.features.settlement.matching.searches import reindex_unmatched
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.queue.invariants import check_queue

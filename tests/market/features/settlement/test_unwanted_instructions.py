@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.market.features.settlement.entry import unmatched
+from p2pledger.market.features.settlement.legacy import unmatched_review
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Processing, Settlement
 from p2pledger.primitives.market.instructions import Cancel, Leg
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
@@ -49,7 +49,7 @@ def test_a_distant_instruction_waits_90_days_and_stays_once_matched():
 
 
 def test_older_instructions_get_90_days_from_the_upgrade_page_by_page(monkeypatch):
-    monkeypatch.setattr(unmatched, "PAGE_TASKS", 4)
+    monkeypatch.setattr(unmatched_review, "PAGE_TASKS", 4)
     world, (rejected, *sent) = founded(rules_version=6), unwanted(10)
     world.do([rejected, *sent], "dave")
     forward = matched(world, settle_day=TODAY + 300)

@@ -9,7 +9,7 @@ pairing.py           joins the two halves of a pair
 terms.py             the fields that two instructions compare
 firms.py             firms match, and each chooses its accounts
 match_index.py       finds a waiting counterpart
-searches.py          continues long searches as scheduled tasks
+searches.py          matches two that wait, as after a long search
 trade_keys.py        finds a trade by its common reference or its terms
 rekeying.py          indexes instructions again, after an upgrade or a registration
 late_sides.py        sides that match after a reorganisation

@@ -346,9 +346,3 @@ def similar_counterparts(books: Books, mine: Statement) -> Iterator[tuple[bytes,
                 yield key[32:], other
             if is_large:
                 return
-
-
-def first_unindexed(books: Books) -> _Row | None:
-    """Return the first row that an earlier rules version wrote, if one is left."""
-    first = None if books.is_empty(Statement.table) else next(books.rows(Statement), None)
-    return None if first is None or first[0].startswith(MARKER) else first

@@ -1,4 +1,4 @@
-"""Scheduled searches for counterparts: long ones, and those of instructions from before the ordered index."""
+"""Matches instructions that are both waiting: after a long search, or at an affirmation."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from p2pledger.market.features.settlement.agreement import (
     names_defaulter,
     statement_of,
 )
-from p2pledger.market.features.settlement.legacy import unordered_index
 from p2pledger.market.features.settlement.legacy.joining import join
 from p2pledger.market.features.settlement.matching import match_index
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
@@ -27,38 +26,11 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     require_instruction,
 )
-from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.reasons import Reason
 
 
-def schedule_reindexing(books: Books, place: BlockContext) -> None:
-    """Schedule ``reindex_unmatched`` ahead of other tasks while rows of an earlier rules version are in MATCHING."""
-    if place.has(Gate.ORDERED_MATCHING) and match_index.first_unindexed(books) is not None:
-        schedule(books, 0, DueKind.REINDEX_UNMATCHED, bytes(32))
-
-
-def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index.
-
-    If the reference is the digest of two parties, it continues their unfinished searches instead.
-    """
-    if any(reference):
-        return _continue_search(books, place, reference)
-    if (first := match_index.first_unindexed(books)) is None:
-        return 1
-    identifier, statement = first[0][32:], first[1]
-    row = require_instruction(books, identifier)
-    unordered_index.strike(books, identifier, statement)
-    if not _try_to_join(
-        books, place, identifier, row, lambda: match_index.take_counterpart(books, place, identifier, statement)
-    ):
-        match_index.add(books, identifier, statement)
-    schedule_reindexing(books, place)
-    return row.leg_count
-
-
-def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
+def continue_searches(books: Books, place: BlockContext, parties: bytes) -> int:
     """Run one step of two parties' first unfinished search. The cost is the legs, plus an eighth of a page."""
     first = next(books.rows(Search, Search.prefix(parties)), None)
     if first is None:
@@ -70,7 +42,7 @@ def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
         statement = statement_of(books, identifier, row, with_accounts=place.has(Gate.PLACE_OF_TRADE))
         cost = row.leg_count + MOST_COUNTERPARTS // 8
         found, rest = match_index.next_page(books, statement, search)
-        if found is not None and _try_to_join(books, place, identifier, row, lambda: found[0][32:]):
+        if found is not None and try_to_join(books, place, identifier, row, lambda: found[0][32:]):
             match_index.remove(books, found[0][32:], found[1])
             match_index.remove(books, identifier, statement)
             rest = None
@@ -80,7 +52,7 @@ def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
     return cost
 
 
-def _try_to_join(
+def try_to_join(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
 ) -> bool:
     """Match a waiting instruction with the counterpart that ``find`` returns, unless a rule forbids it now.

@@ -1,0 +1,47 @@
+"""Moves the instructions that waited before rules version 5 into the ordered index."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.settlement.legacy import unordered_index
+from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.matching.searches import continue_searches, try_to_join
+from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.rows import (
+    require_instruction,
+)
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.versions import Gate
+
+
+def schedule_reindexing(books: Books, place: BlockContext) -> None:
+    """Schedule ``reindex_unmatched`` ahead of other tasks while rows of an earlier rules version are in MATCHING."""
+    if place.has(Gate.ORDERED_MATCHING) and _first_unindexed(books) is not None:
+        schedule(books, 0, DueKind.REINDEX_UNMATCHED, bytes(32))
+
+
+def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index.
+
+    If the reference is the digest of two parties, it continues their unfinished searches instead.
+    """
+    if any(reference):
+        return continue_searches(books, place, reference)
+    if (first := _first_unindexed(books)) is None:
+        return 1
+    identifier, statement = first[0][32:], first[1]
+    row = require_instruction(books, identifier)
+    unordered_index.strike(books, identifier, statement)
+    if not try_to_join(
+        books, place, identifier, row, lambda: match_index.take_counterpart(books, place, identifier, statement)
+    ):
+        match_index.add(books, identifier, statement)
+    schedule_reindexing(books, place)
+    return row.leg_count
+
+
+def _first_unindexed(books: Books) -> tuple[bytes, Statement] | None:
+    """Return the first row that an earlier rules version wrote, if one is left."""
+    first = None if books.is_empty(Statement.table) else next(books.rows(Statement), None)
+    return None if first is None or first[0].startswith(match_index.MARKER) else first
