@@ -97,7 +97,8 @@ def test_an_existing_side_is_corrected_and_keeps_its_account(market):
 
 
 @pytest.mark.slow
-def test_doubtful_affirmations_are_refused(market, p2pledger):
+@pytest.mark.parametrize(("market", "omits_fees"), [({"rules": 8}, False), ({}, True)], indirect=["market"])
+def test_doubtful_affirmations_are_refused(market, omits_fees, p2pledger):
     target = market.buy("B-1", 7, reference="C-1")
     for by in (SELLER, CUSTOMER):
         market.sell("S-1", 9, by)
@@ -112,8 +113,12 @@ def test_doubtful_affirmations_are_refused(market, p2pledger):
     market.buy(None, 2, reference="OLD")
     market.refuses("already instruction", target, "old")
     assert p2pledger("network", "readers", "close", "-d", market.cluster.directory).code == 0
-    market.refuses("hidden fees", market.buy("B-3", 3, legs=[*legs(3), f"{BUYER},broker-4,{CASH},1.00"]), "NEW")
-    assert market.settle() == (2, 0)
+    with_fee = market.buy("B-3", 3, legs=[*legs(3), f"{BUYER},broker-4,{CASH},1.00"])
+    if omits_fees:
+        market.affirm(with_fee, "NEW")
+    else:
+        market.refuses("hidden fees", with_fee, "NEW")
+    assert market.settle() == (5 if omits_fees else 2, 0)
 
 
 @pytest.mark.slow

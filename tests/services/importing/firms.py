@@ -25,11 +25,11 @@ class Firms:
         (path := self.folder / f"{party}.csv").write_text("\n".join([HEADER, *lines]))
         return path
 
-    def load(self, party, *rows, own_side=True, account="", other="", **options):
+    def load(self, party, *rows, own_side=True, account="", other="", place="", **options):
         return import_market_sync(
             self.file(party, *rows, account=account, other=other),
             self.homes[party],
-            format=Format(own_side=own_side),
+            format=Format(own_side=own_side, defaults={"place_of_trade": place} if place else {}),
             **options,
         )
 

@@ -20,8 +20,8 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def firms(tmp_path):
-    with started(tmp_path) as cluster:
+def firms(request, tmp_path):
+    with started(tmp_path, **getattr(request, "param", {})) as cluster:
         yield Firms(cluster, tmp_path)
 
 
@@ -172,7 +172,8 @@ def test_blotters_do_not_repeat_a_venues_retired_trade(tmp_path):
 
 
 @pytest.mark.parametrize("reference", ["V7", ""])
-def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms, reference):
+@pytest.mark.parametrize(("firms", "has_places"), [({"rules": 8}, False), ({}, True)], indirect=["firms"])
+def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms, has_places, reference):
     firms.due, ledger, new = TODAY + timedelta(4), firms.cluster.ledger(), "XS9900000019"
     enter_venue_trade(firms, reference)
     (path := firms.folder / "instruments.csv").write_text(f"instrument,register,name,issuer\n{new},CSDC,New,CCDC")
@@ -188,11 +189,28 @@ def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms
 
     assert [delivered() for _ in range(4)][-1] == 14
     for party in (SELLER, BUYER):
-        assert_refused(firms.load(party, f"{party},7,70", own_side=False), "may have had these terms")
+        report = firms.load(party, f"{party},7,70", own_side=False)
+        if has_places:
+            assert (discrepancies(report), report.drafts) == ({party: "conflicting"}, {}), report.problems
+        else:
+            assert_refused(report, "may have had these terms")
     firms.sign_tasks(BUYER)
     assert delivered() == 14
 
 
+def test_a_row_finds_a_partly_settled_trade_without_a_reference_by_its_venue(firms):
+    firms.due, market = TODAY, firms.cluster.ledger().market
+    for party in (SELLER, BUYER):
+        market.allow_partial(account=party, on=True).check()
+    trade = enter_venue_trade(firms, "")
+    for quantity in (1, 2):
+        market.settle_part(instruction=trade, by=SELLER, asset=BOND, quantity=quantity).check()
+    assert discrepancies(firms.load(SELLER, "S,7,70", own_side=False)) == {"S": "conflicting"}
+    assert [each.instruction for each in firms.load(BUYER, "B,7,70", own_side=False, place="V").paired] == [trade]
+    assert firms.delivered() == 7
+
+
+@pytest.mark.parametrize("firms", [{"rules": 8}], indirect=True)
 def test_a_row_is_refused_beside_a_partly_settled_trade_without_a_reference(firms):
     firms.due, market = TODAY, firms.cluster.ledger().market
     for party in (SELLER, BUYER):
@@ -256,6 +274,7 @@ def assert_refused(report, cause):
     assert (cause in problem.cause, "--separate" in problem.cause) == (True, True), problem
 
 
+@pytest.mark.parametrize("firms", [{"rules": 8}], indirect=True)
 def test_a_row_is_refused_beside_a_trade_with_too_many_parts_to_sum(firms, monkeypatch):
     monkeypatch.setattr("p2pledger.market.features.bookings.views._MAX_SUMMED_PARTS", 1)
     firms.due, market = TODAY, firms.cluster.ledger().market
