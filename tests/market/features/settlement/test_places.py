@@ -112,6 +112,14 @@ def test_a_side_without_a_place_waits_until_its_firm_says_which_trade_it_is(orde
     assert outcome(world)[0] == expected
 
 
+def test_a_side_in_doubt_can_be_withdrawn_but_not_held():
+    world, sold = with_venue(), sale()
+    send(world, venue_trade(), sold)
+    world.refuse("not_matched", SetHold(sold.id, ALICE, True), "alice")
+    send(world, Cancel(sold.id, ALICE))
+    assert (state_of(world, sold), outcome(world)[0]) == ("cancelled", 7)
+
+
 def test_one_firms_answer_does_not_match_the_other_firms_side():
     world, sold = with_venue(), sale()
     send(world, sold, venue_trade(), otc(purchase()))

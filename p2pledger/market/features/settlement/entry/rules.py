@@ -489,7 +489,8 @@ class CancelRule:
             if row.rule == SUPERSEDED and row.is_side and operation.by == row.by:
                 raise Refused(Reason.INSTRUCTION_CLOSED, SUPERSEDED)
             if (side := require_instruction(books, operation.instruction)).by == operation.by:
-                require_no_conflict(books, operation.instruction, side)
+                if side.rule != IN_DOUBT:  # Nothing ties that one to the trade, so its firm can withdraw it.
+                    require_no_conflict(books, operation.instruction, side)
                 end_rejection(books, operation.instruction, side)
         if row.processing is Processing.CANCELLED and row.rule in (REJECTED_BY_PARTICIPANT, SUPERSEDED, CANNOT_TRADE):
             return  # Participants that cancel together succeed in any order.

@@ -13,6 +13,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, truncate_rule_name
+from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import Rekeying, holder_of, signer_of
 from p2pledger.market.features.settlement.agreement import (
     require_able_to_trade,
@@ -59,7 +60,9 @@ MAX_BARRED: Final = 4
 """The limit on the counterparts of one instruction that are set aside, because they cannot trade or are in doubt."""
 USUAL_CLIENTS: Final = 4
 """The number of stated clients for which the core has room."""
-_RETRY_PERIODS_MS: Final = tuple(1_000 * 4**power for power in range(5))
+_RETRY_PERIODS_MS: Final = tuple(1_000 * 4**power for power in range(7))
+"""From a second to 68 minutes."""
+_RETRY_LEAD_MS: Final = 60_000
 _OBSTACLES: Final = (Reason.OVER_LIMIT, Reason.NOT_MATCHED, Reason.BAD_NETTING)
 """The refusals of a match after which both sides wait. The one that came second may not be at fault."""
 
@@ -117,13 +120,16 @@ def waits_for_registration(books: Books, place: BlockContext, record: TradeRecor
 
 
 def retry_later(books: Books, place: BlockContext, record: TradeRecord) -> None:
-    """Have an instruction placed again: the longer it has waited, the later, but within five minutes.
+    """Have an instruction placed again: the longer it has waited, the later, but in time for each day's settlement.
 
     The time is a multiple of the period, so that repeated requests give one task.
     """
-    age_ms = place.time_ms - record.row.entry.time_ms
+    now_ms, calendar = place.time_ms, require_calendar(books, record.row.calendar)
+    age_ms, day = now_ms - record.row.entry.time_ms, calendar.day_of(now_ms)
     period_ms = max((each for each in _RETRY_PERIODS_MS if each <= age_ms), default=_RETRY_PERIODS_MS[0])
-    schedule(books, (place.time_ms // period_ms + 1) * period_ms, DueKind.PLACE_AGAIN, record.id)
+    last_chances = (each - _RETRY_LEAD_MS for each in (calendar.settlement_ms(day), calendar.cut_off_ms(day)))
+    due_ms = min(each for each in ((now_ms // period_ms + 1) * period_ms, *last_chances) if each > now_ms)
+    schedule(books, due_ms, DueKind.PLACE_AGAIN, record.id)
 
 
 def _follow_decision(

@@ -8,7 +8,13 @@ from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.record import record_of
-from p2pledger.market.features.settlement.rows import IN_DOUBT, InstructionRow, Matched, principal_of
+from p2pledger.market.features.settlement.rows import (
+    IN_DOUBT,
+    InstructionRow,
+    Matched,
+    principal_of,
+    require_instruction,
+)
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading
@@ -28,7 +34,8 @@ def place_of_trade(read: Reading, fields: Fields) -> PlaceOfTrade:
     trade = principal_of(read.books, identifier)[1] if row.matched is Matched.MATCHED else row
     venue = trade.place_of_trade or row.place_of_trade
     status, other = place_status(read.books, identifier, row)
-    return PlaceOfTrade(venue, read.called(venue) if venue else "", trade.otc and not venue, status, other)
+    is_otc = not venue and trade.otc and (not trade.pair or require_instruction(read.books, trade.pair).otc)
+    return PlaceOfTrade(venue, read.called(venue) if venue else "", is_otc, status, other)
 
 
 def place_status(books: Books, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:
