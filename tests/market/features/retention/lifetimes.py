@@ -61,7 +61,7 @@ DELETED_WHEN_FINISHED = {
     "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset Allotting Electing",
     "payments": "Waiting",
     "orders": "OrderOver Seizing Restated DeferredOrder LateSeizures NativeFreeze",
-    "netting": "Short Gives Brings Guarantee GuaranteeSum",
+    "netting": "Short Gives Brings DeferredCharges Guarantee GuaranteeSum",
     "contracts": "LateReceipt Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed"
     " FollowedIn PostponedFor",

@@ -30,7 +30,7 @@ from tests.market.features.parties.customers import BROKER, open_sub, with_custo
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, CSDC, RULES, SSE, price, run
 from tests.market.features.settlement.queued import opened, settled
 from tests.market.market_world import BOND, CASH, SHARE, account, with_money
-from tests.market.trading import TODAY, at, dvp, instruct, state
+from tests.market.trading import TODAY, at, dvp, instruct, leg, state
 
 SIGNERS = "operator", "regulator", "court", "csdc", "sse", "issuer", "icbc", "broker", "alice", "bob", "carol"
 DEFERRED = 8
@@ -99,6 +99,17 @@ def test_stopped_trades_give_way_in_the_core_as_in_python(obstacle):
     assert cost == (0 if obstacle == "two freezes" else DEFERRED)
     world.wait_until(world.now_ms + 1)
     assert deferred(world) == sorted(trades)[:DEFERRED]
+
+
+@pytest.mark.parametrize("obstacle", ["frozen account", "frozen party", "ineligible buyer", "customers' units"])
+def test_so_do_trades_with_charges(obstacle):
+    world = market()
+    legs = [leg("bob", "court", CASH, 2), leg("broker", "sse", CASH, 1), *dvp("broker", "bob", 1, 5)]
+    trades = [venue_trade(legs) for _ in range(COUNT)]
+    world.do([*trades, *OBSTACLES[obstacle][0]], *SIGNERS)
+    cost, _ = world.version.branch().settle_due(world.height + 1, world.now_ms + 1, COUNT, world.rules_version)
+    world.wait_until(world.now_ms + 1)
+    assert (cost, deferred(world)) == (DEFERRED, sorted(each.id for each in trades)[:DEFERRED])
 
 
 @pytest.mark.quick_cases("barred side", "frozen account")
