@@ -225,7 +225,7 @@ class OwnSideSearch(Search):
             *(booked, step, was, line.id),
             participants=(side.participant or trade.by,),
             cancellers=() if is_unmatched else (line.counterparty,),
-            is_held=is_stranded,
+            is_held=is_stranded or line.rule == IN_DOUBT,
             counterparty=b"" if counterparty == line.counterparty else counterparty,
         )
         self._staging.rewrite(row, tuple(trade), day=row.day)
@@ -276,8 +276,6 @@ class OwnSideSearch(Search):
             return "It is cancelled. Give the row a new reference"
         if booking.status != PENDING or booking.has_pieces or found.rules_version:
             return "It has settled, or is locked or divided. To undo it, both sides import an opposite trade"
-        if trade.is_cancellation and line.rule == IN_DOUBT and side.trade:
-            return f"It may be trade {side.trade.hex()[:16]}, which would still settle. Give it a place of trade first"
         if trade.is_cancellation:
             is_conflicting = _differs_from_its_trade(side, line)
             return "It differs from the trade with its common reference. Correct it first" if is_conflicting else ""

@@ -106,6 +106,8 @@ class Pairing:
         self.has_sides = False
         self.has_common_references = False
         self.has_named_venues = False
+        self.lists_missing = False
+        """Whether ``missing`` will be called, which must know the trade of every row."""
         self.needs_all_trades = False
         """Whether the rows must be compared with every trade of their days, which costs more."""
         self.unattributed = UnattributedRows(market, staging, options)
@@ -179,10 +181,11 @@ class Pairing:
 
     async def _ask_about_venue_trades(self, sender: Sender, retired_day: int) -> None:
         """Ask the ledger which rows would meet a venue's trade or an allocation, and plan those as sides."""
-        for firm, rows in self._rows_to_ask_about(sender, retired_day).items():
+        for firm, candidates in self._rows_to_ask_about(sender, retired_day).items():
+            rows = self._without_unneeded(candidates)
             # One query has one firm's rows, or they would match the other firm's. A row that names a trade books it.
-            quantities = {(trade.trade_day, trade.asset, trade.quantity) for _, trade in rows}
-            naming = [x for x in self._naming[firm] if (x.trade_day, x.asset, x.quantity) in quantities]
+            quantities = {_quantity_of(trade) for _, trade in rows}
+            naming = [x for x in self._naming[firm] if _quantity_of(x) in quantities]
             sides = [self._proposed_side(trade) for _, trade in rows]
             answers = await fetch_answers(self._market.client, (*map(self._proposed_side, naming), *sides))
             for (row, trade), side in zip(rows, sides, strict=True):
@@ -202,6 +205,16 @@ class Pairing:
             if exists and (has_trade or trade.settle_day <= retired_day + 1):
                 rows[firm].append((row, trade))
         return rows
+
+    def _without_unneeded(self, rows: list[tuple[Row, Trade]]) -> list[tuple[Row, Trade]]:
+        """Leave out the sides with a place of trade whose answers no report would show.
+
+        Such a side enters as it is, whatever the answer. It is still needed if it competes with a row without a place.
+        """
+        if self.lists_missing:
+            return rows
+        contested = {_quantity_of(trade) for _, trade in rows if not (trade.by and (trade.venue or trade.otc))}
+        return [each for at, each in enumerate(rows) if at < MAX_LISTED or _quantity_of(each[1]) in contested]
 
     def _proposed_side(self, trade: Trade) -> Instruct:
         """Return a row as a side. A row of both sides keeps its calendar, so that no cut-off refuses the question."""
@@ -614,6 +627,11 @@ class Pairing:
                     detail = f"{line.status}, traded on {day_text(line.trade_day)}: {legs}"
                     found.append(Discrepancy("missing", line.own_reference or line.reference, detail, line.id.hex()))
         return sorted(found, key=lambda each: each.reference)
+
+
+def _quantity_of(trade: Trade) -> tuple[int, bytes, int]:
+    """Return the terms that all rows share which may compete for one trade."""
+    return trade.trade_day, trade.asset, trade.quantity
 
 
 def _venue_subjects(stated: _Stated) -> Iterator[tuple[int, bytes]]:

@@ -200,6 +200,7 @@ class _Run:
         await trades.check_new(self._sender.has_draft)
         if are_rows_readable:  # Otherwise the trade of a bad row would count as missing.
             trades.pairing.needs_all_trades |= is_reload
+            trades.pairing.lists_missing = is_reload
             await trades.pairing.plan(self._sender, trades.search.retired_day)
             self._missing = await trades.pairing.missing() if is_reload else []
             await trades.check_pending_sides(self._sender)

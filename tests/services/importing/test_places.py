@@ -99,12 +99,10 @@ def test_the_option_answers_a_doubt(market, p2pledger, own_side):
 
 
 @pytest.mark.slow
-def test_a_row_in_doubt_is_declared_separate_before_it_can_be_cancelled(market):
+def test_a_row_in_doubt_can_be_cancelled_or_declared_separate(market):
     market.report(1)
     assert set(discrepancies(market.load(SELLER, "a,1,10", "b,1,10"))) == {"a", "b"}
-    assert "a place of trade first" in market.load(SELLER, "a,1,10,cancel").problems[0].cause
-    assert entered(market.load(SELLER, "a,1,10", "b,1,10", correct=True, separate=["a", "b"])) == 2
-    assert entered(market.load(SELLER, "a,1,10,cancel")) == 1
+    assert entered(market.load(SELLER, "a,1,10,cancel", "b,1,10", correct=True, separate=["b"])) == 2
     assert market.places("b") == [("OTC", "unmatched")]
     market.load(BUYER, "c,1,10", separate=["c"]).check()
     assert market.delivered() == 2

@@ -1,6 +1,6 @@
 """Answers *new, repeat, counterpart or conflict* for sides that a firm has not sent yet.
 
-The view decides nothing itself. It enters the sides in order, by the ledger's own rule, into books that it then drops,
+The view decides nothing itself. It enters the sides in order, by the ledger's own rule, on a trial state that it drops,
 and reads their states. So it cannot disagree with the rule, and each side sees the earlier ones of its query.
 
     the side would be       answer
@@ -15,9 +15,12 @@ A query has at most 256 sides of at most 16 legs. The rule bounds each search, a
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
+from collections import defaultdict
+from itertools import takewhile
 from typing import Final
 
-from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.features.settlement.entry.repeats import Repeated
@@ -47,13 +50,49 @@ _ANSWERS: Final = {
 """The answer and its explanation, by the status of a side's place of trade, or else by its state."""
 
 
+class _Trial:
+    """A state with the writes of the sides so far.
+
+    Each side has books of its own, as each transaction does. One set of books would search all earlier writes in every
+    scan, so that a query's time would grow with the square of its sides.
+    """
+
+    def __init__(self, state: Readable) -> None:
+        self._state = state
+        self._rows: defaultdict[int, dict[bytes, bytes | None]] = defaultdict(dict)
+        self._sorted_keys: defaultdict[int, list[bytes]] = defaultdict(list)
+
+    def keep(self, books: Books) -> None:
+        for table, key in books.written_keys():
+            if key not in self._rows[table]:
+                insort(self._sorted_keys[table], key)
+            self._rows[table][key] = books.read(table, key)
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        rows = self._rows[table]
+        return rows[key] if key in rows else self._state.get(table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
+    ) -> list[tuple[bytes, bytes]]:
+        keys = self._sorted_keys[table]
+        first = bisect_left(keys, prefix if after is None else max(prefix, after + b"\0"))
+        written = list(takewhile(lambda key: key.startswith(prefix), (keys[at] for at in range(first, len(keys)))))
+        stored = self._state.scan(table, prefix, after, limit + len(written))  # Each write may delete one.
+        if not written:
+            return stored
+        rows = {**dict(stored), **{key: self._rows[table][key] for key in written}}
+        return [(key, row) for key, row in sorted(rows.items()) if row is not None][:limit]
+
+
 def side_answers(read: Reading, fields: Fields) -> SideAnswers:
     """What the ledger would make of these sides, if they were sent in this order. Nothing is written."""
     sides = [_require_own_side(read, operation) for operation in operations_of(fields)]
-    books, last = Books(read.version), read.place
+    trial, last = _Trial(read.version), read.place
     block = BlockContext(last.height + 1, last.time_ms, last.spec, last.rules_version)
-    refusals = [_enter(books, block, side) for side in sides]
+    refusals = [_enter(trial, block, side) for side in sides]
     # The states are read last, since a side that books a trade ends an earlier side's doubt.
+    books = Books(trial)
     return SideAnswers(
         tuple(
             _answer_refusal(books, side, refusal) if refusal else _answer_state(read, books, side)
@@ -81,16 +120,16 @@ def _require_own_side(read: Reading, operation: Operation) -> Instruct:
     return operation
 
 
-def _enter(books: Books, block: BlockContext, side: Instruct) -> Refused | None:
-    """Enter a side, or return its refusal and leave the books unchanged."""
+def _enter(trial: _Trial, block: BlockContext, side: Instruct) -> Refused | None:
+    """Enter a side, or return its refusal and leave the state unchanged."""
     if side.min_rules_version() > block.rules_version:
         return Refused(Reason.NOT_IN_FORCE)
-    savepoint = books.savepoint()
+    books = Books(trial)
     try:
         RULES[Instruct].execute(books, side, block)
     except Refused as refusal:
-        books.roll_back_to(savepoint)
         return refusal
+    trial.keep(books)
     return None
 
 
