@@ -1,7 +1,7 @@
 """A clerk decides from her firm's books, its task list, and the instructions that these two name."""
 
 from tests.market.sides.books import MARKET_TOLERANCE, step
-from tests.market.sides.model import Status
+from tests.market.sides.model import VENUE, Status
 
 
 def clerk_steps(firm, bookings, seen):
@@ -13,8 +13,12 @@ def clerk_steps(firm, bookings, seen):
         if kind == "answer":
             yield from _answer(firm, books, sides, subject, seen.sides[subject].terms)
         elif kind == "correct":
-            if sides[subject].status is not Status.CONFLICTING or sides[subject].terms != books[subject].terms:
-                yield step("correct", books[subject])
+            if sides[subject].status is not Status.CONFLICTING or sides[subject].terms != books[subject].in_full.terms:
+                yield step("correct", books[subject].in_full)
+        elif kind == "decide":
+            (name,) = (name for name, booking in books.items() if booking.venue_reference == subject)
+            is_paired = name in sides and not sides[name].terms and "+" in sides[name].trade
+            yield step("cancel_trade" if is_paired else "declare_separate", firm, subject)
         elif kind == "cancel" and subject in books:
             yield step("cancel", books[subject])
         elif kind == "release" and subject in books:
@@ -27,11 +31,20 @@ def clerk_steps(firm, bookings, seen):
             yield step("affirm_delivery", firm, subject)
         elif kind == "affirm":
             for name, booking in books.items():
-                if booking.terms.common_reference == subject and name not in sides:
+                if booking.venue_reference == subject and name not in sides:
                     yield step("affirm_trade", booking, subject)
+                elif booking.venue_reference == subject:
+                    yield step("affirm_delivery", firm, subject)
     for name, booking in books.items():
         if name not in sides:
             yield step("enter", booking)
+        elif _waits_in_vain(sides[name], booking):
+            yield step("correct", booking.in_full)
+
+
+def _waits_in_vain(side, booking):
+    """A side that waits for a venue's report gives nobody a task, so its own clerk checks it against her books."""
+    return side.status is Status.WAITING and side.terms.place == VENUE and side.terms != booking.in_full.terms
 
 
 def _answer(firm, books, sides, subject, terms):
@@ -42,6 +55,8 @@ def _answer(firm, books, sides, subject, terms):
         yield step("reject", firm, subject)
     for name in found:
         side = sides.get(name)
+        if VENUE in (books[name].terms.place, side and side.terms.place):
+            continue  # It is linked when the report comes.
         if side and _has_lasting_error(side, books[name]):
             yield step("correct", books[name])
         else:

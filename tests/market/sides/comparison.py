@@ -12,6 +12,8 @@ from tests.market.sides.model import VENUE, RefusedError, State, firm_of
 from tests.market.sides.observation import Observation, observe_model, observe_product
 
 DEADLINE_DAYS = 25
+RETRY_DAYS = 70 / (24 * 60)
+"""The ledger places a report in doubt again within this time."""
 _USAGE_ERRORS = ("usage", "bad_field", "unknown_field", "missing_field", "unauthorised", "no_key")
 """These refusals would mean that a step never reached its rule."""
 
@@ -45,7 +47,10 @@ class Comparison:
         is_specified = (expected == "identifier_used" and not self.market.runs_services) or refusal in _USAGE_ERRORS
         if bool(refusal) != bool(expected) or (is_specified and refusal != expected):
             self.fail(f"{step.action}: the product answers {refusal or 'ok'!r}, and the model {expected or 'ok'!r}")
-        before = self.seen
+        decided = {after for state in allowed for after in model.decide_doubts(state)}
+        if decided != allowed:
+            await self.market.pass_days(RETRY_DAYS)
+        before, allowed = self.seen, decided
         await self._observe()
         equal = [state for state in allowed if observe_model(state) == self.seen]
         if not equal:
@@ -56,6 +61,8 @@ class Comparison:
         self.counts["refused" if refusal else "accepted", step.action] += 1
         for name, side in self.seen.sides.items():
             self.counts["sides became", side.status] += before.sides.get(name, (None,))[0] != side.status
+        for name, report in self.seen.reports.items():
+            self.counts["reports became", report.status] += before.reports.get(name) != report
 
     def fail(self, text):
         steps = [f"  {step.action}{step.arguments}" for step in self.steps]
@@ -115,21 +122,21 @@ class Comparison:
     # A firm's steps on the instructions of others
 
     async def affirm(self, booking, other):
-        side = self.seen.sides.get(booking.id.own_reference)
+        side, place = self.seen.sides.get(booking.id.own_reference), booking.terms.place
         if side and side.terms:
             booking = booking._replace(terms=side.terms)
-        refusal = await self._affirm(booking, other)
-        return refusal, model.affirm, booking.id, self.entries[other].id, booking.account, MARKET_TOLERANCE
+        refusal = await self._affirm(booking, other, place)
+        return refusal, model.affirm, booking.id, self.entries[other].id, booking.account, MARKET_TOLERANCE, place
 
     async def affirm_trade(self, booking, name):
         number, _, _ = self._find_trade(booking.id.firm, name)
-        refusal = await self._affirm(booking, name)
+        refusal = await self._affirm(booking, name, VENUE)
         return refusal, model.affirm_trade, booking.id, number, booking.account, MARKET_TOLERANCE
 
-    async def _affirm(self, booking, other):
+    async def _affirm(self, booking, other, place):
         firm, name = booking.id
         fields = {"instruction": self.identifiers[other].hex(), "account": self.market.text(booking.account)}
-        fields["legs"] = self.statements[other].digest.hex()
+        fields |= {"legs": self.statements[other].digest.hex(), **self.market.place_fields(place)}
         if not (refusal := await self.market.do(firm, "affirm", booking.interface, own_reference=name, **fields)):
             await self._note_entry(booking._replace(interface="library", is_sent_by_account=True))
         return refusal
@@ -151,10 +158,16 @@ class Comparison:
         return refusal, model.enter_from_venue, terms, set(terms.accounts) - set(AUTHORISING)
 
     async def affirm_delivery(self, firm, name):
+        return await self._affirm_bare(model.affirm_delivery, firm, name)
+
+    async def declare_separate(self, firm, name):
+        return await self._affirm_bare(model.declare_separate, firm, name, separate=True)
+
+    async def _affirm_bare(self, model_step, firm, name, **fields):
         number, statement, account = self._find_trade(firm, name)
-        fields = {"instruction": statement.line.id.hex(), "legs": statement.digest.hex()}
+        fields |= {"instruction": statement.line.id.hex(), "legs": statement.digest.hex()}
         refusal = await self.market.do(firm, "affirm", account=self.market.text(account), **fields)
-        return refusal, model.affirm_delivery, number, account
+        return refusal, model_step, number, account
 
     async def hold_trade(self, firm, name, is_held):
         number, statement, account = self._find_trade(firm, name)
@@ -194,6 +207,9 @@ class Comparison:
 
 def _pass_deadlines(state):
     (state,) = model.settle(state._replace(today=state.today + DEADLINE_DAYS), UNFUNDED)
+    for number, trade in enumerate(state.trades):
+        if trade.status is model.Status.IN_DOUBT:
+            state = state.with_trade(number, status=model.Status.CANCELLED, pair=None)
     for number, trade in enumerate(state.trades):
         if trade.status is model.Status.MATCHED:
             (state,) = model.expire_trade(state, number)

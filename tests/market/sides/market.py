@@ -11,7 +11,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.services.iso20022.schemas import INSTRUCTION, write
 from p2pledger.services.iso20022.settings import Settings
 from tests.market.sides.books import AUTHORISING, MARKET_TOLERANCE, UNFUNDED
-from tests.market.sides.model import VENUE, Terms, firm_of
+from tests.market.sides.model import OTC, VENUE, Terms, firm_of
 
 FIRMS = "abc"
 CALENDAR = "DAILY"
@@ -112,7 +112,11 @@ class Market:
             "trade_day": str(self.date(terms.trade_date)),
             "settle_day": str(self.date(terms.settlement_date)),
             "legs": f"{delivery}; {payment}",
+            **self.place_fields(terms.place),
         }
+
+    def place_fields(self, place):
+        return {"": {}, VENUE: {"venue": self.parties[VENUE]}, OTC: {"otc": True}}[place]
 
     def entry_fields(self, booking):
         firm, reference = booking.id
@@ -133,6 +137,7 @@ class Market:
             "quantity": terms.quantity,
             "amount": cash_text(terms.cash),
             "currency": self.assets["cash"],
+            "place_of_trade": self._place_text(terms) or "",
         }
         return f"{','.join(row)}\n{','.join(map(str, row.values()))}\n"
 
@@ -157,16 +162,20 @@ class Market:
             TradeDate=self.date(terms.trade_date),
             SettlDate=self.date(terms.settlement_date),
             SettlType=None,
+            LastMkt=self._place_text(terms),
         )
 
     def sese_023(self, booking):
         terms = booking.terms
         sells = booking.account == terms.seller
         movement = {"SctiesMvmntTp": "DELI" if sells else "RECE", "Pmt": "APMT"}
+        market_type = "EXCH" if terms.place == VENUE else "OTCO"
+        place = {"PlcOfTrad/MktTpAndId": {"Id/Desc": self._place_text(terms), "Tp/Cd": market_type}}
         content = {
             "TxId": booking.id.own_reference,
             "SttlmTpAndAddtlParams": {**movement, "CmonId": terms.common_reference or None},
             "TradDtls": {
+                **(place if terms.place else {}),
                 "TradDt/Dt/Dt": str(self.date(terms.trade_date)),
                 "SttlmDt/Dt/Dt": str(self.date(terms.settlement_date)),
             },
@@ -183,6 +192,9 @@ class Market:
 
     def iso_settings(self):
         return Settings({name: self.text(name) for name in self.traders}, {"CNY": "ICBC"})
+
+    def _place_text(self, terms):
+        return {VENUE: self.parties[VENUE], OTC: "XOFF"}.get(terms.place)
 
     def _counterparty(self, firm, terms):
         return self.text(terms.account_of(terms.counterparty_of(firm)))

@@ -1,4 +1,4 @@
-"""An executable model of ``docs/reference/protocol/sides.md``. It shares no code with the product.
+"""An executable model of ``docs/reference/protocol/sides.md`` under the newest rules. It shares no product code.
 
 Each step takes an immutable ``State`` and returns the set of states that the page allows, or raises ``RefusedError``.
 
@@ -8,7 +8,7 @@ Each step takes an immutable ``State`` and returns the set of states that the pa
 
 A trade is one delivery against payment between two firms, and a firm has one scope of own references. The model has no
 fees, calendars, locks, parts, allocations, corporate actions, duplicate window or instructions without own references.
-Among equal counterparts it allows any, although the page prefers one whose account the new side names.
+There is one venue, and its reports have references. Among equal counterparts the model allows any.
 Comments that begin with "Assumption" decide what the page leaves open.
 """
 
@@ -17,6 +17,7 @@ from itertools import permutations
 from typing import NamedTuple
 
 VENUE = "venue"
+OTC = "otc"
 
 
 class RefusedError(Exception):
@@ -26,6 +27,7 @@ class RefusedError(Exception):
 class Status(StrEnum):
     WAITING = auto()
     CONFLICTING = auto()
+    IN_DOUBT = auto()
     LAPSED = auto()
     REJECTED = auto()
     MATCHED = auto()
@@ -34,7 +36,7 @@ class Status(StrEnum):
     CANCELLED = auto()
 
 
-UNMATCHED = (Status.WAITING, Status.CONFLICTING, Status.LAPSED, Status.REJECTED)
+UNMATCHED = (Status.WAITING, Status.CONFLICTING, Status.IN_DOUBT, Status.LAPSED, Status.REJECTED)
 BOOKED = (Status.MATCHED, Status.LINKED, Status.SETTLED)
 
 
@@ -55,6 +57,8 @@ class Terms(NamedTuple):
     security: str = "bond"
     trade_date: int = 0
     settlement_date: int = 0
+    place: str = ""
+    """``VENUE``, ``OTC``, or unstated."""
 
     @property
     def accounts(self):
@@ -97,7 +101,7 @@ class Side(NamedTuple):
     status: Status = Status.WAITING
     is_held: bool = False
     trade: int | None = None
-    """The number of the trade that it is booked on or conflicts with."""
+    """The number of the trade that it is booked on, conflicts with, or may repeat."""
     was_rejected: bool = False
     was_paired: bool = False
 
@@ -111,6 +115,8 @@ class Side(NamedTuple):
 
 
 class Trade(NamedTuple):
+    """A pair or a venue's report. A report that is in doubt or linked is no trade of its own."""
+
     name: str
     """A venue's common reference, or the own references of a pair."""
     terms: Terms
@@ -119,13 +125,18 @@ class Trade(NamedTuple):
     """The deliverers' accounts that have yet to affirm."""
     status: Status = Status.MATCHED
     holds: frozenset[str] = frozenset()
+    lent_holds: frozenset[SideId] = frozenset()
+    """The conflicting sides that are the only reason for their firm's hold."""
     cancellation_requests: frozenset[str] = frozenset()
+    pair: int | None = None
+    """The pair that a report is linked to, or may repeat."""
     is_failing: bool = False
     is_retired: bool = False
+    was_rejected: bool = False
 
     @property
     def is_live(self):
-        return self.status is not Status.CANCELLED
+        return self.status in (Status.MATCHED, Status.SETTLED)
 
 
 class State(NamedTuple):
@@ -145,6 +156,9 @@ class State(NamedTuple):
 
     def live_trades(self, key):
         return [at for at, trade in enumerate(self.trades) if key and trade.is_live and trade.terms.trade_key == key]
+
+    def reports_of(self, number, status):
+        return [at for at, trade in enumerate(self.trades) if (trade.pair, trade.status) == (number, status)]
 
     def with_side(self, side, **changes):
         others = [other for other in self.sides if other.id != side.id]
@@ -172,13 +186,17 @@ def correct(state, side_id, terms):
     side = _require_side(state, side_id, UNMATCHED)
     if side.was_paired:
         raise RefusedError("the side is a half of a rejected pair")
-    return _place(state, side._replace(terms=terms))
+    state = _take_back_hold(state, side)
+    return _place(state, side._replace(terms=terms._replace(place=terms.place or side.terms.place)))
 
 
-def affirm(state, side_id, other_id, account=None, tolerance=0):
+def affirm(state, side_id, other_id, account=None, tolerance=0, place=""):
     """Enter or correct a side with the terms of ``other_id``. Only a new side takes ``account`` and ``tolerance``."""
     terms = _require_side(state, other_id, (Status.WAITING,)).terms
     firm = side_id.firm
+    if terms.place == VENUE:
+        raise RefusedError("the side waits for its venue")
+    terms = terms._replace(place=place)  # Each firm declares the place for itself.
     if firm == other_id.firm or firm not in terms.firms:
         raise RefusedError("not the counterparty")
     own = state.side(side_id)
@@ -233,7 +251,7 @@ def cancel(state, side_id, by):
         return {state.with_side(side, status=Status.REJECTED, trade=None, was_rejected=True)}
     if side.status is Status.CONFLICTING:
         raise RefusedError("the side is conflicting")
-    return {state.with_side(side, status=Status.CANCELLED)}
+    return {state.with_side(side, status=Status.CANCELLED, trade=None)}
 
 
 def pass_deadline(state, side_id):
@@ -252,19 +270,22 @@ def enter_from_venue(state, terms, unauthorised=()):
     """Enter a venue's trade. The accounts in ``unauthorised`` gave it no standing authority."""
     if terms.settlement_date < state.today:
         raise RefusedError("the settlement date has passed")
-    key = terms.trade_key
-    if any(not state.trades[number].is_from_venue for number in state.live_trades(key)):
-        return {state}  # The instruction is rejected, which is a status and not a refusal.
-    state = state.with_new_trade(Trade(terms.common_reference, terms, True, frozenset(unauthorised)))
-    unmatched = [side for side in state.sides if side.status in UNMATCHED and not side.was_paired]
-    affected = [side for side in unmatched if key and side.terms.trade_key == key]
-    outcomes = set()
-    for order in permutations(affected):  # Assumption: the order is arbitrary.
-        states = {state}
-        for side in order:
-            states = {after for before in states for after in _place_again(before, side.id)}
-        outcomes |= states
-    return outcomes
+    report = Trade(terms.common_reference, terms._replace(place=VENUE), True, frozenset(unauthorised), Status.IN_DOUBT)
+    return _place_report(state.with_new_trade(report), len(state.trades))
+
+
+def declare_separate(state, number, account):
+    """Affirm a report as separate from the firms' own trades. One in doubt then becomes a trade."""
+    report = state.trades[number]
+    if report.status is not Status.IN_DOUBT:
+        return affirm_delivery(state, number, account)
+    return _accept_report(state.with_trade(number, unaffirmed=report.unaffirmed - {account}), number)
+
+
+def decide_doubts(state):
+    """Place each report in doubt again, as the ledger does by a scheduled task."""
+    doubtful = [at for at, trade in enumerate(state.trades) if trade.status is Status.IN_DOUBT]
+    return _in_any_order({state}, doubtful, _place_report)
 
 
 def affirm_delivery(state, number, account):
@@ -278,12 +299,14 @@ def hold_trade(state, number, firm, is_held=True):
     trade = _require_open(state, number)
     if firm not in trade.terms.firms:
         raise RefusedError("not a participant")
-    # Assumption: a firm has one hold on a trade, which stays when a conflicting side leaves.
-    holds = trade.holds | {firm} if is_held else trade.holds - {firm}
-    return {state.with_trade(number, holds=holds)}
+    return {_set_hold(state, number, firm, is_held)}
 
 
 def cancel_trade(state, number, by):
+    if state.trades[number].status is Status.IN_DOUBT:
+        return _cancel_report(state, number, by)
+    if state.trades[number].was_rejected:
+        return {state}
     trade = _require_open(state, number)
     required = set(trade.terms.firms)
     if trade.is_from_venue:
@@ -291,16 +314,16 @@ def cancel_trade(state, number, by):
     if by not in required:
         raise RefusedError("not a participant")
     if by != VENUE and _may_reject(state, number, by):
-        return {_end_trade(state, number, rejected_by=by)}
+        return _end_trade(state, number, rejected_by=by)
     requests = trade.cancellation_requests | {by}
     if requests == required or (trade.is_failing and requests == required - {VENUE}):
-        return {_end_trade(state, number)}
+        return _end_trade(state, number)
     return {state.with_trade(number, cancellation_requests=requests)}
 
 
 def expire_trade(state, number):
     _require_open(state, number)
-    return {_end_trade(state, number)}
+    return _end_trade(state, number)
 
 
 def settle(state, unfunded=()):
@@ -341,14 +364,19 @@ def tasks(state, unfunded=()):
     for side in state.sides:
         firm, name = side.id
         if side.status is Status.WAITING:
-            yield side.terms.counterparty_of(firm), "answer", name
-            if not side.affirms_delivery:
-                yield firm, "affirm", name
+            if side.terms.place != OTC and _equal_trades(state, side):
+                yield firm, "correct", name
+            elif side.terms.place != VENUE:
+                yield side.terms.counterparty_of(firm), "answer", name
+                if not side.affirms_delivery:
+                    yield firm, "affirm", name
             if side.is_held:
                 yield firm, "release", name
         elif side.status in UNMATCHED:
             yield firm, "cancel" if side.was_paired else "correct", name
     for trade in state.trades:
+        if trade.status is Status.IN_DOUBT:
+            yield from ((firm, "decide", trade.name) for firm in set(trade.terms.firms) - trade.cancellation_requests)
         for account in trade.terms.accounts if trade.status is Status.MATCHED else ():
             firm = firm_of(account)
             if account in trade.unaffirmed:
@@ -361,57 +389,86 @@ def tasks(state, unfunded=()):
                 yield firm, "cancel", trade.name
 
 
-# Placement
+# Placing a side
 
 
 def _place(state, side):
     side = side._replace(status=Status.WAITING, trade=None, was_rejected=False)
     state = state.with_side(side)
-    unbooked = _unbooked_trades(state, side)
+    if outcomes := _join_trade(state, side) or _put_in_doubt(state, side):
+        return outcomes
+    return _match(state, side)
+
+
+def _join_trade(state, side):
+    """Return the states in which a side is linked to a trade that it names, or conflicts with it."""
+    unbooked = [at for at in _unbooked_trades(state, side) if _names(side, state.trades[at])]
     present = [at for at in unbooked if not state.trades[at].is_retired]
-    # Assumption: the choice among several trades with one trade key is arbitrary.
+    # Assumption: the choice among several trades is arbitrary.
     if equal := [at for at in present if _has_terms(side, state.trades[at].terms)]:
-        return {_book(state, side, at, Status.LINKED) for at in equal}
+        return {after for at in equal for after in _link(state, side, at)}
     if present:
-        return {_attach(state, side, at, Status.CONFLICTING) for at in present}
+        return {_put_in_conflict(state, side, at) for at in present}
     if unbooked:
         raise RefusedError("retired")
-    if candidates := [other for other in state.sides if other.status is Status.WAITING and _agree(side, other)]:
-        best = min(_rank(side, other) for other in candidates)
-        return {_pair(state, side, other) for other in candidates if _rank(side, other) == best}
-    return {state}
+    return set()
 
 
-def _place_again(state, side_id):
-    side = state.side(side_id)
-    if side.status not in UNMATCHED or not _unbooked_trades(state, side):
-        return {state}
-    try:
-        return _place(state, side)
-    except RefusedError:  # Assumption: a side that cannot be placed does not stop the venue.
-        return {state}
+def _put_in_doubt(state, side):
+    equal = [] if side.terms.place else _equal_trades(state, side)
+    return {state.with_side(side, status=Status.IN_DOUBT, trade=at) for at in equal}
+
+
+def _equal_trades(state, side):
+    """Return the venue's trades that a side may repeat. Accounts do not count, since a side may have a wrong one."""
+    return [at for at in _unbooked_trades(state, side) if _is_near(side, state.trades[at].terms)]
+
+
+def _match(state, side):
+    """Pair a side with its best counterpart. One that may repeat a venue's trade goes into doubt instead."""
+    waiting = [other for other in state.sides if other.status is Status.WAITING and _agree(side, other)]
+    best, outcomes = min((_rank(side, other) for other in waiting), default=None), set()
+    for other in (each for each in waiting if _rank(side, each) == best):
+        doubts = _put_in_doubt(state, other)
+        outcomes |= {after for each in doubts for after in _match(each, side)} or {_pair(state, side, other)}
+    return outcomes or {state}
 
 
 def _unbooked_trades(state, side):
-    return [at for at in state.live_trades(side.terms.trade_key) if side.id.firm not in state.booked_firms(at)]
+    live = [at for at, trade in enumerate(state.trades) if trade.is_live]
+    return [at for at in live if side.id.firm not in state.booked_firms(at)]
+
+
+def _names(side, trade):
+    if side.terms.common_reference:
+        return side.terms.trade_key == trade.terms.trade_key
+    return side.terms.place == VENUE and _has_terms(side, trade.terms)
 
 
 def _agree(side, other):
     return (
         side.id.firm != other.id.firm
-        and side.terms.mandatory_fields == other.terms.mandatory_fields
-        and abs(side.terms.cash - other.terms.cash) <= min(side.tolerance, other.tolerance)
+        and VENUE not in (side.terms.place, other.terms.place)
+        and _is_near(side, other.terms)
+        and _is_near(other, side.terms)
+        and _has_client(side, other.terms)
+        and _has_client(other, side.terms)
         and not _references_differ(side.terms, other.terms)
     )
 
 
+def _is_near(side, terms):
+    return side.terms.mandatory_fields == terms.mandatory_fields and abs(side.terms.cash - terms.cash) <= side.tolerance
+
+
+def _has_client(side, terms):
+    other = side.terms.counterparty_of(side.id.firm)
+    return side.terms.account_of(other) in (terms.account_of(other), other)
+
+
 def _has_terms(side, terms):
     firm = side.id.firm
-    return (
-        side.terms.mandatory_fields == terms.mandatory_fields
-        and abs(side.terms.cash - terms.cash) <= side.tolerance
-        and side.account in (terms.account_of(firm), firm)
-    )
+    return _is_near(side, terms) and _has_client(side, terms) and side.account in (terms.account_of(firm), firm)
 
 
 def _references_differ(terms, other):
@@ -428,7 +485,8 @@ def _rank(side, other):
 def _pair(state, side, other):
     sale, purchase = (side, other) if side.id.firm == firm_of(side.terms.seller) else (other, side)
     reference = sale.terms.common_reference or purchase.terms.common_reference
-    terms = sale.terms._replace(buyer=purchase.terms.buyer, common_reference=reference)
+    place = OTC if sale.terms.place == purchase.terms.place == OTC else ""
+    terms = sale.terms._replace(buyer=purchase.terms.buyer, common_reference=reference, place=place)
     number = len(state.trades)
     name = "+".join(sorted(half.id.own_reference for half in (sale, purchase)))
     state = state.with_new_trade(Trade(name, terms, False, frozenset(terms.accounts)))
@@ -437,23 +495,148 @@ def _pair(state, side, other):
     return state
 
 
+def _link(state, side, number):
+    """Book a side on a trade. The firm's other sides then no longer conflict with it, and cannot repeat it."""
+    others = [other for other in state.sides_of(number) if other.id.firm == side.id.firm and other.id != side.id]
+    for other in others:
+        state = state.with_side(other, status=Status.LAPSED, trade=None)
+    doubtful = [other.id for other in others if other.status is Status.IN_DOUBT]
+    return _in_any_order({_book(state, side, number, Status.LINKED)}, doubtful, _place_again)
+
+
+def _place_again(state, side_id):
+    side = state.side(side_id)
+    return _place(state, side) if side.status is Status.LAPSED else {state}
+
+
+def _in_any_order(states, items, step):
+    """Take a step for each item. Assumption: their order is arbitrary."""
+    outcomes = set()
+    for order in permutations(items):
+        reached = states
+        for item in order:
+            reached = {after for before in reached for after in step(before, item)}
+        outcomes |= reached
+    return outcomes
+
+
 def _book(state, side, number, status):
     trade = state.trades[number]
-    for other in state.sides_of(number):
-        if other.id.firm == side.id.firm:
-            state = state.with_side(other, status=Status.LAPSED, trade=None)
     if side.affirms_delivery:
         state = state.with_trade(number, unaffirmed=trade.unaffirmed - {side.account})
-    return _attach(state, side, number, Status.SETTLED if trade.status is Status.SETTLED else status)
+    if _passes_hold(side, trade):
+        state = _set_hold(state, number, side.id.firm, is_held=True)
+    return state.with_side(side, status=Status.SETTLED if trade.status is Status.SETTLED else status, trade=number)
 
 
-def _attach(state, side, number, status):
+def _put_in_conflict(state, side, number):
+    trade, firm = state.trades[number], side.id.firm
+    has_own_hold = firm in trade.holds and all(each.firm != firm for each in trade.lent_holds)
+    if _passes_hold(side, trade) and not has_own_hold:
+        state = state.with_trade(number, holds=trade.holds | {firm}, lent_holds=trade.lent_holds | {side.id})
+    return state.with_side(side, status=Status.CONFLICTING, trade=number)
+
+
+def _passes_hold(side, trade):
+    if not side.is_held or trade.status is not Status.MATCHED:
+        return False
+    if signer_of(side.sender) != side.id.firm:
+        _require_authority(side, trade)
+    return True
+
+
+def _set_hold(state, number, firm, is_held):
     trade = state.trades[number]
-    if side.is_held and trade.status is Status.MATCHED:
-        if signer_of(side.sender) != side.id.firm:
-            _require_authority(side, trade)
-        state = state.with_trade(number, holds=trade.holds | {side.id.firm})
-    return state.with_side(side, status=status, trade=number)
+    holds = trade.holds | {firm} if is_held else trade.holds - {firm}
+    return state.with_trade(number, holds=holds, lent_holds=frozenset(x for x in trade.lent_holds if x.firm != firm))
+
+
+def _take_back_hold(state, side):
+    if side.status is not Status.CONFLICTING or side.id not in state.trades[side.trade].lent_holds:
+        return state
+    others = state.trades[side.trade].lent_holds - {side.id}
+    if any(each.firm == side.id.firm for each in others):
+        return state.with_trade(side.trade, lent_holds=others)
+    return _set_hold(state, side.trade, side.id.firm, is_held=False)
+
+
+# Placing a venue's report
+
+
+def _place_report(state, number):
+    terms = state.trades[number].terms
+    pairs = [at for at, trade in enumerate(state.trades) if trade.is_live and not trade.is_from_venue]
+    if named := [at for at in pairs if state.trades[at].terms.trade_key == terms.trade_key]:
+        if any(state.trades[at].is_retired or state.trades[at].terms.place == VENUE for at in named):
+            return {state.with_trade(number, status=Status.CANCELLED, pair=None)}  # A rejection is no refusal.
+        if equal := [at for at in named if _is_reported_by(state, at, terms, with_accounts=True)]:
+            return {after for at in equal for after in _link_report(state, number, at)}
+        return {state.with_trade(number, pair=at) for at in named}
+    unreported = [at for at in pairs if not state.trades[at].terms.place]
+    free = [at for at in unreported if set(state.reports_of(at, Status.IN_DOUBT)) <= {number}]
+    equal = [at for at in free if _is_reported_by(state, at, terms, with_accounts=False)]
+    if (held_by := state.trades[number].pair) in pairs and state.trades[held_by].terms.place != VENUE:
+        equal = [held_by]
+    if equal and not _is_awaited(state, number):
+        return {state.with_trade(number, pair=at) for at in equal}
+    return _accept_report(state, number)
+
+
+def _is_reported_by(state, number, terms, with_accounts):
+    pair = state.trades[number].terms
+    tolerance = min(half.tolerance for half in state.sides_of(number))
+    is_near = pair.mandatory_fields == terms.mandatory_fields and abs(pair.cash - terms.cash) <= tolerance
+    return is_near and (pair.accounts == terms.accounts or not with_accounts)
+
+
+def _is_awaited(state, number):
+    """Return whether both firms have a further side for a report, so that it cannot be a pair's."""
+    report = state.trades[number]
+    firms = {side.id.firm for side in state.sides if _is_unmatched(side) and _names(side, report)}
+    return firms == set(report.terms.firms)
+
+
+def _is_open(side):
+    return side.status in UNMATCHED and not side.was_paired
+
+
+def _is_unmatched(side):
+    return _is_open(side) and side.status is not Status.REJECTED
+
+
+def _accept_report(state, number):
+    state = state.with_trade(number, status=Status.MATCHED, pair=None, cancellation_requests=frozenset())
+    report = state.trades[number]
+    naming = [side.id for side in state.sides if _is_open(side) and _names(side, report)]
+    return _in_any_order({state}, naming, _offer_trade)
+
+
+def _offer_trade(state, side_id):
+    side = state.side(side_id)
+    if not _is_open(side) or (side.status is Status.REJECTED and not side.terms.common_reference):
+        return {state}
+    try:
+        return _join_trade(_take_back_hold(state, side), side._replace(was_rejected=False)) or {state}
+    except RefusedError:  # Assumption: a side that cannot be placed does not stop the venue.
+        return {state}
+
+
+def _link_report(state, number, pair):
+    state = state.with_trade(number, status=Status.LINKED, pair=pair, cancellation_requests=frozenset())
+    return {state.with_trade(pair, terms=state.trades[pair].terms._replace(place=VENUE))}
+
+
+def _cancel_report(state, number, by):
+    """A firm says that a report in doubt repeats its trade. The report is linked once both have."""
+    report = state.trades[number]
+    if by == VENUE:
+        return _end_trade(state, number)
+    if by in {firm_of(account) for account in report.unaffirmed}:  # It has given the venue no authority.
+        return _end_trade(state, number, rejected_by=by)
+    requests = report.cancellation_requests | {by}
+    if requests == set(report.terms.firms):
+        return _link_report(state, number, report.pair)
+    return {state.with_trade(number, cancellation_requests=requests)}
 
 
 # Cancellation and preconditions
@@ -469,18 +652,25 @@ def _may_reject(state, number, firm):
 def _end_trade(state, number, rejected_by=None):
     trade = state.trades[number]
     for side in state.sides_of(number):
-        if side.status is Status.CONFLICTING:
+        if side.status in (Status.CONFLICTING, Status.IN_DOUBT):
             status = Status.LAPSED
         elif rejected_by in (None, side.id.firm):
             status = Status.CANCELLED
         else:
             status = Status.REJECTED
+            reference, place = side.terms.common_reference, side.terms.place
             side = side._replace(is_held=side.id.firm in trade.holds)
-            side = side if side.was_paired else side._replace(terms=trade.terms)
+            side = (
+                side
+                if side.was_paired
+                else side._replace(terms=trade.terms._replace(common_reference=reference, place=place))
+            )
         if rejected_by and side.status in BOOKED:
             side = side._replace(was_rejected=True)
         state = state.with_side(side, status=status, trade=None)
-    return state.with_trade(number, status=Status.CANCELLED)
+    for ended in (number, *state.reports_of(number, Status.LINKED)):
+        state = state.with_trade(ended, status=Status.CANCELLED, pair=None)
+    return {state.with_trade(number, was_rejected=bool(rejected_by))}
 
 
 def _is_due(state, trade):

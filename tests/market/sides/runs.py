@@ -1,4 +1,9 @@
-"""All short sequences, and seeded long ones. After each, the clerks finish their work and the guarantee is checked."""
+"""All short sequences, and seeded long ones. After each, the clerks finish their work and the guarantee is checked.
+
+The firms make errors in any term, but keep the conditions of the guarantee (docs/reference/matching-rules.md). Each
+booking has one own reference. A side of a venue's trade that omits the venue has that trade's key or its terms, and no
+other side has those terms. So no booking may ever settle twice.
+"""
 
 import random
 from collections import Counter
@@ -9,10 +14,12 @@ from tests.market.sides.books import UNFUNDED, Booking, make_deal, step
 from tests.market.sides.clerks import clerk_steps, is_same_trade
 from tests.market.sides.comparison import Comparison
 from tests.market.sides.market import FIRMS
-from tests.market.sides.model import BOOKED, VENUE, Status, Terms
+from tests.market.sides.model import BOOKED, OTC, VENUE, Status, Terms
 from tests.market.sides.observation import observe_model, read_balances
 
 SALE = Terms("a", "b", 7, 700)
+ON_VENUE = Terms("a/1", "b", 7, 700, "T-1", place=VENUE)
+BARE = ("place", "common_reference")
 MAX_CLERK_STEPS = 60
 BY_FIELDS = ("library", "desk", "command")
 """The interfaces that can state a tolerance."""
@@ -22,7 +29,10 @@ SCENARIOS = {
         make_deal(1, Terms("a/1", "b/1", 7, 700, "T-1"), ("library", "iso")): ({"buyer": "c"}, {"trade_date": -1}),
     },
     "venue": {
-        make_deal(1, Terms("a/1", "b", 7, 700, "T-1"), ("import", "fix"), is_on_venue=True): ({}, {"quantity": 70}),
+        make_deal(1, ON_VENUE, ("import", "fix"), omissions=((), ("place",))): ({"cash": 707}, {"quantity": 70}),
+    },
+    "no-place": {
+        make_deal(1, ON_VENUE, ("iso", "library"), omissions=(BARE, BARE)): ({"seller": "a"}, {}),
     },
     "equal-trades": {
         make_deal(1, SALE, ("import", "fix")): ({}, {"cash": 707}),
@@ -43,7 +53,7 @@ def possible_steps(run, deals, mistakes):
         firm, name = booking.id
         versions = booking, booking._replace(terms=mistakes[booking])
         for other, entry in run.entries.items():
-            if entry.id.firm != firm:
+            if entry.id.firm != firm and _keeps_conditions(deals, booking.id, entry.id):
                 yield step("affirm", booking, other)
         if name not in run.entries:
             yield from (step("enter", version) for version in versions)
@@ -60,6 +70,8 @@ def possible_steps(run, deals, mistakes):
         name = deal.terms.common_reference
         if deal.is_on_venue and name not in run.identifiers:
             yield step("report", deal.terms)
+        elif deal.is_on_venue and name in run.seen.reports:
+            yield from (step("cancel_trade", firm, name) for firm in (VENUE, *deal.terms.firms))
         elif deal.is_on_venue and name in run.seen.trades:
             yield step("cancel_trade", VENUE, name)
             yield from (step("affirm_trade", booking, name) for booking in deal.bookings)
@@ -69,8 +81,19 @@ def possible_steps(run, deals, mistakes):
                 yield step("hold_trade", firm, name, firm not in run.seen.trades[name].holds)
 
 
+def _keeps_conditions(deals, *sides):
+    """Return False if an affirmation would give another booking the terms of a side that omits its venue."""
+    concerned = [deal for deal in deals if any(each.id in sides for each in deal.bookings)]
+    return len(concerned) == 1 or not any(each.omits_venue for each in bookings_of(concerned))
+
+
 def work_of(run, deals):
-    return [each for firm in FIRMS for each in clerk_steps(firm, bookings_of(deals), run.seen)]
+    """Return the next steps of the clerks, and the reports that the venue can still send."""
+    work = [each for firm in FIRMS for each in clerk_steps(firm, bookings_of(deals), run.seen)]
+    unreported = [
+        deal.terms for deal in deals if deal.is_on_venue and deal.terms.common_reference not in run.identifiers
+    ]
+    return work + [step("report", terms) for terms in unreported if terms.settlement_date >= run.state.today]
 
 
 def key_of(run):
@@ -82,7 +105,12 @@ def key_of(run):
 def outline_of(state):
     """Return a state of the model without the order of its trades, or the terms of sides that have no say any more."""
     seen = observe_model(state)
-    return frozenset(seen.sides.items()), frozenset(seen.trades.items())
+    return (
+        frozenset(seen.sides.items()),
+        frozenset(seen.trades.items()),
+        frozenset(seen.reports.items()),
+        tuple(seen.tasks),
+    )
 
 
 async def finish(run, deals, choose, finished):
@@ -106,42 +134,47 @@ async def finish(run, deals, choose, finished):
 
 
 def check_guarantee(run, deals, before):
-    """Count the settled trades of each booking. A venue's trade counts whether or not a side is linked to it."""
+    """Count the settled trades of each booking. A venue's trade counts for its own deal, whichever side it has."""
     for deal in deals:
         for booking in deal.bookings:
             names = {run.seen.sides[booking.id.own_reference].trade}
             if deal.is_on_venue:
-                names.add(deal.terms.common_reference)
+                names = {deal.terms.common_reference, *(name for name in names if "+" in name)}
             count = len(names & run.seen.trades.keys())
-            outcome = "settled once" if count == 1 else _explain(deal, booking, deals, before, count)
+            outcome = "settled once" if count == 1 else "" if count else _explain_fail(deal, booking, deals, before)
             if not outcome:
                 run.fail(f"a booking settled {count} times\n  {booking}")
             run.counts["bookings", outcome] += 1
 
 
-def _explain(deal, booking, deals, state, count):
-    """Return the condition of the guarantee that the firms have not met, or ""."""
+def _explain_fail(deal, booking, deals, state):
+    """Return why a booking need not settle, or ""."""
     peers = [each for each in deals if is_same_trade(deal.terms, each.terms)]
-    for each in bookings_of(peers):
-        side = state.side(each.id)
-        if side.status is Status.CANCELLED and not count:
-            return "cancelled"
+    if any(state.side(each.id).status is Status.CANCELLED for each in bookings_of(peers)):
+        return "cancelled"
+    if deal.is_on_venue:
+        report = next((each for each in state.trades if each.name == deal.terms.common_reference), None)
+        if report is None:
+            return "never reported"
+        if not report.is_live and state.side(booking.id).status not in BOOKED:
+            return "its report was cancelled, or taken for another trade"
+        if report.is_live and set(deal.terms.accounts) & set(UNFUNDED):
+            return "unfunded"
     for each in bookings_of(deals):
         side = state.side(each.id)
         if side.status not in BOOKED:
             continue
         terms = state.trades[side.trade].terms
-        if count:
-            if each == booking and terms.trade_key != deal.terms.trade_key:
-                return "twice, without the venue's trade key"
-            if each.id.firm == booking.id.firm and each != booking and terms.trade_key == deal.terms.trade_key:
-                return "twice, after another booking took the venue's trade key"
-        elif each == booking and set(terms.accounts) & set(UNFUNDED):
+        if each == booking and set(terms.accounts) & set(UNFUNDED):
             return "unfunded"
-        elif not is_same_trade(each.terms, terms) and state.side(booking.id).status is not Status.MATCHED:
+        if not _is_its_trade(each, state.trades[side.trade]) and state.side(booking.id).status is not Status.MATCHED:
             if each in bookings_of(peers) or is_same_trade(deal.terms, terms):
                 return "counterpart used for another trade"
     return ""
+
+
+def _is_its_trade(booking, trade):
+    return trade.name == booking.venue_reference if trade.is_from_venue else is_same_trade(booking.terms, trade.terms)
 
 
 async def explore(market, scenario, length, counts):
@@ -184,35 +217,47 @@ def draw_deal(generator, number, interfaces):
     accounts = [firm + generator.choice([""] * 9 + ["/1"] * 8 + [":1"] * 2 + ["/2"]) for firm in "ab"]
     if generator.random() < 0.2:
         accounts.reverse()
-    is_on_venue = generator.random() < 0.4
-    reference = f"T-{number}" if is_on_venue or generator.random() < 0.4 else ""
-    quantity = generator.choice((7, 7, 9))
-    terms = Terms(*accounts, quantity, 100 * quantity, reference, settlement_date=generator.choice((0, 0, 1)))
+    place = generator.choice((VENUE, OTC))
+    reference = f"T-{number}" if place == VENUE or generator.random() < 0.4 else ""
+    omissions = [
+        ("place",) * each for each in generator.choice(((0, 0), (0, 0), (0, 1), (1, 0), (1, 1), (1, 1), (1, 1)))
+    ]
+    if place == VENUE and generator.random() < 0.5:
+        omissions = [(*each, "common_reference") for each in omissions]
+    omits_venue = place == VENUE and any("place" in each for each in omissions)
+    quantity = 10 + number if omits_venue else generator.choice((7, 7, 9))
+    date = generator.choice((0, 0, 1))
+    terms = Terms(*accounts, quantity, 100 * quantity, reference, settlement_date=date, place=place)
     used = [generator.choice(interfaces) for _ in accounts]
     tolerances = [generator.choice((None, 0, 5)) if each in BY_FIELDS else None for each in used]
-    return make_deal(number, terms, used, is_on_venue=is_on_venue, tolerances=tolerances)
+    return make_deal(number, terms, used, tolerances=tolerances, omissions=omissions)
 
 
 def draw_mistake(generator, booking):
     terms, firm = booking.terms, booking.id.firm
-    while terms == booking.terms or generator.random() < 0.2:
+    while terms == booking.terms or (generator.random() < 0.2 and not booking.omits_venue):
         own, other = ("seller", "buyer") if terms.firms[0] == firm else ("buyer", "seller")
-        errors = (
-            {"quantity": generator.choice((7, 9, 70))},
-            {"cash": terms.cash + generator.choice((-3, -2, 1, 2, 3, 5, 70))},
-            {"security": "share"},
-            {"trade_date": -1},
-            {"settlement_date": 1 - terms.settlement_date},
+        errors = [
             {"common_reference": generator.choice(("", "T-1", "T-2", "T-9"))},
-            {"seller": terms.buyer, "buyer": terms.seller},
             {own: firm + generator.choice(("", "/1", "/2"))},
-            {other: generator.choice(("c", booking.terms.counterparty_of(firm) + "/1"))},
-        )
+            {other: booking.terms.counterparty_of(firm) + "/1"},
+        ]
+        if booking.terms.common_reference or not booking.omits_venue:  # The trade key or the venue outweighs these.
+            errors += [
+                {"quantity": terms.quantity + 10 if booking.omits_venue else generator.choice((7, 9, 70))},
+                {"cash": terms.cash + generator.choice((-3, -2, 1, 2, 3, 5, 70))},
+                {"settlement_date": 1 - terms.settlement_date},
+                {"seller": terms.buyer, "buyer": terms.seller},
+            ]
+        if not booking.omits_venue:
+            errors += [{"security": "share"}, {"trade_date": -1}, {other: "c"}]
+        if not booking.venue_reference:
+            errors.append({"place": generator.choice(("", VENUE, OTC))})
         terms = terms._replace(**generator.choice(errors))
     return terms
 
 
-WEIGHTS = {"enter": 8, "report": 6, "correct": 4, "hold": 4, "affirm": 2, "reject": 2, "cancel_trade": 2, "work": 3}
+WEIGHTS = {"enter": 8, "correct": 4, "hold": 4, "affirm": 2, "reject": 2, "cancel_trade": 2, "work": 3}
 WEIGHTS |= {"repeat": 2, "end_day": 0.5}
 """The relative frequency of each kind of step. The default is 1."""
 
@@ -221,17 +266,22 @@ async def play_seed(market, seed, counts):
     generator = random.Random(seed)
     deals = [draw_deal(generator, number + 1, market.interfaces) for number in range(generator.choice((2, 2, 3)))]
     run = Comparison(market, await read_balances(market), counts)
-    earlier_work = []
+    earlier_work, weights = [], WEIGHTS | {"report": generator.choice((0.3, 6))}  # Half of the venues are slow.
     for _ in range(generator.randint(6, 16)):
         mistakes = {booking: draw_mistake(generator, booking) for booking in bookings_of(deals)}
-        earlier_work += [each for each in work_of(run, deals) if each.action != "enter"]  # Task lists go out of date.
+        # Task lists go out of date.
+        earlier_work += [each for each in work_of(run, deals) if each.action not in ("enter", "report")]
         choices = {"work": earlier_work[-8:], "repeat": list(_repeats(run)), "end_day": [step("end_day")]}
         for each in possible_steps(run, deals, mistakes):
             choices.setdefault(each.action, []).append(each)
         kinds = [kind for kind, steps in choices.items() if steps]
-        (kind,) = generator.choices(kinds, [WEIGHTS.get(kind, 1) for kind in kinds])
+        (kind,) = generator.choices(kinds, [weights.get(kind, 1) for kind in kinds])
         await run.take(generator.choice(choices[kind]))
-    await finish(run, deals, generator.choice, set())
+
+    def choose(work):
+        return generator.choices(work, [weights["report"] if each.action == "report" else 3 for each in work])[0]
+
+    await finish(run, deals, choose, set())
 
 
 def _repeats(run):

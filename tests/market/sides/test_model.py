@@ -1,7 +1,7 @@
 """Checks the model alone, on all sequences of up to five steps over two bookings.
 
-The guarantee has conditions: a firm uses one own reference for a booking, a venue reports it once, and the sides of a
-venue's trade state its trade key. Separate tests show that each condition is necessary.
+The guarantee has conditions: a firm uses one own reference for a booking, a venue reports it once, and a side that
+omits its venue has the trade's key or terms, which no other side has. Separate tests show that each is necessary.
 """
 
 from collections import Counter
@@ -11,12 +11,13 @@ from typing import NamedTuple
 import pytest
 
 from tests.market.sides import model
-from tests.market.sides.model import UNMATCHED, VENUE, RefusedError, SideId, State, Status, Terms
+from tests.market.sides.model import OTC, UNMATCHED, VENUE, RefusedError, SideId, State, Status, Terms
 
 A1, A2, B1, B2 = (SideId(firm, reference) for firm in "ab" for reference in "12")
 PLAIN = Terms("a", "b", 7, 700)
 FIRST = PLAIN._replace(common_reference="T-1")
 SECOND = PLAIN._replace(common_reference="T-2")
+AT_VENUE = FIRST._replace(place=VENUE)
 
 
 class Booking(NamedTuple):
@@ -27,6 +28,8 @@ class Booking(NamedTuple):
     error: dict
     is_on_venue: bool = False
     unauthorised: tuple[str, ...] = ()
+    omitted: tuple[str, ...] = ()
+    """The terms that the firms' systems leave empty."""
 
     @property
     def side_ids(self):
@@ -35,7 +38,11 @@ class Booking(NamedTuple):
     def terms_of(self, firm):
         """Return the terms in a firm's books, which lack the other firm's account."""
         seller, buyer = self.terms.firms
-        return self.terms._replace(buyer=buyer) if firm == seller else self.terms._replace(seller=seller)
+        terms = self.terms._replace(place=VENUE if self.is_on_venue else OTC)
+        return terms._replace(buyer=buyer) if firm == seller else terms._replace(seller=seller)
+
+    def stated_by(self, firm):
+        return self.terms_of(firm)._replace(**dict.fromkeys(self.omitted, ""))
 
 
 SCENARIOS = {
@@ -45,8 +52,12 @@ SCENARIOS = {
         Booking("2", SECOND._replace(buyer="b/1"), {"seller": "a/2"}),
     ),
     "venue": (
-        Booking("1", FIRST._replace(seller="a/1"), {"quantity": 70}, is_on_venue=True),
-        Booking("2", PLAIN, {"security": "share"}),
+        Booking("1", FIRST._replace(seller="a/1"), {"security": "share"}, is_on_venue=True),
+        Booking("2", PLAIN, {"cash": 707}, omitted=("place",)),
+    ),
+    "no venue": (Booking("1", FIRST._replace(seller="a/1"), {"quantity": 70}, is_on_venue=True, omitted=("place",)),),
+    "no venue or reference": (
+        Booking("1", FIRST, {"common_reference": "T-9"}, is_on_venue=True, omitted=("place", "common_reference")),
     ),
     "three firms": (
         Booking("1", FIRST, {"seller": "b", "buyer": "a"}, is_on_venue=True, unauthorised=("b",)),
@@ -56,7 +67,7 @@ SCENARIOS = {
 
 
 def is_venue_report(trade, booking):
-    return booking.is_on_venue and trade.is_from_venue and trade.terms == booking.terms
+    return booking.is_on_venue and trade.is_from_venue and trade.terms == booking.terms._replace(place=VENUE)
 
 
 def possible_steps(state, bookings):
@@ -69,11 +80,11 @@ def possible_steps(state, bookings):
         if booking.is_on_venue and not any(is_venue_report(trade, booking) for trade in state.trades):
             yield model.enter_from_venue, booking.terms, booking.unauthorised
         for own, other in (booking.side_ids, booking.side_ids[::-1]):
-            right = booking.terms_of(own.firm)
+            right = booking.stated_by(own.firm)
             for terms in (right, right._replace(**booking.error)):
                 yield model.enter, own, terms, 1
                 yield model.correct, own, terms
-            yield model.affirm, own, other, right.account_of(own.firm), 1
+            yield model.affirm, own, other, right.account_of(own.firm), 1, right.place
             yield from ((step, own) for step in (model.hold, model.release, model.pass_deadline))
             yield from ((model.cancel, own, by) for by in right.firms)
 
@@ -85,7 +96,7 @@ def explore(bookings, depth):
         for state in [state for state, path in paths.items() if len(path) == length]:
             for step, *arguments in possible_steps(state, bookings):
                 with suppress(RefusedError):
-                    for after in step(state, *arguments):
+                    for after in (each for reached in step(state, *arguments) for each in model.decide_doubts(reached)):
                         paths.setdefault(after, (*paths[state], (step.__name__, *arguments)))
     return paths
 
@@ -94,15 +105,19 @@ def attempt(states, step, *arguments):
     outcomes = set()
     for state in states:
         try:
-            outcomes |= step(state, *arguments)
+            outcomes |= {after for each in step(state, *arguments) for after in model.decide_doubts(each)}
         except RefusedError:
             outcomes.add(state)
     return outcomes
 
 
 def finish(state, bookings):
-    """Return the outcomes after all firms state the true terms, release their holds, affirm and settle."""
+    """Return the outcomes after the venue reports, and all firms state the truth, release, affirm and settle."""
     states = {state}
+    for booking in bookings:
+        if booking.is_on_venue and not any(is_venue_report(trade, booking) for trade in state.trades):
+            states = attempt(states, model.enter_from_venue, booking.terms, booking.unauthorised)
+        states = {after for each in states for after in answer_doubt(each, booking)}
     for booking in bookings:
         for own in booking.side_ids:
             step = model.correct if state.side(own) else model.enter
@@ -115,6 +130,19 @@ def finish(state, bookings):
                 (each,) = attempt({each}, model.affirm_delivery, number, account)
         outcomes |= model.settle(each)
     return outcomes
+
+
+def answer_doubt(state, booking):
+    """A report in doubt repeats a pair if the sides of its booking are that pair."""
+    states = {state}
+    for number, trade in enumerate(state.trades):
+        if trade.status is Status.IN_DOUBT and is_venue_report(trade, booking):
+            for own in booking.side_ids:
+                if state.side(own) in state.sides_of(trade.pair):
+                    states = attempt(states, model.cancel_trade, number, own.firm)
+                else:
+                    states = attempt(states, model.declare_separate, number, trade.terms.account_of(own.firm))
+    return states
 
 
 def count_settlements(state, bookings):
@@ -134,7 +162,9 @@ def agreed_bookings(state, bookings):
     cancelled = {side.id for side in state.sides if side.status is Status.CANCELLED}
     cancelled |= {side.id for side in state.sides if side.status is Status.REJECTED and side.was_paired}
     abandoned = {each.terms.mandatory_fields for each in bookings if cancelled.intersection(each.side_ids)}
-    return [each for each in bookings if each.terms.mandatory_fields not in abandoned]
+    ended = [trade for trade in state.trades if trade.status in (Status.CANCELLED, Status.LINKED)]
+    unreported = [each for each in bookings if any(is_venue_report(trade, each) for trade in ended)]
+    return [each for each in bookings if each.terms.mandatory_fields not in abandoned and each not in unreported]
 
 
 @pytest.mark.parametrize("depth", [2, pytest.param(5, marks=pytest.mark.slow)])
@@ -162,9 +192,39 @@ def delivered(state):
 
 
 @pytest.mark.parametrize("terms", [PLAIN, SECOND, FIRST._replace(trade_date=1), FIRST._replace(security="share")])
-def test_the_guarantee_needs_the_trade_key_of_a_venue(terms):
+def test_a_side_that_names_its_venue_never_settles_beside_the_report(terms):
+    sides = [(model.enter, own, terms._replace(place=VENUE)) for own in (A1, B1)]
+    assert delivered(play(*sides, (model.enter_from_venue, FIRST))) == 7
+    assert delivered(play((model.enter_from_venue, FIRST), *sides)) == 7
+
+
+@pytest.mark.parametrize("terms", [PLAIN, SECOND])
+def test_equal_terms_without_a_place_wait_for_an_answer(terms):
+    sides, report = [(model.enter, own, terms) for own in (A1, B1)], (model.enter_from_venue, FIRST)
+    assert {kind for _, kind, _ in model.tasks(play(report, *sides))} == {"correct"}
+    assert {kind for _, kind, _ in model.tasks(play(*sides, report))} == {"decide"}
+    assert delivered(play(*sides, report, (model.cancel_trade, 1, "a"), (model.cancel_trade, 1, "b"))) == 7
+    assert delivered(play(*sides, report, (model.cancel_trade, 1, "a"), (model.declare_separate, 1, "b"))) == 14
+    assert delivered(play(report, *sides, *((model.correct, own, terms._replace(place=OTC)) for own in (A1, B1)))) == 14
+
+
+@pytest.mark.parametrize("terms", [PLAIN._replace(quantity=9), FIRST._replace(trade_date=1)])
+def test_the_guarantee_needs_the_venue_or_its_trade_key_or_its_terms(terms):
     state = play((model.enter_from_venue, FIRST), (model.enter, A1, terms), (model.affirm, B1, A1), (model.settle,))
     assert count_settlements(state, [Booking("1", FIRST, {}, is_on_venue=True)]) == {A1: 2, B1: 2}
+
+
+def test_the_guarantee_needs_the_venue_if_another_side_has_the_same_terms():
+    crossed = (model.enter, A1, PLAIN), (model.enter, B2, PLAIN._replace(place=OTC))
+    state = play(*crossed, (model.enter_from_venue, FIRST), (model.declare_separate, 1, "b"), (model.settle,))
+    assert count_settlements(state, [Booking("1", FIRST, {}, is_on_venue=True)]) == {A1: 2, B1: 1, B2: 1}
+
+
+def test_one_firm_cannot_release_a_report_by_naming_it():
+    """Each half of the pair belongs to another of the venue's two trades."""
+    crossed = (model.enter, A1, PLAIN), (model.enter, B2, PLAIN)
+    named = (model.enter, B1, AT_VENUE), (model.enter, A2, SECOND._replace(place=VENUE))
+    assert delivered(play(*crossed, *named, (model.enter_from_venue, FIRST), (model.enter_from_venue, SECOND))) == 14
 
 
 def test_the_guarantee_needs_one_own_reference_for_a_booking():
@@ -186,6 +246,16 @@ def test_crossed_pairs_settle_only_after_a_common_reference_is_dropped():
 def test_each_equal_counterpart_is_an_outcome():
     outcomes = model.enter(play((model.enter, A1, PLAIN), (model.enter, A2, PLAIN)), B1, PLAIN)
     assert {state.sides_of(0)[0].id for state in outcomes} == {A1, A2}
+
+
+def test_stated_clients_must_agree():
+    transfers = (model.enter, A1, Terms("a/1", "b/1", 7, 700)), (model.enter, B1, Terms("a/2", "b/2", 7, 700))
+    assert delivered(play(*transfers)) == 0
+
+
+def test_a_corrected_side_takes_its_hold_back():
+    conflicting = (model.enter, A1, FIRST._replace(quantity=9)), (model.hold, A1), (model.enter_from_venue, FIRST)
+    assert delivered(play(*conflicting, (model.correct, A1, SECOND._replace(quantity=9)))) == 7
 
 
 def test_each_firm_chooses_its_account_and_the_cash_of_the_seller_settles():

@@ -30,6 +30,8 @@ async def test_a_seeded_sequence():
 async def test_seeded_sequences_reach_each_interface():
     counts = await play_seeds(range(1, 1 + sized(40, full=2_000)))
     assert all(counts["entries", interface] for interface in WorldMarket.interfaces)
+    assert counts["sides became", Status.IN_DOUBT]
+    assert counts["reports became", Status.LINKED]
 
 
 @pytest.mark.slow
@@ -40,7 +42,10 @@ async def test_all_short_sequences(scenario):
         await explore(market, scenario, sized(3, full=5), counts)
     assert counts["bookings", "settled once"]
     if scenario == "venue":
-        assert all(counts["sides became", status] for status in Status)
+        assert all(counts["sides became", status] for status in Status if status is not Status.IN_DOUBT)
+    if scenario == "no-place":
+        assert counts["sides became", Status.IN_DOUBT]
+        assert counts["reports became", Status.IN_DOUBT]
 
 
 @pytest.mark.slow
