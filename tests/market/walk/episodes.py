@@ -27,7 +27,7 @@ from p2pledger.primitives.market.contracts import (
     SecureContract,
 )
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
@@ -357,6 +357,8 @@ def own_sides(episode: Episode) -> None:
     episode.send(0, SetVenue(account("csdc"), asset, sides.VENUE, True))
     episode.send(0, Allocate(POOL, b"", sides.CUSTOMER, asset, 900))
     episode.cues.append((0, lambda: sides.open_sub_account(room)))
+    if room.stage.rules_version >= 9 and not room.one_in(3):  # A firm without this authority rejects a report alone.
+        episode.send(0, *(AuthoriseVenue(who, sides.VENUE, True) for who in episode.parties))
     dividend = AnnounceAction(ISSUER, room.salt(), ActionKind.DIVIDEND, asset, 10, CASH, 1, day - 1, day)
     episode.send(0, dividend, FundAction(dividend.id, CASH, 500))
 

@@ -40,7 +40,7 @@ from p2pledger.primitives.market import (
 )
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import CommitUnits
-from p2pledger.primitives.market.instruments import Accredit
+from p2pledger.primitives.market.instruments import Accredit, SetVenue
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind, stake_id
@@ -85,6 +85,14 @@ def _trade(room: Room) -> instructions.Instruct:
 def _affirmed_side(room: Room) -> list[Operation]:
     made = replace(_trade(room), own_reference="A", legs=tuple(dvp(quantity=3, price=41)))
     return [made, instructions.Affirm(made.id, BOB, made.digest)]
+
+
+def _report_in_doubt(room: Room) -> list[Operation]:
+    """Both firms instruct a trade without a place, and then a venue reports an equal one."""
+    made, venue = _trade(room), account("sse")
+    sale = replace(made, own_reference=made.salt.hex()[-6:])
+    report = replace(made, by=venue, origin=instructions.Origin.VENUE, counterparty=b"")
+    return [SetVenue(account("csdc"), BOND, venue, True), sale, replace(sale, by=BOB, counterparty=ALICE), report]
 
 
 def _correction(made: instructions.Instruct) -> Operation:
@@ -380,6 +388,7 @@ _DRAWS: dict[str, Draw] = {
     **rscoin_draws.RARE,
     **pool_draws.RARE,
     **cross_ledger_draws.RARE,
+    "scheduled task place_again": _report_in_doubt,
     "reason terms_differ": _other_terms,
     "reason retired": _ended_escrow,
     "reason before_window": lambda room: [replace(_trade(room), trade_day=room.today - 100)],

@@ -774,11 +774,19 @@ class Room:
         if self.stage.rules_version >= 5 and (settle_day < trade_day or zlib.crc32(salt) % 16 == 0):
             trade_day = settle_day = self.today - (1, 1, 2, 5, 40)[zlib.crc32(salt) % 5]  # Instructed late.
         own = salt.hex()[-6:] * (self.stage.rules_version >= 7 and zlib.crc32(salt) % 3 == 0)
+        place = self.place_of_trade(salt) if own else {}
         return instructions.Instruct(
             by, salt, origin, counterparty, own * (zlib.crc32(salt) % 2), trade_day, settle_day,
             self.pick(("", "", "", "", "", "", "A", "B", "C")), 0, max(1, announced), tuple(legs),
-            own,
+            own, **place,
         )  # fmt: skip
+
+    def place_of_trade(self, salt: bytes) -> dict[str, bytes | bool]:
+        """Mostly none. Some are refused: an account that is no venue, or a venue together with OTC."""
+        venue = account("sse")
+        places = {"otc": True}, {"otc": True}, {"venue": venue}, {"venue": STRANGER}, {"venue": venue, "otc": True}
+        number = zlib.crc32(salt) // 6 % 16
+        return places[number] if number < len(places) and self.stage.rules_version >= 9 else {}
 
     def answer(self) -> Operation:
         """What the counterparty says of the same trade, in an instruction of its own."""
@@ -839,7 +847,8 @@ class Room:
             return self.instruct()
         legs = (replace(old.legs[0], amount=old.legs[0].amount // self.pick((1, 2))), *old.legs[1:2])
         by = self.person() if self.one_in(8) else old.by
-        return instructions.CorrectInstruction(old.id, by, "", old.trade_day, old.settle_day, old.calendar, legs)
+        dates, place = (old.trade_day, old.settle_day, old.calendar), self.place_of_trade(old.id)
+        return instructions.CorrectInstruction(old.id, by, "", *dates, legs, **place)
 
     def set_hold(self) -> Operation:
         identifier = self.one(lambda row: not row.is_locked or self.one_in(6))

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from p2pledger.market.conditions.parties import sub_account_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Leg, Origin, SetHold
 from p2pledger.primitives.market.parties import OpenSubAccount
@@ -65,22 +66,40 @@ def draw_steps(room: Room, asset: bytes, seller: bytes, buyer: bytes, market: st
     correction = CorrectInstruction(first.id, first.by, reference, first.trade_day, settle_day, market, first.legs)
     rejection = Cancel(first.id, first.counterparty)
     hold, release = (SetHold(first.id, first.by, on) for on in (True, False))
-    steps = room.pick(
-        (
-            [first, second],
-            [first, replace(second, reference="")],
-            [wrong, hold, second, correction, release],
-            [first, Affirm(first.id, first.counterparty, first.digest), second],
-            [trade, first, second, side(sender, buyer, seller, 100)],
-            [first, hold, trade, second, release],
-            [first, second, trade],
-            [trade, wrong, second, correction],
-            [trade, sale, Cancel(trade.id, buyer), second_trade, purchase],
-            [wrong, rejection, correction, second],
-            [first, rejection, second],
-            [first, rejection, Cancel(first.id, first.by), correction],
-        )
-    )
+    ways = [
+        [first, second],
+        [first, replace(second, reference="")],
+        [wrong, hold, second, correction, release],
+        [first, Affirm(first.id, first.counterparty, first.digest), second],
+        [trade, first, second, side(sender, buyer, seller, 100)],
+        [first, hold, trade, second, release],
+        [first, second, trade],
+        [trade, wrong, second, correction],
+        [trade, sale, Cancel(trade.id, buyer), second_trade, purchase],
+        [wrong, rejection, correction, second],
+        [first, rejection, second],
+        [first, rejection, Cancel(first.id, first.by), correction],
+    ]
+    if Gate.PLACE_OF_TRADE.applies(room.stage.rules_version):
+        ways += _ways_with_places(first, second, trade, correction)
+    steps = room.pick(ways)
     if seller != firm and room.one_in(2):
         steps.insert(0, SetLimit(buyer, firm, LimitKind.COUNTERPARTY, asset, room.pick((20, 10**9, 10**9))))
     return [each for each in steps if each.min_rules_version() <= room.stage.rules_version]
+
+
+def _ways_with_places(
+    first: Instruct, second: Instruct, trade: Instruct, correction: CorrectInstruction
+) -> list[list[Operation]]:
+    """Return sequences in which the firms name the venue, declare the trade OTC, or leave the ledger in doubt."""
+    bare = [replace(each, reference="") for each in (first, second)]
+    at_venue, otc = {"venue": VENUE}, {"otc": True}
+    seller, buyer = trade.legs[0].giver, trade.legs[0].taker
+    return [
+        [replace(first, **at_venue), replace(bare[1], **at_venue), trade],
+        [trade, bare[0], replace(second, **at_venue), replace(correction, reference="", **at_venue)],
+        [trade, bare[0], replace(bare[1], **otc), replace(correction, reference="", **otc)],
+        [replace(bare[0], **otc), replace(bare[1], **otc), trade],
+        [*bare, trade, Cancel(trade.id, seller), Cancel(trade.id, buyer)],
+        [*bare, trade, Affirm(trade.id, buyer, trade.digest, separate=True)],
+    ]

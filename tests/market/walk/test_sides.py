@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.market.features.settlement import agreement
 from p2pledger.market.features.settlement.entry import rejections
-from p2pledger.market.features.settlement.matching import placing
+from p2pledger.market.features.settlement.matching import decision, placing, venue_reports
 from p2pledger.market.sweep import next_work_ms
 from tests.market.walk.episodes import draw_episode, own_sides
 from tests.market.walk.room import KINDS, SeededDice
@@ -15,11 +15,14 @@ from tests.sizes import sized
 pytestmark = pytest.mark.slow
 OUTCOMES = (
     "matched by firm", "matched after a reorganisation", "linked", "conflicting", "rejected", "sent again",
-    "expired after a rejection",
+    "expired after a rejection", "waiting for their venue", "linked by their venue and terms", "matched as OTC",
+    "in doubt", "a report in doubt", "a report linked to a pair", "a report declared separate",
 )  # fmt: skip
 FAULTS = {
     "does not deliver": (agreement, "with_missed_transformations", lambda books, place, identifier, row: row),
-    "waits although|makes a second trade": (placing, "attach_to_trade", lambda *_: False),
+    "waits although|makes a second trade": (placing, "_follow_decision", lambda *_, **__: False),
+    "paired beside|waits beside": (decision, "doubted_trade", lambda *_: b""),
+    "a second trade beside": (venue_reports, "decide_report", lambda *_: decision.Decision(decision.Answer.NEW)),
     "lost before its deadline": (rejections, "MAX_UNMATCHED_DAYS", 0),
 }
 
@@ -39,19 +42,24 @@ def play(seed, tally, *, is_mixed=False, earlier_rules=0):
     walker.finish()
 
 
+def missing_outcomes(tally):
+    return [outcome for outcome in OUTCOMES if not tally.others[f"sides: {outcome}"]]
+
+
 def play_alone():
+    """Play the least number of episodes, and then more while an outcome is missing."""
     tally = Tally()
-    for seed in range(sized(8, full=60)):
-        play(seed, tally)
+    for seed in range(60):
+        if seed < sized(8, full=60) or missing_outcomes(tally):
+            play(seed, tally)
     return tally
 
 
 def test_sides_reach_every_outcome():
-    tally = play_alone()
-    assert [outcome for outcome in OUTCOMES if not tally.others[f"sides: {outcome}"]] == []
+    assert missing_outcomes(play_alone()) == []
 
 
-@pytest.mark.parametrize("earlier_rules", [0, 7])
+@pytest.mark.parametrize("earlier_rules", [0, 7, 8])
 def test_sides_among_disturbances_and_other_business(earlier_rules):
     tally = Tally()
     for seed in range(sized(3, full=30)):

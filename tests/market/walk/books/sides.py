@@ -2,12 +2,15 @@
 
 They keep the terms from the operations, and compare them with the rows after each block
 (docs/reference/protocol/sides.md). They follow deliveries of one security against one payment between two firms.
+
+From rules version 9 on they also follow the place of trade and the stated clients. A side that names a venue never
+pairs. Nothing settles beside an equal trade of the other kind until a firm has said that the two are separate.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from p2pledger.engine.ledger.books import Books
@@ -16,8 +19,8 @@ from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.features.settlement.entry.rejections import Rejection
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Processing
-from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, Leg, Origin
+from p2pledger.market.features.settlement.rows import IN_DOUBT, MATCH_REFUSED, InstructionRow, LegRow, Processing
+from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Leg, Origin
 from p2pledger.primitives.names import AssetKind
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.outturns import Outturns
@@ -34,14 +37,21 @@ class Sides:
         self._stated: dict[bytes, Instruct] = {}
         self._rejected: dict[bytes, int] = {}
         """The deadline of each rejected side."""
+        self._repeats: dict[bytes, set[bytes]] = {}
+        """For each venue's report, the firms that have cancelled it."""
+        self._placed_since_9: set[bytes] = set()
 
     def block(self, block: Block) -> Iterator[str]:
         placed = self._enter(block) if block.rules_version >= 8 else set()
         for key, was, row in block.changed(InstructionRow):
             if row is None:
                 self._stated.pop(key, None)
+                self._repeats.pop(key, None)
+                self._placed_since_9.discard(key)
             elif row.is_principal and row.matched:
                 yield from _check_followers(block.after, row)
+            if key in self._stated and row.origin is Origin.VENUE and block.rules_version >= 9:
+                yield from self._check_report(block, key, was, row)
             if key not in self._stated or not row.is_side:
                 continue
             if row.pair and not (was and was.pair == row.pair):
@@ -63,24 +73,35 @@ class Sides:
             elif isinstance(each, CorrectInstruction) and each.instruction in self._stated:
                 key, old = each.instruction, self._stated.pop(each.instruction)
                 terms = {field: getattr(each, field) for field in _CORRECTED}
+                if each.venue or each.otc:
+                    terms |= {"venue": each.venue, "otc": each.otc}
                 stated = replace(
                     old, counterparty=each.counterparty or old.counterparty, leg_count=len(each.legs), **terms
                 )
                 self._counts["sides: sent again"] += self._rejected.pop(key, None) is not None
             else:
+                if isinstance(each, Cancel) and each.instruction in self._stated:
+                    self._repeats.setdefault(each.instruction, set()).add(holder_of(block.after, each.by))
                 continue
             if _is_plain(block.after, stated):
                 self._stated[key] = stated
                 placed.add(key)
+        if block.rules_version >= 9:
+            self._placed_since_9 |= placed
         return placed
 
     def _check_pair(self, block: Block, key: bytes, row: InstructionRow) -> Iterator[str]:
         books, ours, theirs = block.after, self._stated[key], self._stated.get(row.pair)
         if self._unbooked_trades(block, ours):
             yield f"a side of {name(row.by)} makes a second trade with the reference {ours.reference}"
+        if ours.venue:
+            yield f"a side of {name(row.by)} is paired although it names a venue"
+        if block.rules_version >= 9 and self._doubted_trades(block, ours):
+            yield f"a side of {name(row.by)} without a place is paired beside an equal trade of a venue"
         if theirs is None:
             return
-        if not _agree(books, ours, theirs):
+        self._counts["sides: matched as OTC"] += ours.otc and theirs.otc
+        if not _agree(books, ours, theirs, block.rules_version):
             yield f"a side of {name(row.by)} is paired with other terms"
         is_seller = holder_of(books, ours.by) == holder_of(books, ours.legs[0].giver)
         sale, purchase = (ours, theirs) if is_seller else (theirs, ours)
@@ -100,12 +121,24 @@ class Sides:
         self._counts["sides: linked"] += 1
         side, trade = self._stated[key], self._stated.get(row.pair)
         if trade and not block.after.row(InstructionRow, row.pair).pair:
-            if not _names(block.after, side, trade) or not _has_terms(block.after, side, trade, side.tolerance):
+            is_by_terms = side.venue == trade.by and not (side.reference and trade.reference)
+            self._counts["sides: linked by their venue and terms"] += is_by_terms
+            is_named = is_by_terms or _names(block.after, side, trade)
+            has_clients = block.rules_version < 9 or _has_client(block.after, side, trade)
+            if not (is_named and has_clients and _has_terms(block.after, side, trade, side.tolerance)):
                 yield f"a side of {name(row.by)} is linked to another trade"
 
     def _check_unmatched(self, block: Block, key: bytes, row: InstructionRow) -> Iterator[str]:
         books, side = block.after, self._stated[key]
         trades = self._unbooked_trades(block, side)
+        if row.rule == IN_DOUBT:
+            self._counts["sides: in doubt"] += 1
+            if side.venue or side.otc:
+                yield f"a side of {name(row.by)} is in doubt although it states its place"
+            other = self._stated.get(row.conflict)
+            if other and not (other.origin is Origin.VENUE and _has_terms(books, side, other, side.tolerance)):
+                yield f"a side of {name(row.by)} is in doubt about a trade that it cannot repeat"
+            return
         if row.conflict:
             self._counts["sides: conflicting"] += 1
             if any((trade.legs, trade.settle_day) == (side.legs, side.settle_day) for trade in trades):
@@ -113,16 +146,77 @@ class Sides:
             return
         if trades:
             yield f"a side of {name(row.by)} waits although its trade {side.reference} exists"
+        if block.rules_version >= 9 and self._doubted_trades(block, side):
+            yield f"a side of {name(row.by)} without a place waits beside an equal trade of a venue"
+        self._counts["sides: waiting for their venue"] += bool(side.venue)
+        if row.rule.startswith(MATCH_REFUSED):  # The books of limits check the refusal.
+            return
         for other, theirs in self._stated.items():
-            if _agree(books, side, theirs) and (waiting := books.row(InstructionRow, other)):
+            if _agree(books, side, theirs, block.rules_version) and (waiting := books.row(InstructionRow, other)):
                 if waiting.is_unmatched and not waiting.conflict:
                     yield f"equal sides of {name(row.by)} and {name(theirs.by)} do not match"
 
+    def _check_report(self, block: Block, key: bytes, was: InstructionRow | None, row: InstructionRow) -> Iterator[str]:
+        """A report is linked only to its own trade, and becomes a second trade only if a firm has said so."""
+        books, report = block.after, self._stated[key]
+        self._counts["sides: a report in doubt"] += bool(row.conflict) and was is None
+        if not row.matched or (was and was.matched):
+            return
+        if row.pair:
+            self._counts["sides: a report linked to a pair"] += 1
+            other = books.row(InstructionRow, row.pair)
+            if len(halves := self._halves_of(row.pair, other)) == 2:
+                is_named = any(
+                    _names(books, x, report) and _has_terms(books, x, report, 2 * x.tolerance) for x in halves
+                )
+                self._counts["sides: a report that both firms cancelled"] += not is_named
+                if not is_named and not self._repeats.get(key, set()) >= set(_firms(books, report)):
+                    yield f"the report {report.reference} is linked to another trade without both firms"
+        elif any(isinstance(x, Affirm) and x.instruction == key and x.separate for x in block.operations):
+            self._counts["sides: a report declared separate"] += 1
+        elif not was and any(self._is_repeated_by(block, report, halves) for halves in self._unreported_pairs(block)):
+            yield f"the report {report.reference} makes a second trade beside the firms' own"
+
+    def _is_repeated_by(self, block: Block, report: Instruct, halves: list[Instruct]) -> bool:
+        books = block.after
+        if any(_names(books, half, report) for half in halves):
+            return True
+        if all(half.otc for half in halves) or not all(_has_terms(books, half, report, 0) for half in halves):
+            return False
+        others = [each for each in self._stated.values() if each is not report and each not in halves]
+        # Another report may be the one that the pair holds back, and further sides may have booked this one.
+        return not any(
+            _names(books, each, report) or _has_terms(books, each, report, each.tolerance) for each in others
+        )
+
+    def _unreported_pairs(self, block: Block) -> Iterator[list[Instruct]]:
+        """Yield the halves of each pair that stood without a venue's report throughout a block."""
+        for key, stated in self._stated.items():
+            if stated.origin is Origin.PARTY and stated.own_reference and key in self._placed_since_9:
+                was, row = (books.row(InstructionRow, key) for books in (block.before, block.after))
+                if was and row and was.pair and row.is_principal and row.processing is Processing.ACCEPTED:
+                    if not row.links and len(halves := self._halves_of(key, row)) == 2:
+                        yield halves
+
+    def _halves_of(self, key: bytes, row: InstructionRow) -> list[Instruct]:
+        return [self._stated[each] for each in (key, row.pair) if each in self._stated]
+
+    def _doubted_trades(self, block: Block, side: Instruct) -> list[Instruct]:
+        """Return the venues' trades that a side without a place may repeat."""
+        if side.venue or side.otc:
+            return []
+        books = block.after
+        trades = self._unbooked(block, side, lambda trade: _has_terms(books, side, trade, side.tolerance))
+        return [trade for trade in trades if trade.origin is Origin.VENUE and trade.id in self._placed_since_9]
+
     def _unbooked_trades(self, block: Block, side: Instruct) -> list[Instruct]:
-        """Return the trades that a side names, and that stood without a booking of its firm throughout a block."""
+        return self._unbooked(block, side, lambda trade: _names(block.after, side, trade))
+
+    def _unbooked(self, block: Block, side: Instruct, is_wanted: Callable[[Instruct], bool]) -> list[Instruct]:
+        """Return the wanted trades that stood without a booking of a side's firm throughout a block."""
         found = []
         for key, trade in self._stated.items():
-            if not _names(block.after, side, trade):
+            if not is_wanted(trade):
                 continue
             was, row = (books.row(InstructionRow, key) for books in (block.before, block.after))
             if was and row and was.matched and row.is_principal and row.processing is Processing.ACCEPTED:
@@ -165,6 +259,8 @@ def _firms(books: Books, stated: Instruct) -> tuple[bytes, bytes]:
 
 def _names(books: Books, side: Instruct, trade: Instruct) -> bool:
     ours, theirs = ((each.reference, each.trade_day, each.legs[0].asset) for each in (side, trade))
+    if side.venue and trade.origin is Origin.VENUE and side.venue != trade.by:
+        return False
     return bool(side.reference) and ours == theirs and set(_firms(books, side)) == set(_firms(books, trade))
 
 
@@ -177,9 +273,19 @@ def _has_terms(books: Books, one: Instruct, other: Instruct, tolerance: int) -> 
     return ours == theirs and is_near and _firms(books, one) == _firms(books, other)
 
 
-def _agree(books: Books, one: Instruct, other: Instruct) -> bool:
+def _has_client(books: Books, side: Instruct, other: Instruct) -> bool:
+    """Return whether a side names the other firm's main account, or the account that ``other`` has for that firm."""
+    is_seller = holder_of(books, side.by) == holder_of(books, side.legs[0].giver)
+    named, chosen = (each.legs[0].taker if is_seller else each.legs[0].giver for each in (side, other))
+    return named in (chosen, holder_of(books, named))
+
+
+def _agree(books: Books, one: Instruct, other: Instruct, rules_version: int) -> bool:
+    if rules_version >= 9 and not (_has_client(books, one, other) and _has_client(books, other, one)):
+        return False
     return (
-        _has_terms(books, one, other, min(one.tolerance, other.tolerance))
+        not (one.venue or other.venue)
+        and _has_terms(books, one, other, min(one.tolerance, other.tolerance))
         and one.calendar == other.calendar
         and len({one.reference, other.reference} - {""}) < 2
         and holder_of(books, one.counterparty) == holder_of(books, other.by)
