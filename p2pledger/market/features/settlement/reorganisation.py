@@ -36,7 +36,7 @@ from p2pledger.market.features.settlement.credit.commitments import (
 )
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.waiting import retry_released
-from p2pledger.market.features.settlement.matching.late_sides import may_match_late
+from p2pledger.market.features.settlement.matching.late_sides import keeps_its_units
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -72,7 +72,7 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
         return
     change.skip(books, InstructionRow, identifier)
     legs = legs_of(books, identifier)
-    if row.is_unmatched and may_match_late(place, row) and row.trade_day <= change.terms.record_day:
+    if keeps_its_units(place, row) and row.trade_day <= change.terms.record_day:
         _scale_parts(books, identifier, row, legs, change)
         return
     outturns = {at: change.outturn(each.amount) for at, each in enumerate(legs) if each.asset == change.asset}

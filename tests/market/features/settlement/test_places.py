@@ -9,6 +9,8 @@ from p2pledger.market.features.settlement.rows import REPEATS_TRADE
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instructions import Affirm, Cancel, Leg, Origin, SetHold
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
+from tests.market.features.corporate_actions.reorganising import outturn, reorganise, terms_of
 from tests.market.features.parties.customers import BROKER, CAROL, DAVE, open_sub, with_customer
 from tests.market.features.settlement.side_audit import audit
 from tests.market.features.settlement.sides import (
@@ -182,6 +184,23 @@ def test_a_report_in_doubt_settles_once_the_firms_cancel_their_own_trade():
     world, _ = held_back()
     send(world, Cancel(sale().id, ALICE), Cancel(purchase().id, BOB))
     assert outcome(world) == (7, 12, 5)
+
+
+@pytest.mark.parametrize(("is_separate", "expected"), [(True, 3_042), (False, 3_021)])
+def test_a_report_in_doubt_follows_a_split_that_it_has_waited_through(is_separate, expected):
+    world, report = held_back()
+    reorganise(world, terms_of(ReorganisationKind.SPLIT, outturn(BOND, 3), asset=BOND))
+    if is_separate:
+        send(world, Affirm(report.id, BOB, report.digest, separate=True))
+    else:
+        send(world, Cancel(report.id, ALICE), Cancel(report.id, BOB))
+    assert outcome(world) == (expected - 1_000, 12, 5)
+
+
+def test_a_side_that_may_be_a_venues_trade_is_in_no_break():
+    world = with_venue()
+    send(world, purchase(), sale(quantity=8, price=800), venue_trade())
+    assert (sorted(tasks(world, BOB)), tasks(world, ALICE)) == (["compare", "correct_instruction"], [])
 
 
 def test_a_trade_of_the_firms_holds_back_one_of_several_equal_reports():

@@ -10,6 +10,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.charges import charges_of, label_charges, principal_legs
+from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.matching.trade_keys import BOTH_FIRMS, TradeKey
 from p2pledger.market.features.settlement.record import AssetId, FirmId, TradeRecord, firm_of
 from p2pledger.market.features.settlement.rows import LegRow
@@ -82,9 +83,11 @@ def lacking_charges(books: Books, report: TradeRecord, trade: TradeRecord, agree
     """Return the part of a report's charges that a trade does not pay yet."""
     present = charges_of(label_charges(books, agreed, report.row.place_of_trade))
     paid, lacking = _totals(books, [*present, *trade.row.added_charges]), []
+    has_parts = (books.row(Pieces, Pieces.key(trade.id)) or Pieces()).parts > 0
+    known = set(paid) if has_parts else set()  # The remainder may not show what the parts have paid.
     for charge in report.charges:
         kind = _kind_of(books, charge)
-        if charge.amount > paid[kind]:
+        if charge.amount > paid[kind] and kind not in known:
             lacking.append(replace(charge, amount=charge.amount - paid[kind]))
         paid[kind] = max(0, paid[kind] - charge.amount)
     return lacking

@@ -22,6 +22,7 @@ from p2pledger.market.features.settlement.transformation import obstacle, transf
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
@@ -32,6 +33,11 @@ MAX_MISSED: Final = 4
 
 def may_match_late(place: BlockContext, row: InstructionRow) -> bool:
     return place.has(Gate.LATE_SIDES) and row.is_bilateral and row.leg_count <= LEGS_IN_BASE_COST
+
+
+def keeps_its_units(place: BlockContext, row: InstructionRow) -> bool:
+    """Return whether an instruction waits through a reorganisation: an unmatched side, or a report in doubt."""
+    return row.is_unmatched and (may_match_late(place, row) or row.origin is Origin.VENUE)
 
 
 def first_missed(
@@ -58,7 +64,7 @@ def require_present_units(books: Books, assets: Iterable[bytes], trade_day: int)
 def with_missed_transformations(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow
 ) -> InstructionRow:
-    """Transform a pair that is being matched by the reorganisations since its trade date. Return its row."""
+    """Transform a pair or report that is being matched by the reorganisations since its trade date. Return its row."""
     legs, after_ms, done = legs_of(books, identifier), 0, set[bytes]()
     while missed := first_missed(books, (leg.asset for leg in legs), row.trade_day, after_ms, done):
         record_ms, change = missed

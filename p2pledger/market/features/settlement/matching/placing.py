@@ -182,6 +182,7 @@ def _match_or_wait(books: Books, place: BlockContext, side: TradeRecord, last: b
             place.effort.is_unusual = True
             match_index.add(books, other.id, statement_of(books, other.id, other.row, with_accounts=True))
             row = replace(row, rule=truncate_rule_name(f"{MATCH_REFUSED}: {refusal.rule}"))
+            put_instruction(books, other.id, replace(other.row, rule=row.rule))
             retry_later(books, place, side)
         else:
             return other.id

@@ -17,6 +17,7 @@ from p2pledger.market.features.settlement.agreement import has_authorised, is_li
 from p2pledger.market.features.settlement.credit.usage import use_commitments
 from p2pledger.market.features.settlement.matching.comparing import lacking_charges
 from p2pledger.market.features.settlement.matching.decision import Answer, decide_report, first_legs, sides_awaiting
+from p2pledger.market.features.settlement.matching.late_sides import with_missed_transformations
 from p2pledger.market.features.settlement.matching.linking import sides_with
 from p2pledger.market.features.settlement.matching.placing import offer_trade, retry_later, waits_for_registration
 from p2pledger.market.features.settlement.matching.trade_keys import (
@@ -80,7 +81,8 @@ def place_report(
         held = load_trade(books, row.conflict) if row.conflict else None
         if held and is_live(books, held.id, held.row):  # It may be the trade of a later report.
             list_by_terms(books, key, held.id, held.row)
-        accept_report(books, place, identifier, _without_doubt(books, report))
+        row = with_missed_transformations(books, place, identifier, _without_doubt(books, report))
+        accept_report(books, place, identifier, row)
         for side in sides:
             offer_trade(books, place, side, identifier)
 

@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.views.break_pairing import FIGURES, Pairing, pair_breaks
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.sides import repeated_trade
+from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import page_of
 from p2pledger.market.reading.days import calendar_of
@@ -88,6 +89,8 @@ class Breaks:
         other_row = require_instruction(self._read.books, other)
         is_duplicate = other_row.matched is Matched.MATCHED
         if not concerns(self._read, other, other_row) or (is_duplicate and not row.own_reference):
+            return None
+        if wait_of(self._read, identifier, row) or wait_of(self._read, other, other_row):
             return None
         sides = terms_of(self._read, identifier, row), terms_of(self._read, other, other_row)
         differences = tuple(

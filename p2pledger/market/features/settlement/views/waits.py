@@ -15,7 +15,6 @@ from p2pledger.market.features.settlement.rows import (
     IN_DOUBT,
     MATCH_REFUSED,
     InstructionRow,
-    require_instruction,
 )
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.versions import Gate
@@ -59,11 +58,11 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
         return Wait("CMIS", sentence, "correct_instruction" if equal else "")
     if equal:
         return _doubt(equal)
-    if other := find_counterpart(books, statement_of(books, identifier, row, with_accounts=True)):
-        for rule in (row.rule, require_instruction(books, other).rule):
-            if rule.startswith(MATCH_REFUSED):
-                return Wait("OTHR", f"its counterpart waits too, but {rule}; the ledger tries again", "wait")
-    return None
+    if not row.rule.startswith(MATCH_REFUSED):
+        return None
+    if find_counterpart(books, statement_of(books, identifier, row, with_accounts=True)) is None:
+        return None
+    return Wait("OTHR", f"its counterpart waits too, but {row.rule}; the ledger tries again", "wait")
 
 
 def _doubt(trade: bytes) -> Wait:
