@@ -16,7 +16,7 @@ def test_every_operation_is_a_method_that_explains_its_fields() -> None:
     for name, kind in OPERATIONS_BY_NAME.items():
         method = getattr(market, name)
         fields = [field.name for field in kind.form] + ["zone"] * (name == "set_calendar")
-        fields += ["own_reference", "common_reference"] * (name == "affirm")
+        fields += ["own_reference", "common_reference", "venue", "otc"] * (name == "affirm")
         assert [*signature(method).parameters] == [*fields, "once", "timeout_s"]
         told = getdoc(method) or ""
         assert all(f"{field}: " in told for field in fields)

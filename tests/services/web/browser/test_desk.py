@@ -336,7 +336,7 @@ def test_a_clerk_states_the_place_of_a_side_in_doubt(office):
                 desk.ann.click("[name=review]")
                 desk.ann.until("return document.querySelector('dialog [name=sign]')")
                 assert shown in desk.ann.text("dialog")
-                desk.ann.sign()
+                assert desk.ann.sign().startswith("Sent for approval: 1.")
             desk.ben.queue("approvals", 2)
             desk.ben.review("approve")
             desk.ben.sign()

@@ -50,8 +50,7 @@ export function decodeOperation(hex) {
 export function withPlace(hex, place) {
   if (!place) return hex;
   const { name, fields } = decodeOperation(hex);
-  const { venue, otc, ...terms } = fields;
-  return encodeOperation(name, { counterparty: "", ...terms, venue: "", ...place });
+  return encodeOperation(name, { counterparty: "", ...fields, venue: "", otc: false, ...place }); // A rules version's fields go together.
 }
 
 /** Converts a decimal text to smallest units, exactly. */
