@@ -348,4 +348,4 @@ def test_a_clerk_states_the_place_of_a_side_in_doubt(office):
                 (False, "VENUE-A"),
             ]
             desk.ben.go("?instruction=A-2")
-            desk.ben.sees("Place of trade VENUE-A")
+            assert "Place of trade VENUE-A" in desk.ben.text()
