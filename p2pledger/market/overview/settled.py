@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.features.escrow.indexes import FULFILLED_ESCROWS
 from p2pledger.market.features.escrow.rules import EscrowStatus
 from p2pledger.market.features.links.indexes import CROSSINGS
 from p2pledger.market.features.payments.indexes import SETTLED_PAYMENTS
 from p2pledger.market.features.payments.rules import PaymentStatus
+from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.indexes import SETTLED_INSTRUCTIONS
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.market.reading.access import PAGE, Reading
@@ -45,7 +47,9 @@ def _settled_at(read: Reading, height: int) -> Iterator[tuple[str, bytes, str, b
     for key, row in _rows_at(read, SETTLED_INSTRUCTIONS, height):
         if row.final.height == height and row.is_principal:
             name = row.name or key.hex()[:8]
-            for leg in legs_of(read.books, key):
+            legs = legs_of(read.books, key)
+            # A netted trade's charges are paid after its cycle, or are only owed.
+            for leg in principal_legs(legs) if is_netted(read.books, row.calendar) else legs:
                 yield "instruction", key, name, leg.giver, leg.taker, leg.asset, leg.amount
     for key, escrow in _rows_at(read, FULFILLED_ESCROWS, height):
         if escrow.ended_height == height and escrow.status is EscrowStatus.FULFILLED:

@@ -4,9 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.books import Books
 from p2pledger.market.catalogue import check_invariants
-from p2pledger.market.features.obligations.rows import DebtCause, Obligation, owe
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.restrictions import terms
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market import rscoin
@@ -25,6 +24,7 @@ from tests.market.authority import by_authority, release
 from tests.market.features.confidential import notes
 from tests.market.features.confidential.notes import announced, pool, tasks
 from tests.market.features.corporate_actions.reorganising import NEW_SHARE
+from tests.market.features.obligations.indebting import indebt
 from tests.market.features.programs.assembly import call, deploy, deployment, functions, pay
 from tests.market.features.programs.sample_programs import PURSE, allow, purse
 from tests.market.features.rscoin import periods
@@ -33,14 +33,6 @@ from tests.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, SHARE, acco
 ALICE, BOB, DAVE, BROKER, CSDC = map(account, ("alice", "bob", "dave", "broker", "csdc"))
 BANK, CMBC, ICBC, ISSUER = map(account, ("pboc", "cmbc", "icbc", "issuer"))
 AUTHORITY, POOL, COLLECTED = ("regulator", "court"), pool_account(BOND), pool_income_id(CASH)
-
-
-def indebt(world, debtor, creditor, asset, amount):
-    with world.version.branch() as branch:
-        books = Books(branch)
-        owe(books, world.place, debtor, creditor, asset, amount, DebtCause.CONTRACT, bytes(32))
-        books.post(branch)
-        world.version = branch.commit()
 
 
 def debts(world, cause=DebtCause.HELD):

@@ -12,6 +12,7 @@ from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.responses.views import Settled
 from tests.market.features.netting.house import (
     CLOSE_MS,
     NET,
@@ -27,8 +28,9 @@ from tests.market.features.netting.house import (
     run,
     traded,
 )
-from tests.market.features.settlement.test_charges import owed
+from tests.market.features.settlement.charging import owed
 from tests.market.market_world import BOND, CASH, account
+from tests.market.reading.queries import seen
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, dvp, leg, state
 
@@ -51,6 +53,8 @@ def test_a_buyer_with_exactly_its_net_debit_settles_and_owes_the_duty():
     run(world)
     assert (audited(world).settled, is_settled(world, trade)) == (1, True)
     assert (money(world, "alice", "bob", "sse", "broker"), owed(world)) == ([994, 0, 6, 4], [(BOB, DUTY.taker, 5)])
+    moved = seen(world, Settled, "settled", state(world, trade).final.height, 0).lines
+    assert [line.amount for line in moved] == [each.amount for each in dvp()]
 
 
 def test_a_removed_trade_pays_no_charge_and_names_its_short_leg():

@@ -4,10 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.settlement.added_charges import add_charges
-from p2pledger.market.features.settlement.rows import LegRow
 from p2pledger.market.features.settlement.views.reports import cash_flows, exposure
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
@@ -19,6 +16,7 @@ from p2pledger.primitives.responses.views import InstructionStatement
 from tests.market.closing import close
 from tests.market.features.netting import house
 from tests.market.features.netting.house import cleared
+from tests.market.features.settlement.charging import add_duty
 from tests.market.features.settlement.fails import ALICE, BOB, CSDC, DAVE, allow, market, run, sold
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.reading.queries import asked
@@ -26,14 +24,6 @@ from tests.market.small_market import key
 from tests.market.trading import TODAY, at, instruct
 
 COURT = account("court")
-
-
-def add_duty(world, trade, amount, payer=BOB):
-    with world.version.branch() as branch:
-        books = Books(branch)
-        add_charges(books, world.place, trade, [LegRow(payer, COURT, CASH, amount)])
-        books.post(branch)
-        world.keep(branch)
 
 
 def owed(world):

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.queue import floods
 from p2pledger.market.features.settlement.queue.rows import WaitByRank
@@ -21,8 +20,9 @@ from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Ti
 from p2pledger.primitives.responses.views import InstructionReasons
 from tests.market.authority import by_authority, release
 from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise
+from tests.market.features.obligations.indebting import indebt
+from tests.market.features.settlement.charging import owed
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, CSDC, DAVE, SSE, allow, market, run, tasks
-from tests.market.interplay.test_segregated_assets import indebt
 from tests.market.market_world import CASH, SHARE, account, in_bulk
 from tests.market.reading.queries import seen
 from tests.market.trading import TODAY, at, calendar, instruct, leg, lock, settle, state
@@ -59,10 +59,6 @@ def second_account(world):
 
 def cash(world):
     return {name: free for name in (*PEOPLE, "sse", "court") if (free := world.free(name, CASH))}
-
-
-def owed(world):
-    return [(row.debtor, row.creditor, row.amount) for _, row in world.books.rows(Obligation)]
 
 
 def is_settled(world, trade):

@@ -13,7 +13,7 @@ from p2pledger.primitives.market.instructions import SetHold, Settle
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from tests.market import market_world
 from tests.market.features.netting.house import NET, house, join, run, traded
-from tests.market.features.settlement.test_added_charges import add_duty
+from tests.market.features.settlement.charging import add_duty
 from tests.market.market_world import BOND, CASH, account
 from tests.market.trading import TODAY, at, dvp, leg, state
 

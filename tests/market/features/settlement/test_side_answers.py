@@ -8,11 +8,11 @@ from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.instructions import Leg, message_salt
 from p2pledger.primitives.responses.matching import PlaceOfTrade, SideAnswers
+from tests.market.closing import close
 from tests.market.features.parties.customers import BOB
 from tests.market.features.settlement.sides import SSE, purchase, sale, state_of, venue_trade, with_venue
 from tests.market.market_world import CASH
 from tests.market.reading.queries import asked, seen
-from tests.market.reading.test_readers import close
 
 
 def ask(world, *sides, reader="alice"):
