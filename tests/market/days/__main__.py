@@ -16,7 +16,7 @@ from tests.market.days.situations import SEEDS_FOR_ALL, missing_situations
 from tests.market.twins.__main__ import seed_range, table
 
 PROGRAM = "python -m tests.market.days"
-BOTH_CORES_EVERY = 25
+BOTH_CORES_EVERY = 50
 """Seeds that are multiples of this also execute each block in Python."""
 
 

@@ -4,6 +4,8 @@ from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInst
 from tests.market.days.day import firm_of
 from tests.market.days.market import ACCOUNTS, allocation_of, place_of
 
+_MATCHING_TASKS = ("affirm", "compare", "cancel", "correct_instruction")
+
 
 class Clerk:
     """``run`` gives her the ledger's views. She sees the trades of her firm, but not how the other firm booked them."""
@@ -14,6 +16,8 @@ class Clerk:
         """The instructions that have been sent, each with its trade, by identifier."""
         self.blocks = {}
         """The blocks that she has yet to allocate, by the identifier under which she knows each."""
+        self.is_slow = False
+        """Whether she leaves a report in doubt for tomorrow, if its trade is not due or allocated today."""
         self._placed, self._cancelled = set(), set()
 
     def allocations(self):
@@ -25,7 +29,8 @@ class Clerk:
     def answers(self, is_closing):
         """Yield her answers to doubts. At the close she also states the place of each side that still waits."""
         vague = [key for key, (side, _) in self.sides.items() if not (side.venue or side.otc or key in self._placed)]
-        states = {key: self._state(key) for key in (*vague, *self.reports) if key not in self._cancelled}
+        reports = [key for key, (_, trade) in self.reports.items() if not (self.is_slow and _can_wait(trade))]
+        states = {key: self._state(key) for key in (*vague, *reports) if key not in self._cancelled}
         # A task list is dear, so she reads it only if something is amiss.
         lines = self.run.tasks(self.firm) if "conflicting" in states.values() else ()
         tasks = {line.reference: line for line in lines if line.what in _MATCHING_TASKS}
@@ -35,7 +40,7 @@ class Clerk:
             elif is_closing and states[key] == "waiting":
                 yield self._state_place(key, "a waiting side")
         for key, task in tasks.items():
-            if key in self.reports and key not in self._cancelled:
+            if key in reports and key not in self._cancelled:
                 yield self._answer_report(key, task.account)
 
     def _state_place(self, key, subject):
@@ -50,7 +55,7 @@ class Clerk:
 
         A side with the venue's reference gets its report without her help, so she does not count it.
         """
-        report, trade = self.reports[key]
+        _, trade = self.reports[key]
         paired = [
             side
             for side, booked in self.sides.values()
@@ -63,10 +68,11 @@ class Clerk:
             self.run.counts["answers", "a report repeats a pair"] += 1
             return Cancel(key, account)
         self.run.counts["answers", "a report is separate"] += 1
-        return Affirm(key, account, report.digest, separate=True)
+        return Affirm(key, account, self.run.view("instruction", key).digest, separate=True)
 
     def _state(self, identifier):
         return self.run.status(identifier).state
 
 
-_MATCHING_TASKS = ("affirm", "compare", "cancel", "correct_instruction")
+def _can_wait(trade):
+    return trade.settlement_day and not trade.allocations

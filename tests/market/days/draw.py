@@ -26,7 +26,7 @@ _STATERS = ("report",), ("report",), ("payer",), ("payer",), ("payer", "report")
 def draw(seed):
     generator = random.Random(seed)
     actions = [generator.choice(SECURITIES) * (generator.random() < 0.3) for _ in range(2)]
-    day, size = Day((), seed, *actions), generator.randint(5, 9)
+    day, size = Day((), seed, *actions), generator.randint(4, 8)
     while len(day.trades) < size:
         model = generator.choice(day.trades) if day.trades and generator.random() < 0.55 else None
         for _ in range(8):

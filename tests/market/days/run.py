@@ -74,10 +74,15 @@ class Run:
         for message in messages:
             sessions[message.may_come_overnight and generator.random() < 0.25].append(message)
         self.counts["orders", "a side after a split"] += any(each.trade.security == day.split for each in sessions[1])
+        are_clerks_slow = generator.random() < 0.6
         for number, session in enumerate(sessions):
+            for clerk in self.clerks.values():
+                clerk.is_slow = are_clerks_slow and not number
             self._wait_until(at(TODAY + number, 9))
             self.log.append(f"day {number}:")
             self._send_session(session, generator)
+            if session or are_clerks_slow:
+                self._finish_answers(number)
             if day.dividend and not number:
                 self._send_messages([Message(funding_of(day))])
             for hour in 12, 18:
@@ -90,17 +95,24 @@ class Run:
     def _send_session(self, messages, generator):
         start_ms, pause = self.world.now_ms, generator.randrange(len(messages) + 1)
         sent = 0
-        while block := messages[sent : sent + generator.randint(1, 6)]:
+        while block := messages[sent : sent + generator.randint(1, 8)]:
             self._wait_until(start_ms + sent * MINUTE_MS)
             self._send_messages(block)
             if sent < pause <= sent + len(block):
                 self._answer(is_closing=False)
             sent += len(block)
-        for _ in range(MAX_ROUNDS if messages else 0):
+
+    def _finish_answers(self, day_number):
+        answered = self._count_answered_reports()
+        for _ in range(MAX_ROUNDS):
             if not self._answer(is_closing=False) and not self._answer(is_closing=True):
-                return
-        if messages:
+                break
+        else:
             self.refusals.append("the clerks never finish")
+        self.counts["orders", "a doubt overnight"] += bool(day_number) and self._count_answered_reports() > answered
+
+    def _count_answered_reports(self):
+        return self.counts["answers", "a report repeats a pair"] + self.counts["answers", "a report is separate"]
 
     def _send_messages(self, messages):
         sent = [each for each in messages if each.step]

@@ -29,7 +29,13 @@ SITUATIONS = {
     "equal trades": ("at venues", "OTC", "of both kinds", "whose sides can cross", "between other customers"),
     "fails": ("penalised", "novated"),
     "markets": MARKETS,
-    "orders": ("a side after a split", "a pair before its report", "a pair before its allocation", "a linked side"),
+    "orders": (
+        "a side after a split",
+        "a doubt overnight",
+        "a pair before its report",
+        "a pair before its allocation",
+        "a linked side",
+    ),
     "sides": (*_SIDES.values(), "none", "of an allocation", "of a transfer between named customers"),
 }
 """A run of ``SEEDS_FOR_ALL`` seeds or more must reach each of these."""

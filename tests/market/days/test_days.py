@@ -38,6 +38,17 @@ def test_a_check_finds_a_fault_of_version_8_that_the_newest_rules_lack(fault):
     assert findings_in_some_order(trades, NEWEST_RULES) == set()
 
 
+@pytest.mark.slow
+def test_a_report_in_doubt_outlasts_a_split():
+    trades = [
+        Trade(1, "a", "b", REFERENCE, REFERENCE, settlement_day=1),
+        Trade(2, "a", "b", None, None, "sse", settlement_day=1, charges=(DUTY,)),
+    ]
+    results = [check(Day(tuple(trades), order_seed, split="bond"), NEWEST_RULES) for order_seed in range(12)]
+    assert [result.findings for result in results if result.findings] == []
+    assert any(result.counts["orders", "a doubt overnight"] for result in results)
+
+
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_seeded_day(seed):
     assert check(draw(seed), NEWEST_RULES, in_both_cores=seed == 1).findings == {}
@@ -56,7 +67,7 @@ def test_seeded_days_find_nothing_and_reach_every_situation():
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["shuffling", "charges"])
 def test_seeded_days_fail_under_version_8_and_shrink(name):
-    failing = next(day for day in map(draw, range(1, 30)) if name in check(day, 8).findings)
+    failing = next(day for day in map(draw, range(1, 100)) if name in check(day, 8).findings)
     day, lines = shrink(failing, 8, name)
     assert lines
     assert len(day.trades) <= 2

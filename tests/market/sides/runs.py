@@ -29,6 +29,9 @@ SCENARIOS = {
         make_deal(1, Terms("a/1", "b/1", 7, 700, "T-1"), ("library", "iso")): ({"buyer": "c"}, {"trade_date": -1}),
     },
     "venue": {
+        make_deal(1, ON_VENUE, ("import", "fix"), omissions=(("place",), ("place",))): ({}, {"quantity": 70}),
+    },
+    "named-venue": {
         make_deal(1, ON_VENUE, ("import", "fix"), omissions=((), ("place",))): ({"cash": 707}, {"quantity": 70}),
     },
     "no-place": {

@@ -43,6 +43,8 @@ async def test_all_short_sequences(scenario):
     assert counts["bookings", "settled once"]
     if scenario == "venue":
         assert all(counts["sides became", status] for status in Status if status is not Status.IN_DOUBT)
+    if scenario == "named-venue":
+        assert not counts["sides became", Status.MATCHED]
     if scenario == "no-place":
         assert counts["sides became", Status.IN_DOUBT]
         assert counts["reports became", Status.IN_DOUBT]
