@@ -116,6 +116,19 @@ def test_only_an_explicit_venue_turns_a_row_of_both_sides_into_a_side(market):
 
 
 @pytest.mark.slow
+def test_a_row_of_both_sides_does_not_repeat_an_allocation_of_the_firms_own_block(market):
+    for party in (SELLER, BUYER):
+        market.load(party, "block,4,40").check()
+    ledger = market.cluster.ledger()
+    block = ledger.client.instruction_list(by=ledger.names().accounts[SELLER], reference="block").statement.lines[0]
+    shares = {"allocations": f"{BUYER},1; {BUYER},3", "agreed_by": SELLER}
+    ledger.do("allocate_block", instruction=block.line.id.hex(), account=BUYER, asset=BOND, **shares).check()
+    report = market.load(SELLER, "a,1,10", own_side=False)
+    assert (report.drafts, discrepancies(report)) == ({}, {"a": "conflicting"})
+    assert market.delivered() == 4
+
+
+@pytest.mark.slow
 def test_more_equal_rows_than_one_query_holds_book_each_trade_once(market, monkeypatch):
     monkeypatch.setattr("p2pledger.services.importing.answers.MAX_ANSWERED_SIDES", 2)
     market.report(1, 1, 1)

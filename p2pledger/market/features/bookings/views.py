@@ -17,7 +17,14 @@ from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
 from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, principal_of
+from p2pledger.market.features.settlement.rows import (
+    ALLOCATED,
+    InstructionRow,
+    LegRow,
+    Settlement,
+    legs_of,
+    principal_of,
+)
 from p2pledger.market.reading.access import Reading, operations_of, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index
@@ -125,6 +132,8 @@ def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
 
 
 def _is_routine(read: Reading, firm: bytes, key: bytes, row: InstructionRow) -> bool:
+    if row.rule == ALLOCATED and read.place.has(Gate.PLACE_OF_TRADE):  # A row may be one of its allocations.
+        return False
     if row.own_reference:
         return row.by == firm and key == object_id(Instruct.code, firm, own_reference_salt(row.own_reference))
     if read.place.has(Gate.DEALS_BOOKED_ONCE) and _is_unattributed(read.books, row):
