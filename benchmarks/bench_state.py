@@ -1,6 +1,7 @@
 """One real validator with a state larger than its cache: memory, restarts, CPU time, bytes written and latency.
 
     python benchmarks/bench_state.py [--investors 10000000] [--markets small large] [--rows cache restart ...]
+    python benchmarks/bench_state.py --life [--investors 100000] [--retained 200000] [--cache-mib 64]
 
 The large market has these investors, with two holdings each, and a fifth as many retained trades (``large_market.py``).
 The small one has a tenth of both. Trades have two signatures, and draw their investors uniformly. The rows are:
@@ -13,6 +14,9 @@ The small one has a tenth of both. Trades have two signatures, and draw their in
 
 Except for latency, trades are signed beforehand and saturate the node. Its figures include the checkpoint at its stop.
 Memory is sampled ten times a second. It needs Linux, and 40 GB in ``--directory``, where later runs reuse the markets.
+
+``--life`` follows own-side trades from entry to retirement without a node (``trade_life.py``): with all rows cached,
+and behind the cache while the log is compacted. It needs 3 GB. Give each release its own ``--directory``.
 """
 
 from __future__ import annotations
@@ -33,6 +37,7 @@ from tempfile import TemporaryDirectory
 
 import trio
 from large_market import BOND, BROKERS, CASH, identifier, instructions, new_chain, own_sides, write_market
+from trade_life import fill_market, measure_life
 
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.nodes import NodeProcess
@@ -55,6 +60,9 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.open_trades import OpenTrades
 
 ROWS = ("cache", "restart", "join", "index", "latency")
+LIFE_ROWS = ("cached", "compacting")
+DEFAULTS = {"investors": 10_000_000, "cache_mib": 512, "trades": 200_000}
+LIFE_DEFAULTS = {"investors": 100_000, "cache_mib": 64, "trades": 10_000}
 GROUP, GROUPS_IN_FLIGHT, MIB = 100, 20, 2**20
 CHAIN = new_chain()
 KEYS = [CHAIN.keypair(name) for name in BROKERS]
@@ -272,21 +280,44 @@ class Market:
         self.report("", f"{written:,.0f} B a trade, {rate:,.0f}/s, {run.memory()}")
 
 
+def report_life(directory: Path, options: argparse.Namespace) -> None:
+    folder = directory / f"life-{options.investors}-{options.retained}-{options.retired}"
+    if not (folder / "progress").exists():
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir(parents=True)
+        fill_market(folder, options.investors, options.retained, options.retired)
+    for row in options.life or LIFE_ROWS:
+        cache_mib = options.cache_mib if row == "compacting" else 0
+        print(f"a cache of {cache_mib} MiB, compacting" if cache_mib else "all cached", flush=True)
+        for label, text in measure_life(folder, cache_mib, options.trades, options.days_to_settle):
+            print(f"  {label:22}{text}", flush=True)
+
+
 async def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--investors", type=int, default=10_000_000)
+    parser.add_argument("--investors", type=int, help="default: 10,000,000, or 100,000 with --life")
     parser.add_argument("--markets", nargs="+", choices=("small", "large"), default=("small", "large"))
     parser.add_argument("--rows", nargs="*", choices=ROWS, default=ROWS)
-    parser.add_argument("--cache-mib", type=int, default=512)
-    parser.add_argument("--trades", type=int, default=200_000, help="in each measurement of a trade's cost")
+    parser.add_argument("--cache-mib", type=int, help="default: 512, or 64 with --life")
+    parser.add_argument("--trades", type=int, help="in each measurement; default: 200,000, or 10,000 with --life")
     parser.add_argument("--warm-up", type=int, default=0, help="trades before the row 'restart', to reach compaction")
     kind = parser.add_mutually_exclusive_group()
     kind.add_argument("--own-sides", action="store_true", help="each party sends its side, with an own reference")
     kind.add_argument("--two-sided", action="store_true", help="trade by instructions instead of transfers")
     parser.add_argument("--minutes", type=float, default=10, help="of the row 'latency'")
     parser.add_argument("--directory", type=Path, help="default: a temporary one")
+    life = parser.add_argument_group("a trade's whole life")
+    life.add_argument("--life", nargs="*", choices=LIFE_ROWS, help="default: both")
+    life.add_argument("--retained", type=int, default=200_000, help="settled trades in the state")
+    life.add_argument("--retired", type=int, default=1_000_000, help="trades in the duplicate window")
+    life.add_argument("--days-to-settle", type=int, choices=(0, 1), default=0, help="of the measured trades")
     options = parser.parse_args()
+    for name, default in (DEFAULTS if options.life is None else LIFE_DEFAULTS).items():
+        setattr(options, name, getattr(options, name) or default)
     with TemporaryDirectory() as temporary:
+        if options.life is not None:
+            report_life(options.directory or Path(temporary), options)
+            return
         for name in options.markets:
             investors = options.investors // (2 if name == "large" else 20) * 2
             market = Market(Path(options.directory or temporary, str(investors)), investors, options)

@@ -26,6 +26,7 @@ from p2pledger._reference import (
     Verdict,
     verify_zip215,
 )
+from p2pledger._reference import trade_records as trade_records
 from p2pledger._reference.arguments import as_bytes as as_bytes
 from p2pledger._reference.arguments import as_rows as as_rows
 from p2pledger._reference.evm import opcodes, trace_program

@@ -22,6 +22,8 @@ from typing import Any, Final, TypeAlias
 
 from p2pledger._reference.scan import Columns
 from p2pledger._reference.state import Version
+from p2pledger._reference.trade_records import STORED
+from p2pledger._reference.trade_rows import TRADE_TABLES
 
 Record: TypeAlias = tuple[bytes, int, bytes | None]
 """A key, a height, and a value or None for a deletion."""
@@ -78,7 +80,7 @@ def subtree_records(state: Version, table: int, height: int, records: bytes) -> 
 
 
 def _subtree(state: Version, table: int, first: int) -> bytes:
-    for key, value in state.scan(table, bytes([first]), None, 1):
+    for key, value in state.scan(table + STORED * (table in TRADE_TABLES), bytes([first]), None, 1):
         hashed = sha256(bytes((2, table)) + key + value).digest()
         for bit, sibling in state.prove(table, key).path:
             if bit >= 8:  # The first row is on the left of each fork.

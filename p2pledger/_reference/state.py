@@ -2,6 +2,8 @@
 
 A *version* is the roots of 64 trees and never changes; a *branch* is 64 roots that its one owner replaces. ``commit``
 computes all hashes, so that readers of a version only ever read.
+
+The rows of instructions may be stored in the records of their trades. ``trade_rows.py`` says which methods hide that.
 """
 
 import itertools
@@ -11,6 +13,7 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import Self
 
+from p2pledger._reference import trade_rows
 from p2pledger._reference.arguments import as_bytes, as_gas, as_index, as_limit, as_uint64, as_width, check_int
 from p2pledger._reference.codec import decode_value, encode_value, has_shape
 from p2pledger._reference.execute import (
@@ -23,6 +26,7 @@ from p2pledger._reference.execute import (
 )
 from p2pledger._reference.pretrade import check_trades
 from p2pledger._reference.scan import Columns
+from p2pledger._reference.trade_records import pack_trades
 from p2pledger._reference.tree import Tables, differences
 from p2pledger._reference.values import (
     KEY_WIDTH_MAX,
@@ -54,9 +58,20 @@ _CHUNK_OVERHEAD = 16
 def _check_scan(
     tables: Tables, table: int, prefix: bytes, after: bytes | None, limit: int
 ) -> list[tuple[bytes, bytes]]:
-    number, start = tables.check_prefix(table, prefix)
+    number, is_view = trade_rows.resolve_table(tables, table)
+    _, start = tables.check_prefix(number, prefix)
     cursor = None if after is None else as_width(after, tables.widths[number], "after")
+    if is_view:
+        return list(
+            itertools.islice(trade_rows.iterate_rows(tables, number, start, cursor), min(as_limit(limit), 2**31 - 1))
+        )
     return tables.scan(number, start, cursor, as_limit(limit))
+
+
+def _get(tables: Tables, table: int, key: bytes) -> bytes | None:
+    number, is_view = trade_rows.resolve_table(tables, table)
+    _, key = tables.check_key(number, key)
+    return trade_rows.get_row(tables, number, key) if is_view else tables.get(number, key)
 
 
 def _has_any(tables: Tables, table: int, keys: Iterable[bytes]) -> bool:
@@ -95,8 +110,7 @@ class Version:
 
     def get(self, table: int, key: bytes) -> bytes | None:
         """Return the value of a key, or None."""
-        tables = self._tables()
-        return tables.get(*tables.check_key(table, key))
+        return _get(self._tables(), table, key)
 
     def has_any(self, table: int, keys: Iterable[bytes]) -> bool:
         """Return whether there is a row for one of these keys."""
@@ -153,17 +167,24 @@ class Version:
         every row is new.
         """
         tables, before = self._tables(), _as_version(since)._tables()
-        number = tables.check_table(table)
+        number, is_view = trade_rows.resolve_table(tables, table)
         if before.widths[number] not in (0, tables.widths[number]):
             raise ValueError(f"table {number} has keys of other widths in the two versions")
         cursor = None if after is None else as_width(after, tables.widths[number], "after")
-        found = differences(before.rest(number, after=cursor), tables.rest(number, after=cursor))
+        if is_view:
+            found = trade_rows.iterate_changes(before, tables, number, cursor)
+        else:
+            found = differences(before.rest(number, after=cursor), tables.rest(number, after=cursor))
         return list(itertools.islice(found, as_limit(limit)))
 
     def changed_tables(self, since: "Version") -> list[int]:
-        """Return the numbers of the tables that differ from those of `since`, ascending."""
+        """Return the numbers of the tables that differ from those of `since`, ascending.
+
+        Once there are records of trades, the three tables of instructions are listed together.
+        """
         tables, before = self._tables(), _as_version(since)._tables()
-        return [table for table in range(TABLES) if tables.table_root(table) != before.table_root(table)]
+        trades = trade_rows.TRADE_TABLES if trade_rows.records_may_differ(before, tables) else ()
+        return [each for each in range(TABLES) if each in trades or tables.table_root(each) != before.table_root(each)]
 
     def size(self, table: int, prefix: bytes = b"") -> tuple[int, int]:
         """Return the number of rows with this prefix, and the bytes of their keys and values."""
@@ -224,7 +245,7 @@ class Branch:
     def get(self, table: int, key: bytes) -> bytes | None:
         """Return the value of a key, or None."""
         with self._owned() as tables:
-            return tables.get(*tables.check_key(table, key))
+            return _get(tables, table, key)
 
     def has_any(self, table: int, keys: Iterable[bytes]) -> bool:
         """Return whether there is a row for one of these keys."""
@@ -247,11 +268,15 @@ class Branch:
     def put(self, table: int, key: bytes, value: bytes) -> None:
         """Sets the value of a key. Values have up to 16 MiB."""
         with self._owned() as tables:
-            number, row_key = tables.check_key(table, key)
+            number, is_view = trade_rows.resolve_table(tables, table)
+            _, row_key = tables.check_key(number, key)
             row_value = as_bytes(value, "value")
             if len(row_value) > VALUE_SIZE_MAX:
                 raise ValueError(f"value must have at most {VALUE_SIZE_MAX} bytes")
-            tables.put(number, row_key, row_value)
+            if is_view:
+                trade_rows.put_row(tables, number, row_key, row_value)
+            else:
+                tables.put(number, row_key, row_value)
 
     def import_chunk(self, data: bytes, keeps_rows: bool = True) -> None:
         """Adds the rows of a snapshot chunk, which must follow all rows that are there.
@@ -280,7 +305,9 @@ class Branch:
     def delete(self, table: int, key: bytes) -> bool:
         """Deletes a row; False if there is none."""
         with self._owned() as tables:
-            return tables.delete(*tables.check_key(table, key))
+            number, is_view = trade_rows.resolve_table(tables, table)
+            _, key = tables.check_key(number, key)
+            return trade_rows.delete_row(tables, number, key) if is_view else tables.delete(number, key)
 
     def delete_prefix(self, table: int, prefix: bytes, limit: int | None = None) -> int:
         """Delete the first ``limit`` rows whose keys have this prefix, or all, and return their number."""
@@ -517,6 +544,15 @@ class Branch:
             for name, value in (("time_ms", time_ms), ("before_ms", before_ms), ("budget", budget)):
                 as_uint64(value, name)
         return 0, after, 2**64 - 1, []
+
+    def pack_trades(self, parent: Version) -> None:
+        """Write the instructions that are new or changed since `parent` into the records of their trades.
+
+        No row that `get` returns changes (trade_records.py).
+        """
+        older = _as_version(parent)
+        with self._owned() as tables:
+            pack_trades(tables, older._tables())
 
     def index_instructions(self, before: Version, after: Version, asset_cursor: bytes = b"") -> bool:
         """Update the instruction indexes from the changes between two versions. Return False if the caller must do it.

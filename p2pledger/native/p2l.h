@@ -240,7 +240,7 @@ void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, u
                      const uint8_t *prefix, size_t prefix_size, const uint8_t *after);
 int p2l_cursor_next(struct p2l_cursor *cursor, struct p2l_span *key, struct p2l_span *value);
 /* The next row in which two states differ, by a cursor in each, opened alike. The data of a value is NULL where the row is
- * not there. Both states need p2l_state_hash before; what they share is passed over whole. */
+ * not there. What they share is passed over whole. Without p2l_state_hash, a long row that was written back unchanged differs too. */
 int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, struct p2l_span *key, struct p2l_span *was,
                        struct p2l_span *is);
 

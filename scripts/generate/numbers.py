@@ -6,6 +6,7 @@ from pathlib import Path
 from p2pledger import core
 from p2pledger.engine.ledger import gas
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
+from p2pledger.engine.ledger.trade_records import LastTradeNumber
 from p2pledger.market.conditions import debts
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
@@ -183,6 +184,11 @@ def header() -> str:
         "INDEX_SUBJECT_BYTES": SUBJECT_BYTES,
         **{f"INDEX_{name}": getattr(indexes, name).number for name in _INDEXES},
         "INDEX_INSTRUCTIONS_BY_ASSET": indexes.INSTRUCTIONS_BY_ASSET.number,
+        "GENERATION_RECORDS": core.trade_records.GENERATION_RECORDS,
+        "INDEX_PARTICIPATIONS_BY_GENERATION": indexes.PARTICIPATIONS.generations,
+        "INDEX_REFERENCES_BY_GENERATION": indexes.REFERENCES.generations,
+        "LAST_TRADE_NUMBER": LastTradeNumber.kind,
+        "STORED_TABLES": core.trade_records.STORED,
         "INDEX_OFFERS_BY_ASSET": OFFERS_BY_ASSET.number,
         "INDEX_CROSSINGS": CROSSINGS.number,
         "INDEX_SHARES": SHARES.number,

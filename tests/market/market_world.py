@@ -25,9 +25,11 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Row, RowWritten
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.engine.ledger.trade_records import LastTradeNumber, has_records, is_loose, stored_table
 from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python, simulate
@@ -50,7 +52,7 @@ from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from tests.market.small_market import header, key
+from tests.market.small_market import altered, header, key
 
 ROLES = {
     "operator": ("operator",),
@@ -161,7 +163,22 @@ class World:
         """A test may go back to earlier rules, which no network does. The later indexes would then become stale."""
         super().__setattr__(name, value)
         if name == "rules_version" and hasattr(self, "version"):
+            self._unpack_records()
             self._drop_later_indexes()
+
+    def _unpack_records(self) -> None:
+        if Gate.TRADE_RECORDS.applies(self.rules_version) or not has_records(self.version):
+            return
+        with self.version.branch() as branch:
+            for identifier, row in rows(self.version, Table.INSTRUCTIONS):
+                branch.delete(Table.INSTRUCTIONS, identifier)  # Its legs and affirmations become loose.
+                branch.put(Table.INSTRUCTIONS, identifier, row)
+            for row_key, stored in rows(self.version, stored_table(Table.LEGS)):
+                if not is_loose(Table.LEGS, row_key, stored):
+                    branch.delete(stored_table(Table.LEGS), row_key)
+            place = replace(self.place, rules_version=Gate.TRADE_RECORDS.since)
+            loose, _ = update_indexes(CATALOGUE.indexes, self.version, branch.commit(), place, in_bulk=True)
+        self.version = altered(loose, LastTradeNumber.table, LastTradeNumber.key(), None)
 
     def _drop_later_indexes(self) -> None:
         gate = Gate.OPEN_BUSINESS_FOLLOWS
@@ -173,7 +190,9 @@ class World:
                 self.version = branch.commit()
 
     def keep(self, branch: core.Branch) -> None:
-        """Go on with rows that a test has written by hand, and index them as a block would."""
+        """Go on with rows that a test has written by hand, and pack and index them as a block would."""
+        if Gate.TRADE_RECORDS.applies(self.rules_version):
+            branch.pack_trades(self.version)
         self.version, _ = update_indexes(CATALOGUE.indexes, self.version, branch.commit(), self.place, in_bulk=True)
 
     # Transactions

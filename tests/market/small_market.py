@@ -19,6 +19,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.ledger.trade_records import stored_table
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.market.history.report import movements
@@ -140,7 +141,7 @@ def batch(transactions: Sequence[bytes], *, sequence: int = 0, scanner: ModuleTy
 def copy_into(implementation: ModuleType, version: core.Version) -> core.Version:
     """The same state in one of the two cores."""
     branch = implementation.empty_state(KEY_WIDTHS).branch()
-    for table in Table:
+    for table in map(stored_table, Table):
         for row_key, row in rows(version, table):
             branch.put(table, row_key, row)
     return branch.commit()

@@ -170,7 +170,8 @@ def test_the_core_treats_any_row_of_a_later_version_as_one_that_it_cannot_read(s
                 _, *values = decode_trusted(value, what="row")
                 usual = result_with(version, step, table, row_key, value)
                 unreadable = result_with(version, step, table, row_key, b"\xc1")
-                assert unreadable in (usual, (0, version.root())), (table, row_key)
+                untouched = result_with(version, lambda branch: 0, table, row_key, value + b"\xc1")
+                assert unreadable in (usual, untouched), (table, row_key)
                 for later in ((9, *values, 1), (9, *values)):
                     assert result_with(version, step, table, row_key, encode(later)) == unreadable, (table, row_key)
                 if unreadable != usual:

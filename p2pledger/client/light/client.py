@@ -14,7 +14,7 @@ A node can withhold newer blocks, so look at a header's time. It cannot roll bac
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -25,6 +25,14 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.engine.directory.trusted_header import parse_trusted_block
 from p2pledger.engine.ledger.finality import Finality, decode_header
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
+from p2pledger.engine.ledger.trade_records import (
+    STORED_TRADE_TABLES,
+    TRADE_TABLES,
+    is_loose,
+    places_in_record,
+    read_through,
+    stored_table,
+)
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality, fetch_validator_proofs
 from p2pledger.engine.rpc.read_ahead import ReadAhead
@@ -34,6 +42,7 @@ from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.proofs.holding_proof import ProvedHolding, holding_under, proved_owner, proved_row, rows_to_prove
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.market.lookalikes import name_keys
@@ -43,6 +52,7 @@ from p2pledger.primitives.responses.queries import ProofsAnswer
 
 __all__ = ["LightClient"]
 
+_MAX_RECORD_QUERIES: Final = 4
 _FORMAT_VERSION: Final = 1
 _PINNED_FORMAT_VERSION: Final = 2
 _MAX_FILE_BYTES: Final = 16 * 1_048_576
@@ -115,8 +125,30 @@ class LightClient:
 
     async def row(self, client: Client, table: int, key: bytes) -> tuple[int, bytes | None]:
         """Return the height of the newest certified state and a row of it. The row is None if it is proved absent."""
-        finality, [proof] = await self._fetch_verified_rows(client, [(table, key)])
-        return finality.header.height - 1, proved_row(finality.header.parent_state_root, proof, (table, key))
+        try:
+            finality, [proof] = await self._fetch_verified_rows(client, [(table, key)])
+        except RequestFailed as error:
+            if error.code != "in_record" or table not in TRADE_TABLES:
+                raise
+            return await self._fetch_trade_row(client, table, key)
+        row = proved_row(finality.header.parent_state_root, proof, (table, key))
+        may_be_packed = table in TRADE_TABLES and Gate.TRADE_RECORDS.applies(finality.header.protocol_version)
+        if may_be_packed and (row is None or not is_loose(table, key, row)):
+            return await self._fetch_trade_row(client, table, key)  # Only its pointer shows that no record has it.
+        return finality.header.height - 1, row
+
+    async def _fetch_trade_row(self, client: Client, table: int, key: bytes) -> tuple[int, bytes | None]:
+        """Prove a row through its instruction's pointer and record. A pointer may change between two queries."""
+        places = [(stored_table(Table.INSTRUCTIONS), key[:32]), (stored_table(table), key)]
+        for _ in range(_MAX_RECORD_QUERIES):
+            finality, proofs = await self._fetch_verified_rows(client, places)
+            stored = [(STORED_TRADE_TABLES[number], name) for number, name in places]
+            root = finality.header.parent_state_root
+            rows = {place: proved_row(root, proof, place) for place, proof in zip(stored, proofs, strict=True)}
+            with suppress(KeyError):
+                return finality.header.height - 1, read_through(lambda *place, rows=rows: rows[place], table, key)
+            places = [*places_in_record(key[:32], rows[stored[0]]), (stored_table(table), key)]
+        raise PeerFault("the node does not prove the record that holds this row", code="wrong_row")
 
     async def account(self, client: Client, name: str) -> bytes:
         """Return the account of a name: a founder's from the genesis, and a later party's with a proof.

@@ -19,7 +19,8 @@ from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import Access, NoAnswer, NotEntitled, QueryEffort
 from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.proofs import prove, proved_keys
-from p2pledger.engine.ledger.tables import KEY_WIDTHS
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.ledger.trade_records import STORED_TRADE_TABLES, is_in_record
 from p2pledger.engine.network.contents import prepare_transactions_answer
 from p2pledger.engine.network.proved_logs import LOG_QUERY, prepare_log
 from p2pledger.engine.network.storage_queries import (
@@ -299,22 +300,37 @@ def runs_programs(query: Query, node: Node) -> bool:
 
 
 def _answer_row(node: Node, fields: Fields, reader: Access) -> answers.RowAnswer:
-    """Answer the query ``row`` from the newest certified state, with a proof, the header and its finalisation."""
+    """Answer the query ``row`` from the newest certified state, with a proof, the header and its finalisation.
+
+    A row in a trade's record has no proof of its own. It comes with that of its pointer, never with one of absence.
+    """
     table, key = _parse_table_and_key(fields, reader)
     version, height, finalisation = _certified_state(node)
-    value, proof = version.get(table, key), prove(version, table, key)
-    reader.require_proofs([proved_keys(proof)])
+    value, is_packed = version.get(table, key), is_in_record(version, table, key)
+    proof = prove(version, Table.INSTRUCTIONS, key[:32]) if is_packed else prove(version, table, key)
+    reader.require_proofs([(table, key, key) if is_packed else proved_keys(proof)])
     return answers.RowAnswer(height, value, proof, node.final_block.encode(), finalisation)
 
 
 def _answer_proofs(node: Node, fields: Fields, reader: Access) -> answers.ProofsAnswer:
-    """Return proofs of several rows under one certified root, which separate ``row`` queries cannot guarantee."""
-    wanted = []
+    """Return proofs of several rows under one certified root, which separate ``row`` queries cannot guarantee.
+
+    A row in a trade's record is refused with ``in_record``. The client then asks for the stored rows that hold it.
+    """
+    wanted, as_read = [], []
     for item in fields.array("rows", most=_MAX_PROOFS):
-        wanted.append(_parse_table_and_key(Fields(item, what="row to prove", count=2), reader))
+        is_stored = type(item) is tuple and len(item) == 2 and item[0] in STORED_TRADE_TABLES
+        row = Fields((STORED_TRADE_TABLES[item[0]], item[1]) if is_stored else item, what="row to prove", count=2)
+        wanted.append(_parse_table_and_key(row, reader))
+        as_read += [] if is_stored else wanted[-1:]
     version, height, finalisation = _certified_state(node)
     proofs = tuple([prove(version, *place) for place in wanted])
-    reader.require_proofs([proved_keys(proof) for proof in proofs])
+    packed = [place for place in as_read if is_in_record(version, *place)]
+    shown = (proved_keys(proof) for place, proof in zip(wanted, proofs, strict=True) if place not in packed)
+    reader.require_proofs([*shown, *((table, key, key) for table, key in packed)])
+    if packed:
+        what = f"this row of table {Table(packed[0][0]).name} is in its trade's record, and has no proof of its own"
+        raise NoAnswer("in_record", what)
     return answers.ProofsAnswer(height, proofs, node.final_block.encode(), finalisation)
 
 

@@ -38,8 +38,8 @@ from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, T
 from p2pledger.primitives.schema.field_types import Account, AssetName, Digest
 
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
-_ABRIDGED_TABLES: Final = 29, 30
-"""CALENDARS and INSTRUCTIONS, whose newest fields a node sends only on request."""
+_ABRIDGED_TABLES: Final = 29, 30, 31, 32
+"""CALENDARS, INSTRUCTIONS, LEGS and AFFIRMATIONS, whose newest fields a node sends only on request."""
 
 
 class NodeQueries(Failover):
@@ -149,7 +149,7 @@ class NodeQueries(Failover):
 
         ``after`` is the previous page's last key.
         """
-        for known in (8, True) if table in _ABRIDGED_TABLES else ():  # True stands for rules version 7.
+        for known in (9, 8, True) if table in _ABRIDGED_TABLES else ():  # True stands for rules version 7.
             try:
                 return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit, known)
             except RequestFailed as error:

@@ -26,6 +26,7 @@ from p2pledger import core
 from p2pledger.engine.application import application_or_default
 from p2pledger.engine.directory.config import NEVER_VOTED_FILE, ServerConfig
 from p2pledger.engine.ledger.snapshot import export_chunks
+from p2pledger.engine.ledger.trade_records import stored_table
 from p2pledger.engine.network.effects import Effect, Halt, Identity, Log, Persist
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server.clock import Clock
@@ -256,7 +257,7 @@ class StoredMachine(Machine):
     def final_state(self, earlier: core.Version) -> core.Version | None:
         if self.peer is not None:
             with suppress(core.StateUnreadable), earlier.branch() as copy:
-                for table in self.peer.final_version.changed_tables(earlier):
+                for table in map(stored_table, self.peer.final_version.changed_tables(earlier)):
                     for key, _, value in self.peer.final_version.changes(earlier, table, None, 2**40):
                         copy.delete(table, key) if value is None else copy.put(table, key, value)
                 return copy.commit()

@@ -14,8 +14,8 @@ A block names batches; here they arrive as columns, checked and in the order in 
 Once the payer is known to have signed, a used idempotency key refuses the transaction (``features/idempotency/``).
 
 Before the transactions the engine's own rows are updated (``elections/``), and then the scheduled tasks run
-(``market/agenda.py``); after them the proposer of the block gets the fees and the reward, and the indexes of the views
-are updated (``market/features/indexes/``).
+(``market/agenda.py``); after them the proposer of the block gets the fees and the reward, the instructions are packed
+into their trades' records (``ledger/trade_records.py``), and the views' indexes are updated (``features/indexes/``).
 
 Rule by rule in Python is slow. So a block is executed in runs: the core executes transfers, locks, releases, standing
 offers, instructions, trading orders, channel entries and plain calls of programs by the same rules, those about
@@ -266,6 +266,8 @@ def _execute(
         block_work += 2 * surcharges.spent if surcharges else 0
         block_work += gas.spent // GAS_PER_WORK if most_work else 0
         count_block(parent, branch, place, sum(len(columns.data) for columns in batches), block_work)
+        if place.has(Gate.TRADE_RECORDS):
+            branch.pack_trades(parent)
         version = branch.commit()
     version = wake_queues(parent, version, place)
     version, index_faults = update_indexes(CATALOGUE.indexes, parent, version, place, in_bulk=in_bulk)

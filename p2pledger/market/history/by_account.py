@@ -23,6 +23,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books, RowWritten
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.ledger.trade_records import TRADE_TABLES, estimate_trade_rows, has_records, stored_table
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.features.programs.running import Run
 from p2pledger.market.history import marks
@@ -61,6 +62,7 @@ _AFTER_INSTRUCTIONS: Final = 1 << 31
 """The sort position, within one transaction, of status events that follow those of instructions."""
 _PAGE: Final = 10_000
 _PIECE_BYTES: Final = 262_144
+_PIECE_ROWS: Final = 2_048
 
 
 def first_history(block: Block, state: core.Version) -> History:
@@ -84,7 +86,13 @@ def stream_first_history(block: Block, state: core.Version) -> tuple[History, li
             with empty.branch() as branch:
                 branch.import_chunk(chunk)
                 piece = branch.commit()
-            yield core.changed_records(empty, piece, table, height, skipped)
+            yield core.changed_records(empty, piece, stored_table(table), height, skipped)
+
+    def read_trade_rows(table: int) -> Iterator[bytes]:
+        after = None
+        while page := state.scan(table, b"", after, _PIECE_ROWS):
+            yield b"".join([core.pack_record(key, height, row) for key, row in page])
+            after = page[-1][0]
 
     tables = state.changed_tables(empty)
     kept = [(table, table, _NOT_IN_SHARED if table == _SHARED else b"") for table in tables if table != _REPLAY]
@@ -97,7 +105,15 @@ def stream_first_history(block: Block, state: core.Version) -> tuple[History, li
         tables=_roots(state, tables),
         **views_of(Packed(height, {SUBTREES: subtrees} if subtrees else {})),
     )
-    return history, [(space, state.count(table), read_pieces(table, skipped)) for space, table, skipped in kept]
+    spaces = {space: (state.count(table), read_pieces(table, skipped)) for space, table, skipped in kept}
+    if state.count(_INSTRUCTIONS) and has_records(state):
+        counts = {table: state.count(table) for table in map(int, TRADE_TABLES)}
+        counts |= estimate_trade_rows(counts)
+        for table in map(int, TRADE_TABLES):
+            if state.count(table):
+                spaces[stored_table(table)] = spaces[table]
+            spaces[table] = counts[table], read_trade_rows(table)
+    return history, [(space, *stream) for space, stream in spaces.items()]
 
 
 def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]) -> History:
@@ -136,7 +152,14 @@ def _parts(before: core.Version, after: core.Version, tables: Sequence[int], hei
         for table in tables
         if table != _REPLAY
     }
-    subtrees = [changed_subtrees(before, after, table, height, records) for table, records in parts.items()]
+    stored = dict(parts)
+    for table in map(int, TRADE_TABLES) if _INSTRUCTIONS in parts and has_records(after) else ():
+        stored[table] = parts[stored_table(table)] = core.changed_records(
+            before, after, stored_table(table), height, b""
+        )
+        if not stored[table]:
+            del stored[table]
+    subtrees = [changed_subtrees(before, after, table, height, records) for table, records in stored.items()]
     if _SHARED in parts:
         parts[RECENT] = core.changed_records(before, after, _SHARED, height, _NOT_IN_RECENT)
     parts[SUBTREES] = b"".join(subtrees)

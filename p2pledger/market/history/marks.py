@@ -30,6 +30,7 @@ from p2pledger import core
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, PartRow, Table
+from p2pledger.engine.ledger.trade_records import TRADE_TABLES, LastTradeNumber
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.conditions.corporate_actions import Entitled
 from p2pledger.market.conditions.parties import KeyedAccount
@@ -67,7 +68,7 @@ BOOKKEEPING: Final = frozenset(
     }
 )  # fmt: skip
 """The tables of queues and look-ups, whose rows only duplicate data from other rows."""
-OF_INSTRUCTIONS: Final = (Table.INSTRUCTIONS, Table.LEGS, Table.AFFIRMATIONS)
+OF_INSTRUCTIONS: Final = TRADE_TABLES
 """The tables whose keys begin with an instruction's identifier."""
 UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
 """The kinds of rows in the table SHARED that the index does not store.
@@ -76,7 +77,7 @@ Each retirement rewrites a whole page of these rows, and the index's search keys
 """
 _BOOKKEEPING_KINDS: Final = frozenset(
     {*VIEW_INDEX_KINDS, EndedOffer.kind, UsedKey.kind, KeyPeriod.kind, UsedContent.kind}
-    | {KeyedAccount.kind, KeyedInstruction.kind, MatchingUpgrade.kind}
+    | {KeyedAccount.kind, KeyedInstruction.kind, MatchingUpgrade.kind, LastTradeNumber.kind}
 ).union(
     row.kind
     for feature in FEATURES

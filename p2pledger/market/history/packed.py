@@ -7,6 +7,7 @@
     SUBTREES    a table and a first byte     the hash of these rows (``subtrees.py``)
     POSTINGS    an account or a stream       the offsets of its events in the journal, 4 bytes each
     JOURNAL     the height, and a number     this piece of the journal
+    94 to 96    that of a stored row         a pointer, record or loose row of trades, for proofs (``stored_table``)
 
 The *journal* has each event of the block once, however many accounts or streams it concerns: its size in 4 bytes, and
 an array of the entry and, for a movement, the business causes of its source and, if that is another account, of its

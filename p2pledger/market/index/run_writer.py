@@ -114,7 +114,7 @@ class RunWriter:
         self._write.execute("DELETE FROM log")
         for space in sorted(self._logged):
             records = merged(self._logged.pop(space))
-            if space < POSTINGS:
+            if space not in (POSTINGS, JOURNAL):
                 self._add_rows(space, first, last, records)
             else:
                 self.write_run(space, first, last, [records])

@@ -35,6 +35,8 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.ledger.trade_records import estimate_trade_rows, stored_table
 from p2pledger.engine.server.resources import cache_kib
 from p2pledger.engine.storage.files import set_aside
 from p2pledger.engine.storage.lock import DirectoryLock
@@ -261,6 +263,8 @@ class Index(IndexReader):
                 roots = [core.pack_record(bytes([table]), history.height, root) for table, root, _ in tables]
                 spaces[ROOTS].append(b"".join(roots))
                 counts |= {table: count for table, _, count in tables}
+                if stored_table(Table.INSTRUCTIONS) in own.parts or stored_table(Table.LEGS) in own.parts:
+                    counts |= estimate_trade_rows(counts)
         if VIEW_INDEX_TABLE in counts:
             counts[RECENT] = counts[VIEW_INDEX_TABLE]
         first, last = histories[0].height, histories[-1].height

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from functools import cached_property
 from heapq import merge
-from itertools import groupby, takewhile
+from itertools import groupby
 from typing import Any, Final, TypeVar
 
 from p2pledger.engine.application import NoAnswer
@@ -23,7 +23,7 @@ from p2pledger.market.conditions.parties import (
     sub_accounts_of,
 )
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, Postponed
-from p2pledger.market.reading.indexes import COMPLETE, SUBJECT_BYTES, Index, progress_of, stored_entries
+from p2pledger.market.reading.indexes import COMPLETE, Index, all_parts, listed_parts, progress_of
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, Value, decode, encode
@@ -130,16 +130,11 @@ class Reading:
         ``has_indexes``.
         """
         start = after[len(index.row_prefix) :][: index.width]
-
-        def parts_of(subject: bytes) -> Iterator[bytes]:
-            entries = stored_entries(self.version, index, subject + start)
-            return (each[SUBJECT_BYTES:] for each in takewhile(lambda each: each.startswith(subject), entries))
-
         parts: Iterable[bytes]
         if subjects is None:
-            parts = sorted({each[SUBJECT_BYTES:] for each in stored_entries(self.version, index)})
+            parts = sorted(all_parts(self.version, index))
         else:
-            parts = merge(*map(parts_of, {subject[:SUBJECT_BYTES] for subject in subjects}))
+            parts = listed_parts(self.version, index, subjects, start)
         for part, _ in groupby(parts):
             for key, data in queries.rows(self.version, kind.table, index.row_prefix + part, after or None):
                 yield key, decode_row(kind, data)

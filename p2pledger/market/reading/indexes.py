@@ -12,14 +12,21 @@ checks each row. Equal entries are stored as often as they occur.
 The sorted entries of an index are packed into pages. A page's key is its upper bound, so one seek finds the page of an
 entry. A full page splits, and a sparse one moves its entries into the next.
 
+An index of many rows with scattered subjects rewrites a page for each entry. Two indexes of instructions avoid that:
+the entries of trades' records stand in a second set of pages, each after the byte of its record's *generation*. Trades
+enter and retire in about the order of their records, so a block changes the pages of one or two generations. A reader
+seeks once in each generation that has entries.
+
 ``native/market/instruction_indexes.c`` writes the same pages: keep both in sync.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from functools import cache, lru_cache
+from heapq import merge
 from itertools import takewhile
 from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
 
@@ -38,6 +45,8 @@ PAGE_BYTES: Final = 576
 
 It is small because each change rehashes the page, and a node's history index stores every version of it.
 """
+_MAX_SEEKS: Final = 1_024
+"""The number of subjects above which it is cheaper to read a generation whole."""
 EVERYBODY: Final = bytes(32)
 """The index subject for rare rows that name no account. Every reader looks these rows up."""
 COMPLETE: Final = b"\xff"
@@ -120,6 +129,7 @@ class Index(Generic[RowT]):
     ``prefix``    the first byte of the keys, if ``row`` is no ``PartRow`` and shares its table
     ``gate``      the gate that adds it, one of ``GATES``
     ``followed``  for an index by asset: the kind of row that followers find by it (``asset_indexes.py``)
+    ``generations``  the number of the second set of pages, if the index has one
     """
 
     number: int
@@ -130,6 +140,7 @@ class Index(Generic[RowT]):
     prefix: bytes = b""
     gate: Gate = Gate.VIEW_INDEXES
     followed: type[Row] | None = None
+    generations: int = 0
 
     @property
     def row_prefix(self) -> bytes:
@@ -138,10 +149,16 @@ class Index(Generic[RowT]):
 
     def entries_of(self, books: Books, key: bytes, row: RowT) -> set[bytes]:
         subjects = self.subjects(books, key, row)
-        if not self.width:
-            return set(subjects)
-        part = key[len(self.row_prefix) :][: self.width]
-        return {subject[:SUBJECT_BYTES] + part for subject in subjects}
+        return {self.entry(subject, key) for subject in subjects} if self.width else set(subjects)
+
+    def entry(self, subject: bytes, key: bytes) -> bytes:
+        return subject[:SUBJECT_BYTES] + key[len(self.row_prefix) :][: self.width]
+
+
+@cache
+def by_generation(index: Index[RowT]) -> Index[RowT]:
+    """Return the second set of an index's pages as an index. Its entries begin with their record's generation."""
+    return replace(index, number=index.generations, width=index.width + 1, generations=0)
 
 
 def at_height(height: int) -> bytes:
@@ -189,7 +206,7 @@ def _split(index: Index[Any], page: bytes) -> list[bytes]:
 
 
 def stored_entries(state: Readable, index: Index[Any], start: bytes = b"") -> Iterator[bytes]:
-    """Yield an index's entries from ``start`` on, in order. Pages are read as they are needed."""
+    """Yield the entries of an index's first set of pages from ``start`` on, in order. Pages are read as needed."""
     prefix, limit = IndexPage.prefix(bytes((index.number,))), 1
     after = (prefix + start).ljust(PART_KEY_WIDTH, b"\0")
     while pages := state.scan(IndexPage.table, prefix, after, limit):
@@ -198,11 +215,43 @@ def stored_entries(state: Readable, index: Index[Any], start: bytes = b"") -> It
         after, limit = pages[-1][0], min(2 * limit, 64)
 
 
+def _entries_after(state: Readable, index: Index[Any], prefix: bytes, start: bytes) -> Iterator[bytes]:
+    """Yield the rest of each entry with a prefix, from ``start`` on."""
+    entries = stored_entries(state, index, prefix + start)
+    return (each[len(prefix) :] for each in takewhile(lambda each: each.startswith(prefix), entries))
+
+
+def _live_generations(state: Readable, index: Index[Any]) -> Iterator[bytes]:
+    following = 0 if index.generations else 256
+    while following < 256 and (entry := next(stored_entries(state, by_generation(index), bytes((following,))), b"")):
+        yield entry[:1]
+        following = entry[0] + 1
+
+
+def listed_parts(state: Readable, index: Index[Any], subjects: Collection[bytes], start: bytes) -> Iterator[bytes]:
+    """Yield the truncated row keys that an index lists under any of ``subjects``, from ``start`` on, in order."""
+    wanted = {subject[:SUBJECT_BYTES] for subject in subjects}
+    streams: list[Iterable[bytes]] = [_entries_after(state, index, subject, start) for subject in wanted]
+    for generation in _live_generations(state, index) if wanted else ():
+        pages = by_generation(index)
+        if len(wanted) <= _MAX_SEEKS:
+            streams += [_entries_after(state, pages, generation + subject, start) for subject in wanted]
+        else:
+            entries = _entries_after(state, pages, generation, b"")
+            parts = [each[SUBJECT_BYTES:] for each in entries if each[:SUBJECT_BYTES] in wanted]
+            streams.append(sorted(part for part in parts if part >= start))
+    return merge(*streams)
+
+
+def all_parts(state: Readable, index: Index[Any]) -> set[bytes]:
+    """Return the truncated row keys that an index lists under any subject."""
+    sets = (index, by_generation(index)) if index.generations else (index,)
+    return {entry[-index.width :] for pages in sets for entry in stored_entries(state, pages)}
+
+
 def key_parts(state: Readable, index: Index[Any], subject: bytes, start: bytes) -> Iterator[bytes]:
     """Yield the truncated row keys that an index lists under a subject, from ``start`` on, in order."""
-    subject = subject[:SUBJECT_BYTES]
-    entries = stored_entries(state, index, subject + start)
-    return (each[SUBJECT_BYTES:] for each in takewhile(lambda each: each.startswith(subject), entries))
+    return listed_parts(state, index, (subject,), start)
 
 
 def change_entries(branch: core.Branch, index: Index[Any], changes: Mapping[bytes, int]) -> None:

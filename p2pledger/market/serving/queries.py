@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import chain
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, cast
 
 from p2pledger.engine.application import FinalState, NoAnswer, QueryEffort
 from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Party, Table, asset_of
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Party, Table, TableRow, asset_of
 from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answer_or_refuse
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow
@@ -22,7 +22,7 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.accounts.markers import sees_marker
 from p2pledger.market.features.programs import trials
 from p2pledger.market.features.settlement.credit.views import check_trades
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview import views
@@ -31,7 +31,7 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX, Fields, encode
+from p2pledger.primitives.codec import U64_MAX, Fields, decode_trusted, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import verify
@@ -39,6 +39,7 @@ from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.responses import queries as answers
+from p2pledger.primitives.schema.forms import schema_history_of
 
 _PAGE: Final = 1_000
 _MAX_VIEW_ARGUMENTS: Final = 16
@@ -50,6 +51,11 @@ _SMALL_QUERY_US: Final = 50
 _VIEW_US: Final = 500
 _PROGRAM_US: Final = 30_000
 """The approximate time in microseconds in which the slowest program uses up a transaction's gas."""
+_SCHEMAS_OF_VERSION_8: Final[Mapping[int, tuple[type[TableRow], int]]] = {
+    Table.INSTRUCTIONS: (InstructionRow, 5),
+    Table.LEGS: (LegRow, 1),
+    Table.AFFIRMATIONS: (AffirmationRow, 1),
+}
 _READ_BY_VIEWS: Final = (
     Table.ASSETS,
     Table.DUE,
@@ -157,9 +163,9 @@ def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Ans
 
 def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
     count, respond = _OF_STATES[query.kind]
-    if query.kind == "rows" and query.arguments[count:] in ((True,), (8,)):
+    if query.kind == "rows" and query.arguments[count:] in ((True,), (8,), (9,)):
         fields = Fields(query.arguments[:count], what="query rows", count=count)
-        return _rows(state, fields, reader, rules_version=8 if query.arguments[count] == 8 else 7)
+        return _rows(state, fields, reader, rules_version={8: 8, 9: 9}.get(query.arguments[count], 7))
     return respond(state, Fields(query.arguments, what=f"query {query.kind}", count=count), reader)
 
 
@@ -223,6 +229,8 @@ def _rows(state: State, fields: Fields, reader: Reader, *, rules_version: int = 
     while hidden := next((key for key, _ in found if is_private_row(table, key)), None):
         found, after = [line for line in found if line[0] < hidden], hidden[:1].ljust(len(hidden), b"\xff")
         found += state.final_version.scan(table, after=after, limit=limit - len(found))
+    if not Gate.LABELLED_CHARGES.applies(rules_version):
+        found = [(key, _as_in_version_8(table, data)) for key, data in found]
     if not Gate.FIRMS_MATCH.applies(rules_version):
         found = [(key, _as_in_version_7(table, data)) for key, data in found]
     if not Gate.TRADES_SETTLE_ONCE.applies(rules_version):
@@ -250,6 +258,17 @@ def _successor_rows(state: State, fields: Fields, reader: Reader) -> answers.Row
     if after is None or not after.startswith(prefix):
         raise reader.refusal(f"the whole table {table.name}")
     return answers.RowsAnswer(state.final_height, tuple(state.final_version.scan(table, prefix, after, limit)))
+
+
+def _as_in_version_8(table: int, data: bytes) -> bytes:
+    """Drop the fields of later rules versions from the rows of instructions, whichever these fields are."""
+    if table not in _SCHEMAS_OF_VERSION_8:
+        return data
+    kind, schema = _SCHEMAS_OF_VERSION_8[table]
+    found, *values = cast("tuple[Any, ...]", decode_trusted(data, what="row"))
+    if found <= schema:
+        return data
+    return kind.decode(encode((schema, *values[: schema_history_of(kind).counts[schema - 1]]))).encode()
 
 
 def _as_in_version_7(table: int, data: bytes) -> bytes:

@@ -52,15 +52,17 @@ cdef class Branch(_State):
         cdef p2l_state *state = self.enter()
         cdef unsigned number
         cdef bytes row_key, row_value
+        cdef bint is_view
         try:
-            number = as_table(state, table)
+            number = resolve_table(state, table, &is_view)
             row_key = as_key(state, number, key)
             row_value = as_bytes(value, "value")
             if len(row_value) > _VALUE_SIZE_MAX:
                 raise ValueError(f"value must have at most {_VALUE_SIZE_MAX} bytes")
-            self.finish(
-                p2l_state_put(state, number, pointer(row_key), pointer(row_value), <size_t> len(row_value))
-            )
+            if is_view:
+                self.finish(p2l_trade_row_put(state, number, pointer(row_key), pointer(row_value), <size_t> len(row_value)))
+            else:
+                self.finish(p2l_state_put(state, number, pointer(row_key), pointer(row_value), <size_t> len(row_value)))
         finally:
             self.leave()
 
@@ -89,10 +91,14 @@ cdef class Branch(_State):
         cdef unsigned number
         cdef bytes row_key
         cdef int found = 0
+        cdef bint is_view
         try:
-            number = as_table(state, table)
+            number = resolve_table(state, table, &is_view)
             row_key = as_key(state, number, key)
-            self.finish(p2l_state_delete(state, number, pointer(row_key), &found))
+            if is_view:
+                self.finish(p2l_trade_row_delete(state, number, pointer(row_key), &found))
+            else:
+                self.finish(p2l_state_delete(state, number, pointer(row_key), &found))
             return bool(found)
         finally:
             self.leave()
@@ -407,6 +413,21 @@ cdef class Branch(_State):
             return sweep.cost, copied(sweep.after, sweep.after_size), sweep.earliest_ms, leaves
         finally:
             free(sweep.leaves)
+            self.leave()
+
+    def pack_trades(self, parent):
+        """Writes the instructions that are new or changed since `parent` into the records of their trades."""
+        cdef Version older = as_version(parent)
+        cdef p2l_state *state = self.enter()
+        cdef p2l_state *before
+        cdef int status
+        try:
+            before = older.enter()
+            with nogil:
+                status = p2l_trades_pack(state, before)
+            older.leave()
+            self.finish(status)
+        finally:
             self.leave()
 
     def index_instructions(self, before, after, asset_cursor=b""):

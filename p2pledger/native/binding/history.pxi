@@ -26,8 +26,8 @@ cdef extern from "history/events.h" nogil:
     struct p2l_merging:
         p2l_span rest
     int p2l_record_next(p2l_span *rest, p2l_record *record)
-    void p2l_records_of_changes(const p2l_state *before, const p2l_state *after, unsigned table, uint64_t height,
-                                const uint8_t *skipped, p2l_out *out)
+    int p2l_records_of_changes(const p2l_state *before, const p2l_state *after, unsigned table, int is_view,
+                               uint64_t height, const uint8_t *skipped, p2l_out *out)
     int p2l_records_of_subtrees(const p2l_state *state, unsigned table, uint64_t height, p2l_span records, p2l_out *out)
     int p2l_records_of_postings(uint8_t *postings, size_t count, uint64_t height, p2l_out *out)
     int p2l_records_merge(p2l_merging *parts, p2l_merging **heap, size_t count, const p2l_selection *selection,
@@ -177,20 +177,24 @@ def changed_records(Version before not None, Version after not None, table, uint
     cdef uint8_t flags[256]
     cdef p2l_out out
     cdef unsigned number
+    cdef bint is_view
+    cdef int status
     cdef p2l_state *old = before.enter()
     cdef p2l_state *new
     try:
         new = after.enter()
         try:
-            number = as_table(new, table)
+            number = resolve_table(new, table, &is_view)
             if p2l_state_width(old, number) not in (0, p2l_state_width(new, number)):
                 raise ValueError(f"table {number} has keys of other widths in the two versions")
             set_flags(flags, skipped)
             scratch.make_room(&out, 1 << 20)
-            p2l_records_of_changes(old, new, number, height, flags, &out)
+            status = p2l_records_of_changes(old, new, number, is_view, height, flags, &out)
             if scratch.grow(&out):
                 with nogil:
-                    p2l_records_of_changes(old, new, number, height, flags, &out)
+                    status = p2l_records_of_changes(old, new, number, is_view, height, flags, &out)
+            if status != P2L_OK:
+                raise MemoryError
             return copied(out.data, out.size)
         finally:
             after.leave()

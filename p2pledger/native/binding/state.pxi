@@ -1,5 +1,30 @@
 # Part of _core.pyx: the state tree and its read-only versions.
 
+cdef extern from "state/trade_rows.h" nogil:
+    enum:
+        STORED_TABLES
+        P2L_MEMBER_ROW_MAX
+        INSTRUCTIONS_TABLE "INSTRUCTIONS"
+        AFFIRMATIONS_TABLE "AFFIRMATIONS"
+    struct p2l_trade_cursor:
+        pass
+    struct p2l_trade_changes:
+        pass
+    int p2l_is_trade_table(const p2l_state *state, unsigned table)
+    int p2l_trade_row_get(const p2l_state *state, unsigned table, const uint8_t *key, uint8_t *buffer, p2l_span *value)
+    int p2l_trade_row_put(p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
+    int p2l_trade_row_delete(p2l_state *state, unsigned table, const uint8_t *key, int *found)
+    void p2l_trade_cursor_open(p2l_trade_cursor *cursor, const p2l_state *state, unsigned table, const uint8_t *prefix,
+                               size_t prefix_size, const uint8_t *after)
+    int p2l_trade_cursor_next(p2l_trade_cursor *cursor, p2l_span *key, p2l_span *value)
+    p2l_trade_changes *p2l_trade_changes_open(const p2l_state *before, const p2l_state *after, unsigned table,
+                                              const uint8_t *after_key)
+    int p2l_trade_changes_next(p2l_trade_changes *changes, p2l_span *key, p2l_span *was, p2l_span *now)
+    void p2l_trade_changes_close(p2l_trade_changes *changes)
+    int p2l_trade_records_may_differ(const p2l_state *before, const p2l_state *after)
+    int p2l_trades_pack(p2l_state *state, const p2l_state *parent)
+
+
 cdef unsigned as_table(const p2l_state *state, object table) except? 0xffffffff:
     cdef unsigned number
     cdef int overflow = 0
@@ -9,6 +34,19 @@ cdef unsigned as_table(const p2l_state *state, object table) except? 0xffffffff:
     number = plain if 0 <= plain < P2L_TABLES else as_index(table, P2L_TABLES, "table")
     if p2l_state_width(state, number) == 0:
         raise ValueError(f"table {number} does not exist")
+    return number
+
+
+cdef unsigned resolve_table(const p2l_state *state, object table, bint *is_view) except? 0xffffffff:
+    """Returns the stored table, and sets whether its rows are views of trades' records."""
+    cdef unsigned number
+    cdef int overflow = 0
+    cdef long stored = PyLong_AsLongAndOverflow(table, &overflow) if PyLong_Check(table) else -1
+    is_view[0] = False
+    if STORED_TABLES + INSTRUCTIONS_TABLE <= stored <= STORED_TABLES + AFFIRMATIONS_TABLE:
+        return as_table(state, stored - STORED_TABLES)
+    number = as_table(state, table)
+    is_view[0] = p2l_is_trade_table(state, number)
     return number
 
 
@@ -26,33 +64,68 @@ cdef bytes as_prefix(const p2l_state *state, unsigned table, object prefix):
 
 
 cdef object state_get(const p2l_state *state, object table, object key):
-    cdef unsigned number = as_table(state, table)
+    cdef bint is_view
+    cdef unsigned number = resolve_table(state, table, &is_view)
     cdef bytes row_key = as_key(state, number, key)
+    cdef uint8_t buffer[P2L_MEMBER_ROW_MAX]
     cdef p2l_span value
-    if not p2l_state_get(state, number, pointer(row_key), &value):
+    if is_view:
+        if not p2l_trade_row_get(state, number, pointer(row_key), buffer, &value):
+            return None
+    elif not p2l_state_get(state, number, pointer(row_key), &value):
         return None
     return copied(value.data, value.size)
 
 
 cdef list state_scan(const p2l_state *state, object table, object prefix, object after, object limit):
-    cdef unsigned number = as_table(state, table)
+    cdef bint is_view
+    cdef unsigned number = resolve_table(state, table, &is_view)
     cdef bytes start = as_prefix(state, number, prefix), last = None
     cdef const uint8_t *after_pointer = NULL
     cdef list rows = []
     cdef p2l_cursor cursor
+    cdef p2l_trade_cursor trades
     cdef p2l_span key, value
     cdef uint64_t most = as_limit(limit)
     if after is not None:
         last = as_width(after, p2l_state_width(state, number), "after")
         after_pointer = pointer(last)
+    if is_view:
+        p2l_trade_cursor_open(&trades, state, number, pointer(start), <size_t> len(start), after_pointer)
+        while <uint64_t> len(rows) < most and p2l_trade_cursor_next(&trades, &key, &value):
+            rows.append((copied(key.data, key.size), copied(value.data, value.size)))
+        return rows
     p2l_cursor_open(&cursor, state, number, pointer(start), <size_t> len(start), after_pointer)
     while <uint64_t> len(rows) < most and p2l_cursor_next(&cursor, &key, &value):
         rows.append((copied(key.data, key.size), copied(value.data, value.size)))
     return rows
 
 
+cdef tuple copied_change(p2l_span key, p2l_span was, p2l_span now):
+    return (
+        copied(key.data, key.size),
+        None if was.data == NULL else copied(was.data, was.size),
+        None if now.data == NULL else copied(now.data, now.size),
+    )
+
+
+cdef list trade_changes(const p2l_state *before, const p2l_state *state, unsigned table, const uint8_t *after, uint64_t limit):
+    cdef p2l_trade_changes *changes = p2l_trade_changes_open(before, state, table, after)
+    cdef p2l_span key, was, now
+    if changes == NULL:
+        raise MemoryError
+    try:
+        rows = []
+        while <uint64_t> len(rows) < limit and p2l_trade_changes_next(changes, &key, &was, &now):
+            rows.append(copied_change(key, was, now))
+        return rows
+    finally:
+        p2l_trade_changes_close(changes)
+
+
 cdef list state_changes(const p2l_state *before, const p2l_state *state, object table, object after, object limit):
-    cdef unsigned number = as_table(state, table), width = p2l_state_width(before, number)
+    cdef bint is_view
+    cdef unsigned number = resolve_table(state, table, &is_view), width = p2l_state_width(before, number)
     cdef bytes last = None if after is None else as_width(after, p2l_state_width(state, number), "after")
     cdef const uint8_t *after_pointer = NULL
     cdef uint64_t most = as_limit(limit)
@@ -63,16 +136,12 @@ cdef list state_changes(const p2l_state *before, const p2l_state *state, object 
         after_pointer = pointer(last)
     if width and width != p2l_state_width(state, number):
         raise ValueError(f"table {number} has keys of other widths in the two versions")
+    if is_view:
+        return trade_changes(before, state, number, after_pointer, most)
     p2l_cursor_open(&old, before, number, NULL, 0, after_pointer)
     p2l_cursor_open(&new, state, number, NULL, 0, after_pointer)
     while <uint64_t> len(rows) < most and p2l_cursors_differ(&old, &new, &key, &was, &now):
-        rows.append(
-            (
-                copied(key.data, key.size),
-                None if was.data == NULL else copied(was.data, was.size),
-                None if now.data == NULL else copied(now.data, now.size),
-            )
-        )
+        rows.append(copied_change(key, was, now))
     return rows
 
 
@@ -383,7 +452,11 @@ cdef class Version(_State):
         try:
             before = other.enter()
             try:
-                return [table for table in range(P2L_TABLES) if p2l_state_differs(before, state, table)]
+                has_trades = p2l_trade_records_may_differ(before, state)
+                return [
+                    table for table in range(P2L_TABLES)
+                    if p2l_state_differs(before, state, table) or (has_trades and p2l_is_trade_table(state, table))
+                ]
             finally:
                 other.leave()
         finally:

@@ -2,6 +2,8 @@
 
 #include "history/records.h"
 
+#include "state/trade_rows.h"
+
 #include <stdlib.h>
 
 static void put_head(struct p2l_out *out, struct p2l_span key, uint64_t height, size_t stored_size)
@@ -21,18 +23,23 @@ static inline int compare_keys(struct p2l_span one, struct p2l_span other)
 
 /* Making -------------------------------------------------------------------------------------------------------- */
 
-void p2l_records_of_changes(const struct p2l_state *before, const struct p2l_state *after, unsigned table, uint64_t height,
-                            const uint8_t skipped[256], struct p2l_out *out)
+int p2l_records_of_changes(const struct p2l_state *before, const struct p2l_state *after, unsigned table, int is_view,
+                           uint64_t height, const uint8_t skipped[256], struct p2l_out *out)
 {
+    struct p2l_trade_changes *trades = is_view ? p2l_trade_changes_open(before, after, table, NULL) : NULL;
     struct p2l_cursor old, new;
     struct p2l_span key, was, is;
+    if (is_view && trades == NULL)
+        return P2L_NO_MEMORY;
     p2l_cursor_open(&old, before, table, NULL, 0, NULL);
     p2l_cursor_open(&new, after, table, NULL, 0, NULL);
-    while (p2l_cursors_differ(&old, &new, &key, &was, &is))
+    while (is_view ? p2l_trade_changes_next(trades, &key, &was, &is) : p2l_cursors_differ(&old, &new, &key, &was, &is))
         if (!skipped[key.data[0]]) {
             put_head(out, key, height, is.data != NULL ? is.size + 1 : 0);
             p2l_out_put(out, is.data, is.size);
         }
+    p2l_trade_changes_close(trades);
+    return P2L_OK;
 }
 
 int p2l_records_of_subtrees(const struct p2l_state *state, unsigned table, uint64_t height, struct p2l_span records,

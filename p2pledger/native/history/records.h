@@ -1,5 +1,5 @@
 /* Packed records, in which the index keeps its history (records.c, pages.c). _reference/records.py describes the formats and the
- * results. Nothing here allocates. Records may come from a damaged file, so every read is bounded. */
+ * results. Only the comparison of trades allocates. Records may come from a damaged file, so every read is bounded. */
 
 #ifndef P2L_HISTORY_RECORDS_H
 #define P2L_HISTORY_RECORDS_H
@@ -43,9 +43,10 @@ static inline int p2l_record_next(struct p2l_span *rest, struct p2l_record *reco
     return 1;
 }
 
-/* The rows in which a table differs between two hashed states. `skipped` has a flag for each first byte of a key. */
-void p2l_records_of_changes(const struct p2l_state *before, const struct p2l_state *after, unsigned table, uint64_t height,
-                            const uint8_t skipped[256], struct p2l_out *out);
+/* The rows in which a table differs between two hashed states: the stored ones, or with `is_view` those of trade_rows.h.
+ * `skipped` has a flag for each first byte of a key. P2L_OK or P2L_NO_MEMORY. */
+int p2l_records_of_changes(const struct p2l_state *before, const struct p2l_state *after, unsigned table, int is_view,
+                           uint64_t height, const uint8_t skipped[256], struct p2l_out *out);
 /* The hashes of the subtrees in which these records' keys lie; of all 256 if there are no records. */
 int p2l_records_of_subtrees(const struct p2l_state *state, unsigned table, uint64_t height, struct p2l_span records,
                             struct p2l_out *out);

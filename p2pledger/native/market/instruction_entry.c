@@ -492,28 +492,33 @@ static int wait_for_counterpart(struct p2l_dealings *dealings, struct p2l_instru
 }
 
 /* Whether `sender` may have used the side's own reference, in this block or before. Sets its `NewSide` prefix. */
-static int may_have_sent(const struct p2l_state *state, const struct p2l_instruction *row, const uint8_t *sender,
+static int may_have_sent(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const uint8_t *sender,
                          uint8_t prefix[33])
 {
+    const struct p2l_state *state = dealings->journal.state;
+    const struct p2l_span own_reference = {row->own_reference, row->own_reference_size};
     struct p2l_cursor cursor;
     struct p2l_span found, value;
     prefix[0] = NEW_SIDE;
-    p2l_side_subject(sender, row->trade_day, (struct p2l_span){row->own_reference, row->own_reference_size}, prefix + 1);
+    p2l_side_subject(sender, row->trade_day, own_reference, prefix + 1);
+    if (dealings->rules_version >= GATE_TRADE_RECORDS && p2l_derived_side_has_subject(state, sender, own_reference, prefix + 1))
+        return 1;
     p2l_cursor_open(&cursor, state, SHARED, prefix, 33, NULL);
     return p2l_cursor_next(&cursor, &found, &value) || p2l_references_may_list(state, prefix + 1);
 }
 
 /* The same for the other accounts of _possible_senders in repeats.py. */
-static int firm_may_have_sent(const struct p2l_state *state, const struct p2l_instruction *row,
+static int firm_may_have_sent(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
                               const struct p2l_instruct *operation)
 {
+    const struct p2l_state *state = dealings->journal.state;
     struct p2l_reader reader = p2l_reader_over(operation->legs);
     struct p2l_leg leg;
     const uint8_t *firm;
     uint8_t prefix[33];
     if (!p2l_holder_of(state, row->by, &firm))
         return 1;
-    if (memcmp(firm, row->by, 32) != 0 && may_have_sent(state, row, firm, prefix))
+    if (memcmp(firm, row->by, 32) != 0 && may_have_sent(dealings, row, firm, prefix))
         return 1;
     for (uint32_t i = 0; i < operation->there; i++) {
         if (!p2l_leg_read(&reader, &leg))
@@ -523,7 +528,7 @@ static int firm_may_have_sent(const struct p2l_state *state, const struct p2l_in
             if (memcmp(account, row->by, 32) == 0 || memcmp(account, row->counterparty, 32) == 0)
                 continue;
             if (!p2l_holder_of(state, account, &holder) ||
-                (memcmp(holder, firm, 32) == 0 && may_have_sent(state, row, account, prefix)))
+                (memcmp(holder, firm, 32) == 0 && may_have_sent(dealings, row, account, prefix)))
                 return 1;
         }
     }
@@ -544,9 +549,9 @@ static int note_new_side(struct p2l_dealings *dealings, const struct p2l_instruc
     static const uint8_t EMPTY[2] = {0x91, 1};
     const struct p2l_state *state = dealings->journal.state;
     uint8_t key[81] = {0};
-    if (p2l_state_width(state, SHARED) != sizeof key || may_have_sent(state, row, row->by, key))
+    if (p2l_state_width(state, SHARED) != sizeof key || may_have_sent(dealings, row, row->by, key))
         return 0;
-    if (matches_by_firm(dealings) && row->counterparty != NULL && firm_may_have_sent(state, row, operation) &&
+    if (matches_by_firm(dealings) && row->counterparty != NULL && firm_may_have_sent(dealings, row, operation) &&
         !is_within_firm(state, row))
         return 0;
     memcpy(key + 33, row->id, 32);

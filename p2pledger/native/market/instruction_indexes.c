@@ -1,11 +1,14 @@
 /* Updates the indexes of instructions, offers, customers' shares and crossings from the rows that a block changed.
  *
  * The reference is indexes.py of the features settlement, offers, parties and links for the entries, and
- * change_entries() in market/reading/indexes.py for the pages. Both paths must write the same rows. */
+ * change_entries() in market/reading/indexes.py for the pages. Both paths must write the same rows.
+ *
+ * It compares the stored rows: first the loose ones, and then the members of trades' records (state/trade_records.h). */
 
 #include "market/instructions.h"
 
 #include "allocator.h"
+#include "state/trade_rows.h"
 
 #include <stdlib.h>
 
@@ -13,6 +16,7 @@ enum {
     KEY = 81,
     PART = 6, /* bytes of an identifier in an entry */
     ENTRY = INDEX_SUBJECT_BYTES + PART,
+    GENERATION_ENTRY = 1 + ENTRY,
     SHARE_ENTRY = INDEX_SUBJECT_BYTES + INDEX_SHARES_WIDTH,
     ASSETS_SEEN = 64,
     COUNTED = 33,      /* a maker and an outcome */
@@ -28,6 +32,7 @@ struct buffer {
 /* The changes of each index: an entry, followed by one byte that is 1 to add it and 0 to remove it. */
 struct update {
     struct buffer changes[INDEXES], entries;
+    struct buffer participations, references; /* the changes of the two indexes by generation */
     int is_out_of_memory;
     struct p2l_span asset_cursor; /* a table and key: later rows are not in the indexes by asset yet */
     struct seen_asset {
@@ -59,6 +64,11 @@ static int compare_entries(const void *one, const void *other)
     return memcmp(one, other, ENTRY);
 }
 
+static int compare_generation_entries(const void *one, const void *other)
+{
+    return memcmp(one, other, GENERATION_ENTRY);
+}
+
 static int compare_shares(const void *one, const void *other)
 {
     return memcmp(one, other, SHARE_ENTRY);
@@ -80,6 +90,8 @@ struct fields {
     struct p2l_span added_charges; /* as they are written; empty before the sixth schema */
     uint64_t trade_day, first_trade_day, participants, outcome, settled_height;
     int is_open_principal;
+    const struct p2l_member *member; /* NULL if the row is loose */
+    uint8_t generation;              /* of its record */
 };
 
 static int skip(struct p2l_reader *reader, int count)
@@ -102,7 +114,7 @@ static int read_fields(struct p2l_span value, struct fields *row)
     uint64_t count, processing, settlement, height;
     uint8_t is_principal;
     memset(row, 0, sizeof *row);
-    if (value.data == NULL)
+    if (value.data == NULL || p2l_pointer_number(value) != 0)
         return 1;
     if (!p2l_read_array(&reader, &count) || !skip(&reader, 1) || !p2l_read_bytes(&reader, 32, &row->by) ||
         !skip(&reader, 1) || !p2l_read_binary(&reader, 0, 32, &row->counterparty.data))
@@ -142,6 +154,24 @@ static int read_fields(struct p2l_span value, struct fields *row)
     return 1;
 }
 
+int p2l_derived_side_has_subject(const struct p2l_state *state, const uint8_t sender[32], struct p2l_span own_reference,
+                                 const uint8_t subject[32])
+{
+    uint8_t id[32], buffer[P2L_MEMBER_ROW_MAX], subjects[2][32];
+    struct p2l_span value;
+    struct fields row;
+    p2l_side_derive_id(sender, own_reference, id);
+    if (!p2l_trade_row_get(state, INSTRUCTIONS, id, buffer, &value))
+        return 0;
+    if (!read_fields(value, &row) || row.by == NULL)
+        return 1;
+    if (row.side.size == 0)
+        return 0;
+    p2l_side_subject(row.by, row.trade_day, row.side, subjects[0]);
+    p2l_side_subject(row.by, row.first_trade_day != 0 ? row.first_trade_day : row.trade_day, row.side, subjects[1]);
+    return memcmp(subjects[0], subject, 32) == 0 || memcmp(subjects[1], subject, 32) == 0;
+}
+
 static int note(struct update *update, int index, const uint8_t *subject, const uint8_t *id, int adds)
 {
     uint8_t change[ENTRY + 1];
@@ -149,6 +179,16 @@ static int note(struct update *update, int index, const uint8_t *subject, const 
     memcpy(change + INDEX_SUBJECT_BYTES, id, PART);
     change[ENTRY] = (uint8_t)adds;
     return append(update, &update->changes[index], change, sizeof change);
+}
+
+static int note_in_generation(struct update *update, struct buffer *changes, uint8_t generation, const uint8_t *subject,
+                              const uint8_t *id, int adds)
+{
+    uint8_t change[GENERATION_ENTRY + 1] = {generation};
+    memcpy(change + 1, subject, INDEX_SUBJECT_BYTES);
+    memcpy(change + 1 + INDEX_SUBJECT_BYTES, id, PART);
+    change[GENERATION_ENTRY] = (uint8_t)adds;
+    return append(update, changes, change, sizeof change);
 }
 
 /* Keeps one of each entry that was noted for a row, whose changes begin at `start`. */
@@ -212,29 +252,51 @@ static int note_added_charges(struct update *update, struct p2l_span charges, co
     return 1;
 }
 
+static int note_open_leg(struct update *update, const struct p2l_state *state, const uint8_t *id, struct p2l_span row,
+                         int is_listed, int adds)
+{
+    struct p2l_leg leg;
+    return p2l_leg_decode(row, &leg) && note(update, INDEX_OPEN_INSTRUCTIONS, leg.giver, id, adds) &&
+           note(update, INDEX_OPEN_INSTRUCTIONS, leg.taker, id, adds) &&
+           (!is_listed || note_security(update, state, INDEX_INSTRUCTIONS_BY_ASSET, leg.asset, id, adds));
+}
+
+static int note_open_loose(struct update *update, const struct p2l_state *state, const uint8_t *id, int adds)
+{
+    const int is_listed = is_listed_by_asset(update, INSTRUCTIONS, id);
+    struct p2l_cursor cursor;
+    struct p2l_span key, value;
+    p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, NULL);
+    while (p2l_cursor_next(&cursor, &key, &value))
+        if (!note(update, INDEX_OPEN_INSTRUCTIONS, key.data + 32, id, adds))
+            return 0;
+    p2l_cursor_open(&cursor, state, LEGS, id, 32, NULL);
+    while (p2l_cursor_next(&cursor, &key, &value))
+        if (!note_open_leg(update, state, id, value, is_listed, adds))
+            return 0;
+    return 1;
+}
+
+static int note_open_member(struct update *update, const struct p2l_state *state, const struct p2l_member *member, int adds)
+{
+    for (size_t i = 0; i < member->affirmation_count; i++)
+        if (!note(update, INDEX_OPEN_INSTRUCTIONS, member->affirmations[i].account, member->id, adds))
+            return 0;
+    for (size_t i = 0; i < member->leg_count; i++)
+        if (!note_open_leg(update, state, member->id, member->legs[i], 1, adds))
+            return 0;
+    return 1;
+}
+
 /* One entry for each participant, deliverer, receiver and security, however often it occurs. */
 static int note_open(struct update *update, const struct p2l_state *state, const uint8_t *id, const struct fields *row, int adds)
 {
     struct buffer *by_account = &update->changes[INDEX_OPEN_INSTRUCTIONS];
     struct buffer *by_asset = &update->changes[INDEX_INSTRUCTIONS_BY_ASSET];
     const size_t accounts_start = by_account->size, assets_start = by_asset->size;
-    const int is_listed = is_listed_by_asset(update, INSTRUCTIONS, id);
-    struct p2l_cursor cursor;
-    struct p2l_span key, value;
-    if (!note_added_charges(update, row->added_charges, id, adds))
+    if (!note_added_charges(update, row->added_charges, id, adds) ||
+        !(row->member != NULL ? note_open_member(update, state, row->member, adds) : note_open_loose(update, state, id, adds)))
         return 0;
-    p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, NULL);
-    while (p2l_cursor_next(&cursor, &key, &value))
-        if (!note(update, INDEX_OPEN_INSTRUCTIONS, key.data + 32, id, adds))
-            return 0;
-    p2l_cursor_open(&cursor, state, LEGS, id, 32, NULL);
-    while (p2l_cursor_next(&cursor, &key, &value)) {
-        struct p2l_leg leg;
-        if (!p2l_leg_decode(value, &leg) || !note(update, INDEX_OPEN_INSTRUCTIONS, leg.giver, id, adds) ||
-            !note(update, INDEX_OPEN_INSTRUCTIONS, leg.taker, id, adds) ||
-            (is_listed && !note_security(update, state, INDEX_INSTRUCTIONS_BY_ASSET, leg.asset, id, adds)))
-            return 0;
-    }
     drop_repeated(by_account, accounts_start);
     drop_repeated(by_asset, assets_start);
     return 1;
@@ -259,6 +321,27 @@ static int note_offer(struct update *update, const struct p2l_state *state, cons
     return 1;
 }
 
+/* The entries by which the rules find a repeated side. A member needs none if its identifier derives from its own reference. */
+static int note_side(struct update *update, const uint8_t *id, const struct fields *row, const struct fields *other, int adds)
+{
+    uint8_t subject[32];
+    if (row->side.size == 0 ||
+        (is_same(row->side, other->side) && row->trade_day == other->trade_day && row->first_trade_day == other->first_trade_day))
+        return 1;
+    if (row->member != NULL) {
+        p2l_side_derive_id(row->by, row->side, subject);
+        if (memcmp(subject, id, 32) == 0)
+            return 1;
+    }
+    p2l_side_subject(row->by, row->trade_day, row->side, subject);
+    if (!note(update, INDEX_REFERENCES, subject, id, adds))
+        return 0;
+    if (row->first_trade_day == 0 || row->first_trade_day == row->trade_day)
+        return 1;
+    p2l_side_subject(row->by, row->first_trade_day, row->side, subject);
+    return note(update, INDEX_REFERENCES, subject, id, adds);
+}
+
 /* Notes the entries of one version of a row, except those that the other version is known to share. */
 static int note_instruction(struct update *update, const struct p2l_state *state, const uint8_t *id,
                             const struct fields *row, const struct fields *other, int adds)
@@ -267,7 +350,7 @@ static int note_instruction(struct update *update, const struct p2l_state *state
     if (row->by == NULL)
         return 1;
     if (row->is_open_principal &&
-        !(other->is_open_principal && row->participants == other->participants &&
+        !(row->member == NULL && other->is_open_principal && row->participants == other->participants &&
           is_same(row->counterparty, other->counterparty) && memcmp(row->legs_digest, other->legs_digest, 32) == 0 &&
           is_same(row->added_charges, other->added_charges)) &&
         !note_open(update, state, id, row, adds))
@@ -277,19 +360,12 @@ static int note_instruction(struct update *update, const struct p2l_state *state
         if (text.size == 0 || is_same(text, i ? other->own_reference : other->reference))
             continue;
         p2l_sha256_tagged("p2pl.mt1", text.data, text.size, subject);
-        if (!note(update, INDEX_REFERENCES, subject, id, adds))
+        if (!(row->member != NULL ? note_in_generation(update, &update->references, row->generation, subject, id, adds)
+                                  : note(update, INDEX_REFERENCES, subject, id, adds)))
             return 0;
     }
-    if (row->side.size > 0 && !(is_same(row->side, other->side) && row->trade_day == other->trade_day)) {
-        p2l_side_subject(row->by, row->trade_day, row->side, subject);
-        if (!note(update, INDEX_REFERENCES, subject, id, adds))
-            return 0;
-    }
-    if (row->side.size > 0 && row->first_trade_day != 0 && row->first_trade_day != row->trade_day) {
-        p2l_side_subject(row->by, row->first_trade_day, row->side, subject);
-        if (!note(update, INDEX_REFERENCES, subject, id, adds))
-            return 0;
-    }
+    if (!note_side(update, id, row, other, adds))
+        return 0;
     p2l_store64(subject, row->settled_height);
     if (row->settled_height != 0 &&
         !note(update, INDEX_SETTLED_INSTRUCTIONS, subject + 8 - INDEX_SUBJECT_BYTES, id, adds))
@@ -298,6 +374,57 @@ static int note_instruction(struct update *update, const struct p2l_state *state
     subject[32] = (uint8_t)row->outcome;
     subject[COUNTED] = (uint8_t)adds;
     return append(update, &update->changes[INDEX_OUTCOME_COUNTS], subject, sizeof subject);
+}
+
+static int has_participant(const struct p2l_member *member, const uint8_t *account)
+{
+    for (size_t i = 0; member != NULL && i < member->affirmation_count; i++)
+        if (memcmp(member->affirmations[i].account, account, 32) == 0)
+            return 1;
+    return 0;
+}
+
+/* Notes an instruction in a record before and after the block. Either member may be NULL. */
+static int note_member(struct update *update, const struct p2l_state *const states[2], uint8_t generation,
+                       const struct p2l_member *old, const struct p2l_member *new)
+{
+    const struct p2l_member *const members[2] = {old, new};
+    uint8_t buffers[2][P2L_MEMBER_ROW_MAX];
+    struct fields rows[2];
+    for (int i = 0; i < 2; i++) {
+        if (!read_fields(members[i] != NULL ? p2l_member_row(members[i], buffers[i]) : (struct p2l_span){NULL, 0}, &rows[i]))
+            return 0;
+        rows[i].member = members[i];
+        rows[i].generation = generation;
+    }
+    for (int adds = 0; adds < 2; adds++) {
+        const struct p2l_member *member = members[adds];
+        if (member == NULL)
+            continue;
+        for (size_t i = 0; i < member->affirmation_count; i++)
+            if (!has_participant(members[!adds], member->affirmations[i].account) &&
+                !note_in_generation(update, &update->participations, generation, member->affirmations[i].account, member->id, adds))
+                return 0;
+        if (!note_instruction(update, states[adds], member->id, &rows[adds], &rows[!adds], adds))
+            return 0;
+    }
+    return 1;
+}
+
+static int note_record(struct update *update, const struct p2l_state *const states[2], const uint8_t key[36],
+                       struct p2l_span was, struct p2l_span is)
+{
+    const uint8_t generation = key[0];
+    struct p2l_trade_record old, new;
+    p2l_trade_record_read(was, &old);
+    p2l_trade_record_read(is, &new);
+    for (size_t i = 0; i < old.count; i++)
+        if (!note_member(update, states, generation, &old.members[i], p2l_trade_record_member(&new, old.members[i].id)))
+            return 0;
+    for (size_t i = 0; i < new.count; i++)
+        if (p2l_trade_record_member(&old, new.members[i].id) == NULL && !note_member(update, states, generation, NULL, &new.members[i]))
+            return 0;
+    return 1;
 }
 
 /* A crossing is listed under its height. */
@@ -327,12 +454,13 @@ static int note_share(struct update *update, const uint8_t key[80], int adds)
 
 static int note_changes(struct update *update, const struct p2l_state *before, const struct p2l_state *after)
 {
+    const struct p2l_state *const states[] = {before, after};
     struct p2l_cursor old_rows, new_rows;
     struct p2l_span key, was, is;
     p2l_cursor_open(&old_rows, before, AFFIRMATIONS, NULL, 0, NULL);
     p2l_cursor_open(&new_rows, after, AFFIRMATIONS, NULL, 0, NULL);
     while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
-        if ((was.data == NULL || is.data == NULL) &&
+        if ((was.data == NULL || is.data == NULL) && p2l_reserved_prefix_size(AFFIRMATIONS, key.data) == 0 &&
             !note(update, INDEX_PARTICIPATIONS, key.data + 32, key.data, is.data != NULL))
             return 0;
     p2l_cursor_open(&old_rows, before, BENEFICIARIES, NULL, 0, NULL);
@@ -360,6 +488,13 @@ static int note_changes(struct update *update, const struct p2l_state *before, c
             !note_instruction(update, after, key.data, &new, &old, 1))
             return 0;
     }
+    if (!p2l_has_trade_records(after))
+        return 1;
+    p2l_cursor_open(&old_rows, before, LEGS, NULL, 0, NULL);
+    p2l_cursor_open(&new_rows, after, LEGS, NULL, 0, NULL);
+    while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
+        if (p2l_reserved_prefix_size(LEGS, key.data) > 0 && !note_record(update, states, key.data, was, is))
+            return 0;
     return 1;
 }
 
@@ -509,10 +644,9 @@ static size_t prefetch_pages(const struct p2l_state *state, int index, const str
     return start;
 }
 
-static int write_pages(struct update *update, struct p2l_state *state, int index)
+static int write_pages(struct update *update, struct p2l_state *state, int index, struct walk walk)
 {
-    const size_t width = index == INDEX_SHARES ? SHARE_ENTRY : ENTRY, capacity = INDEX_PAGE_BYTES / width;
-    struct walk walk = sorted_walk(&update->changes[index], width, index == INDEX_SHARES ? compare_shares : compare_entries);
+    const size_t width = walk.width, capacity = INDEX_PAGE_BYTES / width;
     uint8_t key[KEY], last[KEY];
     size_t count = 0; /* the entries that a sparse page passes on */
     size_t prefetched = 0;
@@ -553,6 +687,19 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
     return 1;
 }
 
+static int write_index(struct update *update, struct p2l_state *state, int index)
+{
+    struct buffer *changes = &update->changes[index];
+    return write_pages(update, state, index,
+                       index == INDEX_SHARES ? sorted_walk(changes, SHARE_ENTRY, compare_shares)
+                                             : sorted_walk(changes, ENTRY, compare_entries));
+}
+
+static int write_generations(struct update *update, struct p2l_state *state, int index, struct buffer *changes)
+{
+    return write_pages(update, state, index, sorted_walk(changes, GENERATION_ENTRY, compare_generation_entries));
+}
+
 static int delete_new_sides(struct update *update, struct p2l_state *state, const struct p2l_state *after)
 {
     static const uint8_t KIND[1] = {NEW_SIDE};
@@ -578,10 +725,14 @@ int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *befo
                    p2l_state_width(states[i], OFFERS) == 32 && p2l_state_width(states[i], ASSETS) == 16;
     *is_done = *is_done && note_changes(&update, before, after) && write_counts(&update, state);
     for (int index = 0; index < INDEXES; index++) {
-        *is_done = *is_done && (index == INDEX_OUTCOME_COUNTS || write_pages(&update, state, index));
+        *is_done = *is_done && (index == INDEX_OUTCOME_COUNTS || write_index(&update, state, index));
         free(update.changes[index].bytes);
     }
-    *is_done = *is_done && delete_new_sides(&update, state, after);
+    *is_done = *is_done && write_generations(&update, state, INDEX_PARTICIPATIONS_BY_GENERATION, &update.participations) &&
+               write_generations(&update, state, INDEX_REFERENCES_BY_GENERATION, &update.references) &&
+               delete_new_sides(&update, state, after);
+    free(update.participations.bytes);
+    free(update.references.bytes);
     free(update.entries.bytes);
     return update.is_out_of_memory ? P2L_NO_MEMORY : P2L_OK;
 }

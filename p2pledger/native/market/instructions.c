@@ -2,6 +2,8 @@
 
 #include "market/instructions.h"
 
+#include "state/trade_rows.h"
+
 /* Instructions -------------------------------------------------------------------------------------------------- */
 
 static void make_id(const uint8_t by[32], const uint8_t salt[16], uint8_t id[32])
@@ -68,12 +70,18 @@ static void copy_in_upper_case(uint8_t *out, struct p2l_span text)
     }
 }
 
+void p2l_side_derive_id(const uint8_t by[32], struct p2l_span own_reference, uint8_t id[32])
+{
+    uint8_t text[P2L_OWN_REFERENCE_MAX], salt[32];
+    copy_in_upper_case(text, own_reference);
+    p2l_sha256_tagged("sese.023", text, own_reference.size, salt);
+    make_id(by, salt, id);
+}
+
 int p2l_side_has_derived_id(const struct p2l_instruction *row)
 {
-    uint8_t text[P2L_OWN_REFERENCE_MAX], salt[32], id[32];
-    copy_in_upper_case(text, (struct p2l_span){row->own_reference, row->own_reference_size});
-    p2l_sha256_tagged("sese.023", text, row->own_reference_size, salt);
-    make_id(row->by, salt, id);
+    uint8_t id[32];
+    p2l_side_derive_id(row->by, (struct p2l_span){row->own_reference, row->own_reference_size}, id);
     return memcmp(id, row->id, 32) == 0;
 }
 
@@ -108,6 +116,8 @@ void p2l_instructions_prefetch(const struct p2l_state *state, const uint8_t *con
         for (size_t i = 0; i < some; i++)
             searches[i].key = memcpy(keys[i], ids[start + i], 32);
         p2l_state_prefetch(state, INSTRUCTIONS, searches, some);
+        if (p2l_state_count(state, AFFIRMATIONS) < p2l_state_count(state, INSTRUCTIONS))
+            continue; /* Most instructions are in records, and recent records are neighbours. */
         p2l_state_prefetch(state, LEGS, searches, some);
         p2l_state_prefetch(state, AFFIRMATIONS, searches, some);
     }
@@ -216,16 +226,26 @@ static int read_own_side(struct p2l_reader *reader, struct p2l_instruction *row)
     return p2l_read_uint(reader, &row->first_trade_day);
 }
 
+int p2l_instruction_is_sent_by(const struct p2l_state *state, const uint8_t id[32], const uint8_t sender[32])
+{
+    enum { AT_SENDER = 6 }; /* after the headers of the array and of the bytes, and the schema's number */
+    uint8_t buffer[P2L_MEMBER_ROW_MAX];
+    struct p2l_span row;
+    return p2l_trade_row_get(state, INSTRUCTIONS, id, buffer, &row) && row.size >= AT_SENDER + 32 &&
+           memcmp(row.data + AT_SENDER, sender, 32) == 0;
+}
+
 int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row)
 {
     struct p2l_span value;
     struct p2l_reader reader;
     const uint8_t *bytes;
+    uint8_t buffer[P2L_MEMBER_ROW_MAX];
     uint64_t count, version;
     size_t at;
 
     memset(row, 0, sizeof *row);
-    if (!p2l_state_get(state, INSTRUCTIONS, id, &value))
+    if (!p2l_trade_row_get(state, INSTRUCTIONS, id, buffer, &value))
         return 0;
     memcpy(row->id, id, 32);
     reader = p2l_reader_over(value);
@@ -496,7 +516,14 @@ int p2l_leg_write(struct p2l_journal *journal, const uint8_t instruction[32], ui
 
 int p2l_legs_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_leg *legs, int most)
 {
+    struct p2l_member member;
     uint8_t key[36];
+    if (p2l_member_find(state, instruction, &member)) {
+        for (int i = 0; i < (int)member.leg_count; i++)
+            if (i == most || !p2l_leg_decode(member.legs[i], &legs[i]))
+                return -1;
+        return (int)member.leg_count;
+    }
     for (int count = 0;; count++) {
         struct p2l_span row;
         leg_key(instruction, (uint32_t)count, key);
@@ -529,7 +556,7 @@ int p2l_affirmation_read(const struct p2l_state *state, const uint8_t instructio
     uint8_t key[64];
     struct p2l_span row;
     affirmation_key(instruction, account, key);
-    if (!p2l_state_get(state, AFFIRMATIONS, key, &row))
+    if (!p2l_trade_row_get(state, AFFIRMATIONS, key, NULL, &row))
         return 0;
     return read_affirmation(row, account, said) ? 1 : -1;
 }
@@ -554,11 +581,11 @@ int p2l_affirmation_delete(struct p2l_journal *journal, const uint8_t instructio
 int p2l_affirmations_of(const struct p2l_state *state, const uint8_t instruction[32], struct p2l_affirmation *said,
                         int most)
 {
-    struct p2l_cursor cursor;
+    struct p2l_trade_cursor cursor;
     struct p2l_span key, row;
     int count = 0;
-    p2l_cursor_open(&cursor, state, AFFIRMATIONS, instruction, 32, NULL);
-    for (; p2l_cursor_next(&cursor, &key, &row); count++)
+    p2l_trade_cursor_open(&cursor, state, AFFIRMATIONS, instruction, 32, NULL);
+    for (; p2l_trade_cursor_next(&cursor, &key, &row); count++)
         if (count == most || !read_affirmation(row, key.data + 32, &said[count]))
             return -1;
     return count;

@@ -1,5 +1,6 @@
 /* Rows of settlement instructions (instructions.c): INSTRUCTIONS, LEGS, AFFIRMATIONS and their items in DUE, as
- * settlement/rows.py has them. */
+ * settlement/rows.py has them. They may be stored in a trade's record, so p2l_state_get can only tell whether an instruction
+ * exists: read the rows through these functions. */
 
 #ifndef P2L_INSTRUCTIONS_H
 #define P2L_INSTRUCTIONS_H
@@ -84,10 +85,17 @@ struct p2l_instruction {
 int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct *operation);
 /* The `side_subject` of settlement/indexes.py. */
 void p2l_side_subject(const uint8_t by[32], uint64_t trade_day, struct p2l_span own_reference, uint8_t subject[32]);
-/* Whether a side's salt is the `message_salt` of its own reference in upper case. */
+/* The `derived_identifier` of settlement/indexes.py. */
+void p2l_side_derive_id(const uint8_t by[32], struct p2l_span own_reference, uint8_t id[32]);
+/* Whether the side with that identifier exists and has a `side_subject`, which no index then lists (instruction_indexes.c). */
+int p2l_derived_side_has_subject(const struct p2l_state *state, const uint8_t sender[32], struct p2l_span own_reference,
+                                 const uint8_t subject[32]);
+/* Whether a side has that identifier. */
 int p2l_side_has_derived_id(const struct p2l_instruction *row);
 /* 0 if there is no such row, or not one of this form. */
 int p2l_instruction_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_instruction *row);
+/* Whether an instruction exists and has this sender, whatever its other fields are. */
+int p2l_instruction_is_sent_by(const struct p2l_state *state, const uint8_t id[32], const uint8_t sender[32]);
 /* Also updates the sides that are linked to it. */
 int p2l_instruction_write(struct p2l_journal *journal, const struct p2l_instruction *row);
 /* Writes a principal, and into the one that follows it what they have in common; `follower` is written over. */

@@ -563,13 +563,11 @@ static void search_group(const struct p2l_state *state, const struct p2l_own_sta
 static void prefer_sender(const struct p2l_state *state, const uint8_t prefix[AT_ID], struct p2l_span statement,
                           const uint8_t *sender, uint8_t found[32])
 {
-    enum { AT_SENDER = 6 }; /* after the headers of the array and of the bytes, and the schema's number */
     struct p2l_cursor cursor;
-    struct p2l_span key, row, instruction;
+    struct p2l_span key, row;
     p2l_cursor_open(&cursor, state, MATCHING, prefix, AT_ID, NULL);
     for (int i = 0; i < MAX_SIMILAR && p2l_cursor_next(&cursor, &key, &row); i++)
-        if (same(row, statement) && p2l_state_get(state, INSTRUCTIONS, key.data + AT_ID, &instruction) &&
-            instruction.size >= AT_SENDER + 32 && memcmp(instruction.data + AT_SENDER, sender, 32) == 0) {
+        if (same(row, statement) && p2l_instruction_is_sent_by(state, key.data + AT_ID, sender)) {
             memcpy(found, key.data + AT_ID, 32);
             return;
         }

@@ -8,6 +8,7 @@
 #include "allocator.h"
 #include "market/matching.h"
 #include "state/packed.h"
+#include "state/trade_rows.h"
 
 enum { KEY = P2L_PACKED_KEY, ID = 16, ENTRY = ID + 4, CYCLE_ID = 20, DAY_MS = 86400000 };
 static const uint8_t IDS_PREFIX[1] = {RETIRED_IDS};
@@ -162,26 +163,35 @@ static int add_leaf(struct p2l_sweep *sweep, unsigned table, struct p2l_span key
     return 1;
 }
 
-/* Retires the rows of a table whose keys begin with an identifier. */
-static void retire_rows(struct p2l_state *state, struct p2l_sweep *sweep, unsigned table, const uint8_t id[32])
+/* Commits to an instruction's rows in one table, and charges for them. The caller deletes them. */
+static void add_leaves(const struct p2l_state *state, struct p2l_sweep *sweep, unsigned table, const uint8_t id[32])
 {
-    struct p2l_cursor cursor;
+    struct p2l_trade_cursor cursor;
     struct p2l_span key, value;
-    uint64_t count = 0;
-    p2l_cursor_open(&cursor, state, table, id, 32, NULL);
-    while (sweep->status == P2L_OK && p2l_cursor_next(&cursor, &key, &value))
+    p2l_trade_cursor_open(&cursor, state, table, id, 32, NULL);
+    for (; sweep->status == P2L_OK && p2l_trade_cursor_next(&cursor, &key, &value); sweep->cost += RETIRED_ROW_COST)
         if (!add_leaf(sweep, table, key, value))
             sweep->status = P2L_NO_MEMORY;
+}
+
+static void retire_legs(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32])
+{
+    uint64_t count;
+    enum p2l_opening opening;
+    add_leaves(state, sweep, LEGS, id);
     if (sweep->status == P2L_OK)
-        sweep->status = p2l_state_delete_prefix(state, table, id, 32, &count);
-    sweep->cost += RETIRED_ROW_COST * count;
+        sweep->status = p2l_trade_rows_open(state, id, &opening);
+    if (sweep->status == P2L_OK)
+        sweep->status = p2l_state_delete_prefix(state, LEGS, id, 32, &count);
 }
 
 static void retire_half(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32], uint64_t trade_day)
 {
-    retire_rows(state, sweep, INSTRUCTIONS, id);
-    retire_rows(state, sweep, LEGS, id);
-    retire_rows(state, sweep, AFFIRMATIONS, id);
+    add_leaves(state, sweep, INSTRUCTIONS, id);
+    add_leaves(state, sweep, LEGS, id);
+    add_leaves(state, sweep, AFFIRMATIONS, id);
+    if (sweep->status == P2L_OK)
+        sweep->status = p2l_trade_rows_delete(state, id);
     if (sweep->status == P2L_OK)
         sweep->status = p2l_identifier_remember(state, id, sweep->time_ms, trade_day);
     sweep->cost += RETIRED_ROW_COST;
@@ -221,13 +231,13 @@ static enum verdict visit_follower(struct p2l_state *state, struct p2l_sweep *sw
     struct p2l_span value;
     uint8_t first_leg[36] = {0};
     memcpy(first_leg, row->id, 32);
-    if (row->leg_count > P2L_LEGS_MAX || !p2l_state_get(state, LEGS, first_leg, &value))
+    if (row->leg_count > P2L_LEGS_MAX || !p2l_trade_row_get(state, LEGS, first_leg, NULL, &value))
         return KEPT;
     if (!p2l_instruction_read(state, row->pair, &principal))
         return FOR_PYTHON;
     if (memcmp(principal.pair, row->id, 32) != 0 || memcmp(row->legs_digest, principal.legs_digest, 32) != 0)
         return KEPT;
-    retire_rows(state, sweep, LEGS, row->id);
+    retire_legs(state, sweep, row->id);
     return CHANGED;
 }
 
@@ -288,9 +298,7 @@ static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep 
 
 static int has_tables(const struct p2l_state *state)
 {
-    return p2l_state_width(state, INSTRUCTIONS) == 32 && p2l_state_width(state, LEGS) == 36 &&
-           p2l_state_width(state, AFFIRMATIONS) == 64 && p2l_state_width(state, SHARED) == KEY &&
-           p2l_state_width(state, FAILS) == KEY && p2l_state_width(state, NETTING) == KEY &&
+    return p2l_has_trade_tables(state) && p2l_state_width(state, FAILS) == KEY && p2l_state_width(state, NETTING) == KEY &&
            p2l_state_width(state, CORPORATE_ACTIONS) == KEY;
 }
 

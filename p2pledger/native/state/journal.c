@@ -3,11 +3,12 @@
 #include "state/journal.h"
 
 #include "allocator.h"
-#include "generated/numbers.h"
+#include "state/trade_rows.h"
 
 #include <stdlib.h>
 
-/* Stands behind the value that the row had. */
+/* Stands behind the value that the row had. With the table OPENED, it names an instruction that was taken out of its record. */
+enum { OPENED = P2L_TABLES };
 struct note {
     size_t size;
     unsigned table;
@@ -15,15 +16,9 @@ struct note {
     uint8_t key[P2L_KEY_WIDTH_MAX];
 };
 
-static int note_row(struct p2l_journal *journal, unsigned table, const uint8_t *key, struct p2l_path *path)
+static int add_note(struct p2l_journal *journal, const struct note *note, const uint8_t *value)
 {
-    struct note note = {.table = table};
-    struct p2l_span value;
-    size_t size;
-    note.was_there = p2l_state_locate(journal->state, table, key, path, &value);
-    note.size = note.was_there ? value.size : 0;
-    memcpy(note.key, key, p2l_state_width(journal->state, table));
-    size = journal->size + note.size + sizeof note;
+    const size_t size = journal->size + note->size + sizeof *note;
     if (size > journal->capacity) {
         size_t capacity = 2 * size > 4096 ? 2 * size : 4096;
         void *memory = p2l_reallocate(journal->notes, capacity);
@@ -32,11 +27,28 @@ static int note_row(struct p2l_journal *journal, unsigned table, const uint8_t *
         journal->notes = memory;
         journal->capacity = capacity;
     }
-    if (note.size > 0)
-        memcpy(journal->notes + journal->size, value.data, note.size);
-    memcpy(journal->notes + journal->size + note.size, &note, sizeof note);
+    if (note->size > 0)
+        memcpy(journal->notes + journal->size, value, note->size);
+    memcpy(journal->notes + journal->size + note->size, note, sizeof *note);
     journal->size = size;
     return 1;
+}
+
+static int note_row(struct p2l_journal *journal, unsigned table, const uint8_t *key, struct p2l_path *path)
+{
+    struct note note = {.table = table};
+    struct p2l_span value = {NULL, 0};
+    note.was_there = p2l_state_locate(journal->state, table, key, path, &value);
+    note.size = value.size;
+    memcpy(note.key, key, p2l_state_width(journal->state, table));
+    return add_note(journal, &note, value.data);
+}
+
+static int note_opening(struct p2l_journal *journal, const uint8_t id[32])
+{
+    struct note note = {.table = OPENED};
+    memcpy(note.key, id, 32);
+    return add_note(journal, &note, id);
 }
 
 /* Tells of an instruction or offer that the transaction at hand writes; 0 without memory. */
@@ -60,24 +72,50 @@ static int tell(struct p2l_journal *journal, unsigned table, const uint8_t *key)
     return 1;
 }
 
+/* Precedes a write. Returns whether the row is that of an open instruction, which stands under `open_key`. */
+static int begin_write(struct p2l_journal *journal, unsigned table, const uint8_t *key, uint8_t open_key[64])
+{
+    enum p2l_opening opening = P2L_IS_LOOSE;
+    if (journal->status == P2L_OK && !tell(journal, table, key))
+        journal->status = P2L_NO_MEMORY;
+    if (journal->status == P2L_OK && p2l_is_trade_table(journal->state, table))
+        journal->status = p2l_trade_rows_open(journal->state, key, &opening);
+    if (opening == P2L_IS_OPENED && !note_opening(journal, key))
+        journal->status = P2L_NO_MEMORY;
+    if (opening == P2L_IS_LOOSE || table != INSTRUCTIONS)
+        return 0;
+    p2l_open_key(key, open_key);
+    return 1;
+}
+
 int p2l_journal_put(struct p2l_journal *journal, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
 {
     struct p2l_path path;
+    uint8_t open_key[64];
+    if (begin_write(journal, table, key, open_key)) {
+        table = AFFIRMATIONS;
+        key = open_key;
+    }
     if (journal->status == P2L_OK)
-        journal->status = tell(journal, table, key) && note_row(journal, table, key, &path)
-                              ? p2l_state_put_at(journal->state, &path, value, size)
-                              : P2L_NO_MEMORY;
+        journal->status = note_row(journal, table, key, &path) ? p2l_state_put_at(journal->state, &path, value, size)
+                                                               : P2L_NO_MEMORY;
+    return journal->status == P2L_OK;
+}
+
+static int delete_stored(struct p2l_journal *journal, unsigned table, const uint8_t *key)
+{
+    struct p2l_path path;
+    if (journal->status == P2L_OK)
+        journal->status = note_row(journal, table, key, &path) ? p2l_state_delete_at(journal->state, &path) : P2L_NO_MEMORY;
     return journal->status == P2L_OK;
 }
 
 int p2l_journal_delete(struct p2l_journal *journal, unsigned table, const uint8_t *key)
 {
-    struct p2l_path path;
-    if (journal->status == P2L_OK)
-        journal->status = tell(journal, table, key) && note_row(journal, table, key, &path)
-                              ? p2l_state_delete_at(journal->state, &path)
-                              : P2L_NO_MEMORY;
-    return journal->status == P2L_OK;
+    uint8_t open_key[64];
+    if (begin_write(journal, table, key, open_key))
+        delete_stored(journal, AFFIRMATIONS, open_key);
+    return delete_stored(journal, table, key);
 }
 
 void p2l_journal_keep(struct p2l_journal *journal)
@@ -98,9 +136,12 @@ void p2l_journal_take_back(struct p2l_journal *journal)
         memcpy(&note, journal->notes + journal->size - sizeof note, sizeof note);
         P2L_ASSERT(journal->size - sizeof note >= note.size);
         journal->size -= sizeof note + note.size;
-        journal->status = note.was_there ? p2l_state_put(journal->state, note.table, note.key,
-                                                         journal->notes + journal->size, note.size)
-                                         : p2l_state_delete(journal->state, note.table, note.key, &found);
+        if (note.table == OPENED)
+            journal->status = p2l_trade_rows_close(journal->state, note.key);
+        else if (note.was_there)
+            journal->status = p2l_state_put(journal->state, note.table, note.key, journal->notes + journal->size, note.size);
+        else
+            journal->status = p2l_state_delete(journal->state, note.table, note.key, &found);
     }
 }
 

@@ -940,12 +940,12 @@ static void node_hash(const struct p2l_node *node, unsigned table, uint8_t out[3
         memcpy(out, kept_hash(node), 32);
 }
 
-/* Whether two nodes that count as `hashed` hold the same rows. */
+/* Whether two nodes are known to hold the same rows. One without its hash equals only itself. */
 static int nodes_equal(const struct p2l_node *one, const struct p2l_node *other)
 {
     if (one == other)
         return 1;
-    if (one->mark != other->mark || one->extra != other->extra)
+    if (one->mark != other->mark || one->extra != other->extra || !one->hashed || !other->hashed)
         return 0;
     if (is_small_leaf(one))
         return memcmp(leaf_key(one), leaf_key(other), leaf_row_size(one)) == 0;

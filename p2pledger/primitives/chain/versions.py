@@ -192,6 +192,8 @@ class Gate(Enum):
         "A side can name its place of trade, and the order in which instructions arrive changes nothing.",
     )
 
+    TRADE_RECORDS = 9, "A trade's instructions, legs and affirmations are stored in one record, in order of entry."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

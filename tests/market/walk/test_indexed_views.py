@@ -10,10 +10,11 @@ from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.conditions.markets import MarketRow
+from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
 from p2pledger.market.overview.identifiers import KINDS
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
-from p2pledger.market.reading.indexes import SUBJECT_BYTES, stored_entries
+from p2pledger.market.reading.indexes import SUBJECT_BYTES, by_generation, stored_entries
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.responses.views import pack
 from tests.market.features.indexes.unindexed import without_indexes
@@ -30,7 +31,8 @@ def indexed_accounts(version):
     accounts = {each[:SUBJECT_BYTES]: each for each, _ in rows(version, Table.ACCOUNTS)}
     indexes = [index for feature in FEATURES for index in feature.indexes if index.width]
     firsts = (next(stored_entries(version, index), b"")[:SUBJECT_BYTES] for index in indexes)
-    return sorted({accounts[each] for each in firsts if each in accounts})
+    in_records = next(stored_entries(version, by_generation(PARTICIPATIONS)), b"")[1 : 1 + SUBJECT_BYTES]
+    return sorted({accounts[each] for each in (*firsts, in_records) if each in accounts})
 
 
 def questions(stage):

@@ -147,6 +147,24 @@ def test_a_block_that_changed_a_holding_cannot_be_left_out(proof: bytes) -> None
             check_trail(rewritten([each for each in records if each is not step]))
 
 
+def test_a_row_in_a_record_cannot_be_shown_as_absent(market: Market, tmp_path: Path) -> None:
+    """Its own key is absent from the tree, so a file that leaves out the pointer or the record must be refused."""
+    assert market.run("audit", "trail", "B-GONE", "--proof", tmp_path / "p").code == 0
+    records = list(read_records(io.BytesIO((tmp_path / "p").read_bytes())))
+    ends = [each for each in records if each[0] == "trade_ends"]
+    assert {each[1] for each in ends} == {30, 31, 32}
+    for end in ends:
+        _, table, key, first, last = end
+        for forged in [
+            ("trade_ends", table, key, first, last[:1]),
+            ("trade_ends", table, key, first, last[1:]),
+            ("ends", first[0], last[0]),
+        ]:
+            with pytest.raises(PeerFault) as caught:
+                check_trail(rewritten([forged if each is end else each for each in records]))
+            assert caught.value.code == ("gap" if forged[0] == "ends" else "missing_row")
+
+
 @pytest.mark.parametrize(
     ("code", "forge"),
     [

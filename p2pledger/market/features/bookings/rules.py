@@ -106,13 +106,15 @@ def _lacks_side(books: Books, identifier: bytes, trade: InstructionRow, firm: by
     return not trade.pair and is_live(books, identifier, trade) and firm not in senders
 
 
-def _require_no_side(books: Books, deal: Deal, firm: bytes, other: bytes, *, is_separate: bool) -> None:
+def _require_no_side(
+    books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes, *, is_separate: bool
+) -> None:
     """Refuse a trade that its firm has entered as a side, or for which a side of the other firm is waiting."""
     if (trade := deal.trade) is None:
         return
     account = trade.by if deal.firms[0] == firm else trade.counterparty
     for sender in sorted({firm, account}):
-        for identifier in _sides_with_reference(books, trade, sender, is_separate=is_separate):
+        for identifier in _sides_with_reference(books, place, trade, sender, is_separate=is_separate):
             own = books.row(InstructionRow, identifier)
             if own and own.trade_day == trade.trade_day and holder_of(books, own.counterparty) == other:
                 if own.is_open or is_live(books, *principal_of(books, identifier)):
@@ -121,7 +123,9 @@ def _require_no_side(books: Books, deal: Deal, firm: bytes, other: bytes, *, is_
         _require_no_counterpart(books, deal, firm, other, deal.tolerance)
 
 
-def _sides_with_reference(books: Books, trade: Instruct, sender: bytes, *, is_separate: bool) -> Iterator[bytes]:
+def _sides_with_reference(
+    books: Books, place: BlockContext, trade: Instruct, sender: bytes, *, is_separate: bool
+) -> Iterator[bytes]:
     """Yield the identifiers that a sender's side of a trade may have.
 
     In another scope, such as a FIX session, the terms must be equal too: two systems may both count from 1.
@@ -130,7 +134,7 @@ def _sides_with_reference(books: Books, trade: Instruct, sender: bytes, *, is_se
     salt = own_reference_salt(text) if text.isascii() else message_salt(text.encode().upper().decode())
     yield object_id(trade.code, sender, salt)
     subject = own_reference_subject(sender, trade.trade_day, text)
-    for prefix in () if is_separate else side_prefixes(books, subject):
+    for prefix in () if is_separate else side_prefixes(books, place, sender, trade.trade_day, text):
         for key, row in islice(books.rows(InstructionRow, prefix), 2):
             if subject in side_subjects(row) and row.leg_count <= MAX_CORRECTED_LEGS:
                 agreed = first_legs(books, key, row)
@@ -184,7 +188,7 @@ def _require_unbooked(books: Books, place: BlockContext, deal: Deal, firm: bytes
 def require_new(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> None:
     """Refuse a deal that ``firm`` could not post without declaring it separate. Nothing is written."""
     _require_unbooked(books, place, deal, firm, other)
-    _require_no_side(books, deal, firm, other, is_separate=False)
+    _require_no_side(books, place, deal, firm, other, is_separate=False)
 
 
 def require_executable(books: Books, place: BlockContext, deal: Deal, firm: bytes, other: bytes) -> UnpairedBooking:
@@ -192,7 +196,7 @@ def require_executable(books: Books, place: BlockContext, deal: Deal, firm: byte
     booking = _find(books, _booking_id(firm, deal))
     if booking is None:  # It was posted under earlier rules.
         booking = _book(books, place, deal, firm, other, is_separate=False)
-    _require_no_side(books, deal, firm, other, is_separate=booking.is_separate)
+    _require_no_side(books, place, deal, firm, other, is_separate=booking.is_separate)
     if deal.firms[0] == other:  # It would match the side of another booking of the poster.
         _require_no_counterpart(books, deal, other, firm, 0)
     return booking
@@ -217,7 +221,7 @@ class DraftBookings(DraftObserver):
     def on_post(self, books: Books, place: BlockContext, draft: bytes, row: DraftRow, *, is_separate: bool) -> None:
         for identifier, deal, other in self._deals(books, place, row):
             booking = _book(books, place, deal, row.party, other, is_separate=is_separate)
-            _require_no_side(books, deal, row.party, other, is_separate=is_separate)
+            _require_no_side(books, place, deal, row.party, other, is_separate=is_separate)
             if (old := _find(books, identifier)) is None or old.draft:
                 _put(books, identifier, replace(booking, draft=draft, due_ms=row.expires_ms + 1))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from p2pledger.engine.ledger.trade_records import LastTradeNumber
 from p2pledger.market.feature import Catalogue, Feature, NotApplicable
 from p2pledger.market.features.indexes.maintenance import check_indexes, request_block
 from p2pledger.market.holdings.due import DueKind
@@ -17,7 +18,7 @@ def declare_indexes(catalogue: Catalogue) -> Feature:
     """Declare the feature. Its invariant needs the catalogue to check the indexes of every feature."""
     return Feature(
         name="indexes",
-        rows=(IndexPage, IndexCount, IndexProgress, IndexRequest),
+        rows=(IndexPage, IndexCount, IndexProgress, IndexRequest, LastTradeNumber),
         rules={},
         scheduled_tasks={DueKind.INDEX_ROWS: request_block},
         views=(),

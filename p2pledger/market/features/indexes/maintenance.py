@@ -2,6 +2,8 @@
 
 The work is proportional to the block's writes. The compiled core does it for ``CORE_TABLES``.
 
+Instructions in the records of trades have their own entries (``member_entries``). All else here concerns loose rows.
+
 An upgrade may add indexes, each under a version gate. The existing rows must then be indexed too: for each such gate,
 every block indexes the next ``BATCH`` rows and advances a cursor. If a block changes a row beyond the cursor, that row
 is indexed later, when the cursor reaches it. Until the last batch is done, views and reorganisations scan the tables
@@ -22,9 +24,10 @@ from p2pledger.engine.ledger.books import Books, Readable, decode_row
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
+from p2pledger.engine.ledger.trade_records import TRADE_TABLES, is_loose, record_number, stored_table
 from p2pledger.market.containment import contain
 from p2pledger.market.feature import Catalogue
-from p2pledger.market.features.settlement.indexes import NewSide
+from p2pledger.market.features.settlement.indexes import NewSide, member_entries
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import (
@@ -36,6 +39,7 @@ from p2pledger.market.reading.indexes import (
     IndexesByTable,
     IndexProgress,
     IndexRequest,
+    by_generation,
     by_table,
     change_entries,
     progress_key,
@@ -52,6 +56,7 @@ BATCH: Final = 512
 """The number of pre-upgrade rows that one block indexes. Every four legs of an instruction count as one more row."""
 _FIRST_PAGE: Final = 16
 _PAGE: Final = 1_000
+_ALL: Final = 2**31 - 1
 
 _Changes: TypeAlias = defaultdict[Index[Any], Counter[bytes]]
 _Change: TypeAlias = tuple[bytes, bytes | None, bytes | None]
@@ -74,12 +79,13 @@ def _position(table: Table, key: bytes) -> bytes:
 
 
 def _rows_after(sources: IndexesByTable, state: Readable, cursor: bytes) -> Iterator[tuple[Table, bytes, bytes]]:
-    """Yield the rows of all indexed kinds that lie beyond a cursor."""
+    """Yield the loose rows of all indexed kinds that lie beyond a cursor."""
     for table, kinds in sources.items():
         if cursor[:1] <= bytes((table,)):
             after = cursor[1:] if cursor[:1] == bytes((table,)) else None
             for prefix in kinds:
-                yield from ((table, key, data) for key, data in queries.rows(state, table, prefix, after))
+                rows = queries.rows(state, stored_table(table), prefix, after)
+                yield from ((table, key, data) for key, data in rows if is_loose(table, key, data))
 
 
 def _note(
@@ -110,8 +116,11 @@ def _changed_rows(
     dependants: set[bytes] = set()
     kinds = {*sources[table], *(other for other, _ in inputs)}
     last, limit = None, _FIRST_PAGE
-    while page := version.changes(parent, table, last, limit):
-        yield from page
+    while page := version.changes(parent, stored_table(table), last, limit):
+        if table in TRADE_TABLES:
+            yield from ((key, *(row if is_loose(table, key, row) else None for row in rows)) for key, *rows in page)
+        else:
+            yield from page
         dependants.update(own + key[1:] for other, own in inputs for key, _, _ in page if key.startswith(other))
         last, limit = page[-1][0], _PAGE
         if kinds.isdisjoint((b"", last[:1])):  # Pass over the other rows of a kind without an index, such as holders.
@@ -121,8 +130,24 @@ def _changed_rows(
             yield key, data, data
 
 
+def _note_members(changes: _Changes, state: Readable, identifiers: Iterable[bytes], sign: int) -> None:
+    books = Books(state)
+    for identifier in identifiers:
+        if number := record_number(state, identifier):
+            for index, entry in member_entries(books, identifier, number):
+                changes[index][entry] += sign
+
+
+def _changed_instructions(parent: core.Version, version: core.Version) -> set[bytes]:
+    """Return the instructions whose rows a block has changed, or has moved to another record."""
+    identifiers: set[bytes] = set()
+    for table in (*TRADE_TABLES, stored_table(Table.INSTRUCTIONS)):
+        identifiers.update(key[:32] for key, _, _ in version.changes(parent, table, None, _ALL))
+    return identifiers
+
+
 def _changes(
-    sources: IndexesByTable, parent: core.Version, version: core.Version, tables: Iterable[Table], cursors: _Cursors
+    sources: IndexesByTable, parent: core.Version, version: core.Version, tables: Sequence[Table], cursors: _Cursors
 ) -> _Changes:
     changes: _Changes = defaultdict(Counter)
     before, after = Books(parent), Books(version)
@@ -135,6 +160,10 @@ def _changes(
                 indexes = tuple(each for each in indexes if _position(table, key) <= cursors.get(each.gate, b""))
             _note(indexes, changes, before, key, old, -1)
             _note(indexes, changes, after, key, new, 1)
+    if Table.INSTRUCTIONS in tables:
+        identifiers = _changed_instructions(parent, version)
+        _note_members(changes, parent, identifiers, -1)
+        _note_members(changes, version, identifiers, 1)
     return changes
 
 
@@ -221,7 +250,9 @@ def check_indexes(catalogue: Catalogue, state: Readable) -> Iterator[str]:
             if _position(table, key) > progress.cursor:
                 break
             _note(_indexes_of(sources, table, key), expected, books, key, data, 1)
-    for index in (index for feature in catalogue.features for index in feature.indexes):
+    _note_members(expected, state, (key for key, _ in queries.rows(state, stored_table(Table.INSTRUCTIONS))), 1)
+    indexes = [index for feature in catalogue.features for index in feature.indexes]
+    for index in [*indexes, *(by_generation(index) for index in indexes if index.generations)]:
         if index.width:
             agrees = list(stored_entries(state, index)) == sorted(expected[index].elements())
         else:

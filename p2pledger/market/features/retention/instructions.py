@@ -40,7 +40,7 @@ from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.entry.rejections import rejection_of
 from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces, link_piece
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.indexes import own_reference_subject
+from p2pledger.market.features.settlement.indexes import derived_identifier, own_reference_subject
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
 from p2pledger.market.features.settlement.rows import (
@@ -57,8 +57,6 @@ from p2pledger.market.reading.indexes import is_complete
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
-from p2pledger.primitives.market.instructions import Instruct, message_salt
-from p2pledger.primitives.names import object_id
 
 CORE_ROW_COST: Final = 2
 MAX_CYCLES: Final = 8
@@ -127,8 +125,7 @@ def _remember_own_reference(books: Books, place: BlockContext, identifier: bytes
     """Keep a matched side's own reference for the duplicate window, unless its identifier follows from that."""
     side = require_instruction(books, identifier)
     if side.own_reference and side.matched is Matched.MATCHED:
-        salt = message_salt(side.own_reference.encode().upper().decode())
-        if identifier != object_id(Instruct.code, side.by, salt):
+        if identifier != derived_identifier(side.by, side.own_reference):
             subject = own_reference_subject(holder_of(books, side.by), 0, side.own_reference)
             remember(books, place, subject, side.trade_day)
 

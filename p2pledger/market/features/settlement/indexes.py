@@ -6,8 +6,10 @@ The core computes the entries of the first six itself (``native/market/instructi
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import ClassVar, Final
+from dataclasses import replace
+from typing import Any, ClassVar, Final
 
+from p2pledger.core import trade_records
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
@@ -21,15 +23,17 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     legs_of,
     participants_of,
+    require_instruction,
 )
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.asset_indexes import by_asset, without_money
-from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height
+from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height, by_generation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
-from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.instructions import Instruct, message_salt
 from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.names import object_id
 
 OUTCOMES: Final = ("pending", "failing", "settled", "cancelled")
 """The outcomes that a venue's report counts: the settlement statuses in order, then cancelled or rejected."""
@@ -80,8 +84,17 @@ def side_subjects(row: InstructionRow) -> list[bytes]:
     return sorted({side_subject(row), side_subject(row, row.first_trade_day)})
 
 
+def derived_identifier(sender: bytes, own_reference: str) -> bytes:
+    """Return the identifier of a side whose salt derives from its own reference, with ASCII letters in upper case."""
+    return object_id(Instruct.code, sender, message_salt(own_reference.encode().upper().decode()))
+
+
+def _spelled_references(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
+    return map(reference_subject, sorted({row.reference, row.own_reference} - {""}))
+
+
 def _references(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
-    yield from map(reference_subject, sorted({row.reference, row.own_reference} - {""}))
+    yield from _spelled_references(books, key, row)
     if row.own_reference:
         yield from side_subjects(row)
 
@@ -91,13 +104,31 @@ def outcome_of(row: InstructionRow) -> int:
     return len(OUTCOMES) - 1 if row.processing > Processing.ACCEPTED else int(row.settlement)
 
 
-PARTICIPATIONS: Final = Index(0, AffirmationRow, lambda books, key, row: (key[32:],))
+PARTICIPATIONS: Final = Index(0, AffirmationRow, lambda books, key, row: (key[32:],), generations=128)
 """All instructions by participant. The key of an affirmation begins with its instruction."""
 OPEN_INSTRUCTIONS: Final = Index(1, InstructionRow, _accounts_if_open)
-REFERENCES: Final = Index(2, InstructionRow, _references)
+REFERENCES: Final = Index(2, InstructionRow, _references, generations=129)
+REFERENCES_FOR_RULES: Final = replace(REFERENCES, generations=0)
+"""The part of ``REFERENCES`` that one seek covers: all entries of loose rows, and the ``side_subjects`` of records."""
 SETTLED_INSTRUCTIONS: Final = Index(3, InstructionRow, _height_if_settled)
 OUTCOME_COUNTS: Final = Index(4, InstructionRow, lambda books, key, row: (row.by + bytes((outcome_of(row),)),), 0)
 INSTRUCTIONS_BY_ASSET: Final = by_asset(32, InstructionRow, _securities_if_open, followed=LegRow)
+
+
+def member_entries(books: Books, identifier: bytes, record_number: int) -> Iterator[tuple[Index[Any], bytes]]:
+    """Yield the index entries of an instruction that is stored in a trade's record, each with its set of pages.
+
+    A side with its ``derived_identifier`` needs no entry for its ``side_subjects``, since that identifier finds it.
+    """
+    row, generation = require_instruction(books, identifier), trade_records.generation_of(record_number)
+    for index in OPEN_INSTRUCTIONS, SETTLED_INSTRUCTIONS, OUTCOME_COUNTS, INSTRUCTIONS_BY_ASSET:
+        yield from ((index, entry) for entry in index.entries_of(books, identifier, row))
+    for account, _ in participants_of(books, identifier):
+        yield by_generation(PARTICIPATIONS), generation + PARTICIPATIONS.entry(account, identifier)
+    for subject in _spelled_references(books, identifier, row):
+        yield by_generation(REFERENCES), generation + REFERENCES.entry(subject, identifier)
+    if row.own_reference and identifier != derived_identifier(row.by, row.own_reference):
+        yield from ((REFERENCES, REFERENCES.entry(subject, identifier)) for subject in side_subjects(row))
 
 
 def _sides_and_maker(books: Books, key: bytes, penalty: Penalty) -> Iterator[bytes]:

@@ -8,6 +8,7 @@ The file is a sequence of records, each preceded by its length in 4 bytes, so ne
                                    about the last header but one: rows before and after it, and its transactions
     ["close", [row proof, ...]]    the period ends below the last header; the rows that say who the subject is
     ["ends", row proof, row proof] a followed row at the beginning and at the end of the period
+    ["trade_ends", table, key, [row proof, ...], [row proof, ...]]       the same for a row that a record may hold
     ["header", header]             on to a block that has a certificate
     ["final", finality proof]      of the last header, and so of all
     ["sum", SHA-256]               of all bytes before this record
@@ -15,6 +16,8 @@ The file is a sequence of records, each preceded by its length in 4 bytes, so ne
 Proved: each block is final; each value stood in the state; each transaction is in its block, with this outcome and
 valid signatures. A row whose key names the subject is *followed*: each value before must be the last value after, from
 the beginning of the period to its end. So no change of such a row can be left out, unless others cancel it.
+
+From rules version 9 on, a row of an instruction is proved by its pointer and its trade's record (``read_through``).
 
 Not proved: that no row or transaction is left out altogether, and which transaction or task caused which change inside
 a block. Proving that takes all blocks. The checksum detects damage, but not forgery.
@@ -44,6 +47,7 @@ from p2pledger.engine.ledger.finality import (
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.ledger.trade_records import TRADE_TABLES, read_through
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import retirement_of
 from p2pledger.market.reading.access import Reading
@@ -55,6 +59,7 @@ from p2pledger.oversight.reports.trail.subject import BOOKKEEPING, KINDS, Subjec
 from p2pledger.oversight.reports.trail.trees import NotRebuilt, Trees
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -205,11 +210,12 @@ def _indexed_records(past: Past, read: Reading, subject: Subject, after: int) ->
         if evidence and evidence.header.height == height - 1:
             followed.update(place for place in evidence.changed if subject.is_in(place[1]))
             leaves = core.receipts(*index.receipts(height - 1)[:2]) if evidence.transactions else []
-            yield _step_record(evidence, subject, leaves, *(partial(trees.prove, height - back) for back in (2, 1)))
+            provers = (partial(trees.prove, height - back) for back in (2, 1))
+            yield _step_record(evidence, header, subject, leaves, *provers)
             evidence = next(steps, None)
         if height == last + 1:
-            provers = partial(trees.prove, after), partial(trees.prove, last)
-            yield from _closing_records(subject, index.at(last), followed, *provers)
+            ends = partial(trees.prove, after), partial(trees.prove, last)
+            yield from _closing_records(subject, header, index.at(last), followed, *ends)
         if height > last and (certificate := _certificate(past, height)):
             if len(turns) < header.epoch - 1:
                 break
@@ -219,13 +225,16 @@ def _indexed_records(past: Past, read: Reading, subject: Subject, after: int) ->
 
 
 def _closing_records(
-    subject: Subject, state: Readable, followed: set[_Place], opening: _Prover, closing: _Prover
+    subject: Subject, header: Header, state: Readable, followed: set[_Place], opening: _Prover, closing: _Prover
 ) -> Iterator[_Record]:
     witness = Witness(state.get)
     subject_of(Books(witness), subject.kind, subject.marks)
-    yield "close", _prove(closing, witness)
-    for place in sorted(followed):
-        yield "ends", opening(*place), closing(*place)
+    yield "close", _prove(closing, header, witness.seen)
+    for table, key in sorted(followed):
+        if _may_be_in_record(header, table):
+            yield "trade_ends", int(table), key, *(_prove(at, header, [(table, key)]) for at in (opening, closing))
+        else:
+            yield "ends", opening(table, key), closing(table, key)
 
 
 def _final_record(past: Past, header: Header, turns: Sequence[ValidatorSetProof], certificate: bytes) -> _Record:
@@ -248,10 +257,12 @@ def _replayed_records(past: Past, read: Reading, subject: Subject, after: int) -
         if below is not None and (evidence := evidence_of(below, subject, read)):
             followed.update(place for place in evidence.changed if subject.is_in(place[1]))
             leaves = [receipt.encode() for receipt in below.outcome.receipts()] if evidence.transactions else []
-            yield _step_record(evidence, subject, leaves, *map(_prover, (below.before, block.before)))
+            yield _step_record(evidence, header, subject, leaves, *map(_prover, (below.before, block.before)))
         below = block if header.height <= last else None
         if header.height == last + 1:
-            yield from _closing_records(subject, block.before, followed, _prover(opening), _prover(block.before))
+            yield from _closing_records(
+                subject, header, block.before, followed, _prover(opening), _prover(block.before)
+            )
         needed = max(0, header.epoch - 1)
         if header.height > last and len(turns) >= needed and (certificate := _certificate(past, header.height)):
             yield _final_record(past, header, turns, certificate)
@@ -264,12 +275,31 @@ def _prover(version: core.Version) -> _Prover:
     return partial(proofs.prove, version)
 
 
-def _prove(prover: _Prover, witness: Witness) -> tuple[bytes, ...]:
-    return tuple(prover(*place) for place in sorted(witness.seen))
+def _may_be_in_record(header: Header, table: int) -> bool:
+    """Return whether the state before a block may have rows of this table in the records of trades."""
+    return table in TRADE_TABLES and Gate.TRADE_RECORDS.applies(header.protocol_version)
+
+
+def _prove(prover: _Prover, header: Header, places: Iterable[_Place]) -> tuple[bytes, ...]:
+    """Return the proofs of the stored rows that a checker needs for these rows, in the state before a block."""
+    found: dict[_Place, bytes] = {}
+
+    def get_stored(table: int, key: bytes) -> bytes | None:
+        if (table, key) not in found:
+            found[table, key] = prover(table, key)
+        leaf = proofs.parse(found[table, key])[2].leaf
+        return leaf[1] if leaf is not None and leaf[0] == key else None
+
+    for table, key in places:
+        if _may_be_in_record(header, table):
+            read_through(get_stored, table, key)
+        else:
+            found[table, key] = prover(table, key)
+    return tuple(found[place] for place in sorted(found))
 
 
 def _step_record(
-    evidence: Evidence, subject: Subject, leaves: Sequence[bytes], before: _Prover, after: _Prover
+    evidence: Evidence, child: Header, subject: Subject, leaves: Sequence[bytes], before: _Prover, after: _Prover
 ) -> _Record:
     _checked_step(evidence, subject)  # The witnesses learn which rows a checker will read.
     tree = MerkleTree(leaves)
@@ -277,7 +307,7 @@ def _step_record(
         (each.index, each.signed, leaves[each.index], tree.proof(each.index).path) for each in evidence.transactions
     )
     changed = tuple((int(table), key) for table, key in evidence.changed)
-    rows = _prove(before, evidence.before), _prove(after, evidence.after)
+    rows = _prove(before, evidence.header, evidence.before.seen), _prove(after, child, evidence.after.seen)
     return "step", int(evidence.has_due_work), changed, len(leaves), transactions, *rows
 
 
@@ -363,12 +393,24 @@ class _Checker:
             elif record[0] == "ends" and first and closing:
                 fields = Fields(record[1:], what="ends", count=2)
                 begun, ended = (proofs.verify(at.parent_state_root, fields.binary("row")) for at in (first, closing))
-                if begun[:2] != ended[:2] or self._followed.pop(begun[:2], None) != (begun[2], ended[2]):
+                if begun[:2] != ended[:2] or _may_be_in_record(closing, begun[0]):
                     raise PeerFault("the audit trail omits the first or last change of a record", code="gap")
+                self._check_ends(begun[:2], begun[2], ended[2])
+            elif record[0] == "trade_ends" and first and closing:
+                fields = Fields(record[1:], what="ends", count=4)
+                place = fields.integer("table", most=63), fields.binary("key", most=64)
+                if place not in self._followed:
+                    raise PeerFault("the audit trail proves the ends of a record that it does not follow", code="gap")
+                states = [_state(at, fields.binaries("rows", most=2)) for at in (first, closing)]
+                self._check_ends(place, *(state.get(*place) for state in states))
             elif record[0] != "final":
                 raise PeerFault("the audit trail has a record that is unknown or out of order", code="malformed")
         if not closing or self._followed:
             raise PeerFault("the audit trail omits the state at the end of the period", code="gap")
+
+    def _check_ends(self, place: _Place, first: bytes | None, last: bytes | None) -> None:
+        if self._followed.pop(place, None) != (first, last):
+            raise PeerFault("the audit trail omits the first or last change of a record", code="gap")
 
     def _step(self, evidence: Evidence) -> Step:
         for place in evidence.changed:
@@ -396,11 +438,14 @@ def _state(header: Header, rows: Sequence[bytes]) -> Witness:
     """Return the state before a block, limited to the rows that these proofs show. Reading any other row raises."""
     proved = {(table, key): row for table, key, row in (proofs.verify(header.parent_state_root, each) for each in rows)}
 
-    def get(table: int, key: bytes) -> bytes | None:
+    def get_stored(table: int, key: bytes) -> bytes | None:
         if (table, key) not in proved:
             what = f"a row of {Table(table).name} at height {header.height - 1} has no proof"
             raise PeerFault(what, code="missing_row")
         return proved[table, key]
+
+    def get(table: int, key: bytes) -> bytes | None:
+        return read_through(get_stored, table, key) if _may_be_in_record(header, table) else get_stored(table, key)
 
     return Witness(get)
 

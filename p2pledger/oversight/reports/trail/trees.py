@@ -2,7 +2,7 @@
 
 Of a large table the index keeps the top of the tree (``market/history/subtrees.py``), so a proof needs one of its 256
 subtrees. That subtree, or a small table, is built once from the state at the start of the period, and then follows the
-changes.
+changes. The trees of instructions have the stored rows, which the index keeps beside the rows that views read.
 """
 
 from __future__ import annotations
@@ -10,13 +10,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
+from heapq import merge
+from operator import itemgetter
 
 from p2pledger import core
-from p2pledger.engine.ledger.tables import KEY_WIDTHS
+from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.ledger.trade_records import TRADE_TABLES, is_loose, stored_table
 from p2pledger.market.history.packed import ROOTS, SUBTREES
 from p2pledger.market.history.subtrees import Top
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.primitives.codec import encode
+
+_POINTERS = stored_table(Table.INSTRUCTIONS)
+_Change = tuple[int, bytes, bytes | None]
 
 
 class NotRebuilt(Exception):
@@ -30,8 +36,8 @@ class NotRebuilt(Exception):
 class _Tree:
     opening: core.Version
     version: core.Version
-    changes: Iterator[tuple[int, bytes, bytes | None]]
-    waiting: tuple[int, bytes, bytes | None] | None
+    changes: Iterator[_Change]
+    waiting: _Change | None
 
 
 class Trees:
@@ -60,14 +66,36 @@ class Trees:
         stored = dict(self._index.rows(ROOTS, height))
         return [stored.get(bytes([each]), bytes(32)) for each in range(ROOTS)]
 
+    def _opening_rows(self, table: int, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
+        def read_space(space: int) -> Iterator[tuple[bytes, bytes]]:
+            return (each for page in self._index.pages(space, self._after, prefix) for each in page)
+
+        if table not in TRADE_TABLES:
+            yield from read_space(table)
+            return
+        packed = {key for key, row in read_space(_POINTERS) if not is_loose(Table.INSTRUCTIONS, key, row)}
+        yield from ((key, row) for key, row in read_space(table) if key[:32] not in packed)
+        yield from read_space(stored_table(table))
+
+    def _changes(self, table: int, prefix: bytes) -> Iterator[_Change]:
+        changes = self._index.rows_between(table, self._after + 1, self._last, prefix)
+        if table not in TRADE_TABLES:
+            return changes
+        loose = (
+            (height, key, row)
+            for height, key, row in changes
+            if is_loose(Table.INSTRUCTIONS, key[:32], self._index.row(_POINTERS, key[:32], height))
+        )
+        stored = self._index.rows_between(stored_table(table), self._after + 1, self._last, prefix)
+        return merge(loose, stored, key=itemgetter(0))
+
     def _version(self, table: int, prefix: bytes, height: int) -> core.Version:
         if (table, prefix) not in self._trees:
             with core.empty_state(KEY_WIDTHS).branch() as branch:
-                for page in self._index.pages(table, self._after, prefix):
-                    for key, value in page:
-                        branch.put(table, key, value)
+                for key, value in self._opening_rows(table, prefix):
+                    branch.put(stored_table(table), key, value)
                 opening = branch.commit()
-            changes = self._index.rows_between(table, self._after + 1, self._last, prefix)
+            changes = self._changes(table, prefix)
             self._trees[table, prefix] = _Tree(opening, opening, changes, next(changes, None))
         tree = self._trees[table, prefix]
         if height == self._after:
@@ -77,9 +105,9 @@ class Trees:
                 while tree.waiting and tree.waiting[0] <= height:
                     _, key, row = tree.waiting
                     if row is None:
-                        branch.delete(table, key)
+                        branch.delete(stored_table(table), key)
                     else:
-                        branch.put(table, key, row)
+                        branch.put(stored_table(table), key, row)
                     tree.waiting = next(tree.changes, None)
                 tree.version = branch.commit()
         return tree.version

@@ -78,7 +78,7 @@ REASONS = {
         "netting": "MarketRow CycleRow CoverOutturn DefaultRow",
         "corporate actions": "ClaimDays ClosedActions",
         "retention": "Sweep Sighting RetiredRoot Remnant Survey",
-        "indexes": "IndexCount",
+        "indexes": "IndexCount LastTradeNumber",
         "offerings": "Subscriber",
         "cap_table": "CompanyRow",
         "programs": "Quota WakeUp",

@@ -195,14 +195,15 @@ def test_pages_hold_any_sequence_of_entries_and_the_core_writes_the_same():
 
 def test_each_index_has_its_own_number_and_fits_a_key():
     indexes = [index for feature in FEATURES for index in feature.indexes]
-    assert len({index.number for index in indexes}) == len(indexes)
+    numbers = [index.number for index in indexes] + [index.generations for index in indexes if index.generations]
+    assert len(set(numbers)) == len(numbers)
     assert all(0 <= index.width <= min(72, index.row.table.key_width - len(index.row_prefix)) for index in indexes)
 
 
 def test_a_missing_page_is_a_finding():
     with market(50)[0].version.branch() as branch:
-        branch.delete_prefix(Table.SHARED, IndexPage.prefix(bytes((REFERENCES.number,))))
-        assert check_invariants(branch) == ["indexes: index 2 of InstructionRow differs from its rows"]
+        branch.delete_prefix(Table.SHARED, IndexPage.prefix(bytes((REFERENCES.generations,))))
+        assert check_invariants(branch) == ["indexes: index 129 of InstructionRow differs from its rows"]
 
 
 def test_after_a_fault_in_an_index_blocks_go_on_and_views_scan(monkeypatch):

@@ -34,7 +34,7 @@ STANDING = {
     "repo": "AgreementRow AgreementOf",
     "retention": "Horizon Sweep Bookmark RetiredRoot Needed FirstKept Survey",
     # An invariant holds their entries equal to the rows in the state.
-    "indexes": "IndexPage IndexCount IndexProgress IndexRequest",
+    "indexes": "IndexPage IndexCount IndexProgress IndexRequest LastTradeNumber",
 }
 """Their number follows the parties, assets and agreements of a network, and not the time for which it has run."""
 

@@ -12,8 +12,9 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.indexes import (
-    REFERENCES,
+    REFERENCES_FOR_RULES,
     NewSide,
+    derived_identifier,
     own_reference_subject,
     side_subjects,
 )
@@ -74,17 +75,20 @@ def _accounts_of(books: Books, firm: bytes, legs: Iterable[Leg | LegRow]) -> set
     return {account for leg in legs for account in (leg.giver, leg.taker) if holder_of(books, account) == firm}
 
 
-def side_prefixes(books: Books, subject: bytes) -> Iterable[bytes]:
-    """Return the identifiers, or their first bytes, of the first sides with an ``own_reference_subject``."""
+def side_prefixes(books: Books, place: BlockContext, sender: bytes, trade_day: int, reference: str) -> Iterable[bytes]:
+    """Return the identifiers, or their first bytes, of the first sides that may have an ``own_reference_subject``."""
+    subject = own_reference_subject(sender, trade_day, reference)
+    derived = [derived_identifier(sender, reference)] if place.has(Gate.TRADE_RECORDS) else []
+    existing = (key for key in derived if (row := books.row(InstructionRow, key)) and subject in side_subjects(row))
     new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
-    return islice(chain(new, key_parts(books.state, REFERENCES, subject, b"")), MAX_SIMILAR)
+    return islice(chain(existing, new, key_parts(books.state, REFERENCES_FOR_RULES, subject, b"")), MAX_SIMILAR)
 
 
 def _require_not_sent_by(books: Books, place: BlockContext, operation: Instruct, sender: bytes) -> None:
     subject = own_reference_subject(sender, operation.trade_day, operation.own_reference)
     digest = operation.digest
     firm = _compared_as(books, place, operation)
-    for part in side_prefixes(books, subject):
+    for part in side_prefixes(books, place, sender, operation.trade_day, operation.own_reference):
         place.effort.is_unusual = True
         for key, row in islice(books.rows(InstructionRow, part), 2):
             is_same = subject in side_subjects(row) and firm(row.counterparty) == firm(operation.counterparty)

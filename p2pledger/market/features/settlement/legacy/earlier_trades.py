@@ -17,7 +17,7 @@ from p2pledger.market.features.settlement.agreement import (
 )
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import (
-    REFERENCES,
+    REFERENCES_FOR_RULES,
     reference_subject,
 )
 from p2pledger.market.features.settlement.matching.trade_keys import (
@@ -53,7 +53,8 @@ def list_earlier_trades(books: Books, place: BlockContext, key: TradeKey) -> Non
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
     if upgrade is None or key.trade_day >= upgrade.day:
         return
-    for part in islice(key_parts(books.state, REFERENCES, reference_subject(key.reference), b""), MAX_SEARCHED):
+    parts = key_parts(books.state, REFERENCES_FOR_RULES, reference_subject(key.reference), b"")
+    for part in islice(parts, MAX_SEARCHED):
         charge(place, SEARCH_STEP_WORK)
         for identifier, row in list(islice(books.rows(InstructionRow, part), 2)):
             if row.entry.height >= upgrade.height or row.trade_day != key.trade_day:

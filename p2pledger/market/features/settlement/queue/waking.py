@@ -56,6 +56,8 @@ def wake_queues(parent: core.Version, version: core.Version, place: BlockContext
             books = Books(branch)
             wake_if_covered(books, holding, place.time_ms)
             books.post(branch)
+        if place.has(Gate.TRADE_RECORDS):
+            branch.pack_trades(version)
         woken = branch.commit()
     version.release()
     return woken

@@ -7,7 +7,12 @@ from collections.abc import Iterator, Set
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.conditions.retired import is_retired
-from p2pledger.market.features.settlement.indexes import REFERENCES, own_reference_subject, reference_subject
+from p2pledger.market.features.settlement.indexes import (
+    REFERENCES,
+    derived_identifier,
+    own_reference_subject,
+    reference_subject,
+)
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.features.settlement.views.sides import status_of
 from p2pledger.market.reading.access import Reading
@@ -67,6 +72,7 @@ def derived_identifiers(accounts: Set[bytes], reference: str, trade_day: int) ->
     salts = {own_reference_salt(reference), message_salt(reference)}
     for account in accounts:
         yield from (object_id(Instruct.code, account, salt) for salt in salts)
+        yield derived_identifier(account, reference)
         if trade_day:
             yield object_id(Instruct.code, account, daily_salt(account, reference, trade_day))
 

@@ -1,0 +1,58 @@
+/* The stored form of a trade (trade_records.c; docs/reference/protocol/trade-record.md). The reference is
+ * _reference/trade_records.py.
+ *
+ * A *record* is one row of LEGS with all rows of a trade's instructions, its *members*. In INSTRUCTIONS, a member has only
+ * a *pointer* with the record's number. Rows that stand under their own keys are *loose*. A write *opens* a member: its legs
+ * and affirmations become loose, and its own row waits in AFFIRMATIONS under its `open_key`. The record and the pointer
+ * stay as they are until p2l_trades_pack, so spans into a record remain valid for the whole block. */
+
+#ifndef P2L_TRADE_RECORDS_H
+#define P2L_TRADE_RECORDS_H
+
+#include "internal.h"
+#include "generated/numbers.h"
+
+enum { P2L_MEMBERS_MAX = 6, P2L_MEMBER_LEGS_MAX = 16, P2L_MEMBER_AFFIRMATIONS_MAX = 18, P2L_MEMBER_ROW_MAX = 2048 };
+
+struct p2l_member {
+    const uint8_t *id;
+    size_t leg_count, affirmation_count;
+    struct p2l_span legs[P2L_MEMBER_LEGS_MAX];
+    struct p2l_member_affirmation {
+        const uint8_t *account;
+        struct p2l_span row;
+    } affirmations[P2L_MEMBER_AFFIRMATIONS_MAX];
+    struct p2l_span body; /* of its record */
+    size_t row_at;        /* where the pieces of its instruction row begin */
+};
+
+struct p2l_trade_record {
+    size_t count;
+    struct p2l_member members[P2L_MEMBERS_MAX];
+};
+
+/* A missing or malformed record has no members. */
+void p2l_trade_record_read(struct p2l_span row, struct p2l_trade_record *record);
+/* NULL if the record has no such member. */
+const struct p2l_member *p2l_trade_record_member(const struct p2l_trade_record *record, const uint8_t id[32]);
+/* Joins a member's instruction row in the buffer. */
+struct p2l_span p2l_member_row(const struct p2l_member *member, uint8_t buffer[P2L_MEMBER_ROW_MAX]);
+
+/* The number in a stored row of INSTRUCTIONS; 0 if that is no pointer. */
+uint64_t p2l_pointer_number(struct p2l_span row);
+/* Whether a stored row of INSTRUCTIONS points to a record with this member. */
+int p2l_pointer_follow(const struct p2l_state *state, struct p2l_span row, const uint8_t id[32], struct p2l_member *member);
+
+/* The length of the common prefix of the records (LEGS) or open members (AFFIRMATIONS) with such a key; 0 for a loose row. */
+size_t p2l_reserved_prefix_size(unsigned table, const uint8_t *key);
+void p2l_open_key(const uint8_t id[32], uint8_t key[64]);
+/* Whether the three tables have the protocol's key widths. Otherwise they are ordinary tables. */
+int p2l_has_trade_tables(const struct p2l_state *state);
+/* Whether the state has ever had a record. */
+int p2l_has_trade_records(const struct p2l_state *state);
+
+/* Ends a block: writes the open members, and the instructions that `parent` lacks, into records. Rows that were loose in
+ * `parent` stay loose. P2L_OK or P2L_NO_MEMORY. */
+int p2l_trades_pack(struct p2l_state *state, const struct p2l_state *parent);
+
+#endif
