@@ -68,6 +68,8 @@ async def _instruction(client: Client, operation: Any) -> str:
     named = {each: each.name or each.account.hex()[:16] for each in found.participants}
     about = f"instruction {line.reference or line.id.hex()[:16]}"
     if any(each.wants_to_cancel for each in named):
+        if found.origin == "venue" and line.matching == "unmatched":
+            return f"the other firm to cancel {about} too. Until then it neither settles nor adds its charges"
         if found.pair:  # A linked side has other parties than its trade.
             found = (await client.instruction(found.pair)).statement
             line = found.line

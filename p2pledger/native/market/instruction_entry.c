@@ -273,7 +273,7 @@ static int may_be_in_doubt(const struct p2l_dealings *dealings, const struct p2l
     const struct p2l_state *state = dealings->journal.state;
     struct p2l_trade_key key;
     int has_key;
-    if (!knows_places(dealings) || !is_side(row) || row->is_otc)
+    if (!knows_places(dealings) || !is_side(row) || (row->is_otc && row->reference.size > 0))
         return 0;
     has_key = p2l_trade_subject_make(&key, state, row, NULL, legs, kinds, count);
     return has_key < 0 || (has_key && may_have_equal_trade(state, &key, row, legs, count));
@@ -590,6 +590,23 @@ static int moves_security(const uint64_t *kinds, int count)
     return 0;
 }
 
+/* require_permitted_charges in added_charges.py. */
+static int may_instruct_charges(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
+                                const struct p2l_leg *legs, int count)
+{
+    for (int i = 0; i < count; i++) {
+        uint64_t total = 0;
+        if (!legs[i].is_charge)
+            continue;
+        for (int k = 0; k < count; k++)
+            if (memcmp(legs[k].asset, legs[i].asset, 16) == 0)
+                total = total > UINT64_MAX - legs[k].amount ? UINT64_MAX : total + legs[k].amount;
+        if (p2l_permission_check(dealings->conditions, INSTRUCT, row->by, legs[i].asset, total, NULL) != P2L_REASON_OK)
+            return 0;
+    }
+    return 1;
+}
+
 /* A side that names a venue waits for its report. */
 static int wait_for_report(struct p2l_dealings *dealings, struct p2l_trade_key *key, struct p2l_instruction *row,
                            const struct p2l_leg *legs, int count)
@@ -608,7 +625,7 @@ static int wait_for_report(struct p2l_dealings *dealings, struct p2l_trade_key *
 static int is_new(const struct p2l_state *state, struct p2l_trade_key *key, const struct p2l_instruction *row,
                   const struct p2l_leg *legs, int count)
 {
-    const int seeks_terms = row->venue_size > 0 ? !key->has_reference : !row->is_otc;
+    const int seeks_terms = !key->has_reference || (row->venue_size == 0 && !row->is_otc);
     if (key->has_reference ? may_have_trade(key, state) : p2l_trade_key_is_being_rekeyed(key, state))
         return 0;
     return !(seeks_terms && may_have_equal_trade(state, key, row, legs, count));
@@ -628,7 +645,7 @@ static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calen
         return 0;
     if (knows_places(dealings)) {
         has_key = is_side(row) ? p2l_trade_subject_make(&key, state, row, NULL, legs, kinds, count) : 0;
-        if (has_key < 0 || !p2l_firms_set_clients(row, legs, count) ||
+        if (has_key < 0 || !p2l_firms_set_clients(row, legs, count) || !may_instruct_charges(dealings, row, legs, count) ||
             (has_key ? !is_new(state, &key, row, legs, count) : row->venue_size > 0 || row->is_otc))
             return 0;
         if (row->venue_size > 0)

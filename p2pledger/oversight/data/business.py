@@ -23,7 +23,6 @@ from p2pledger.oversight.reports.trades import Deal, Pairing, has_sales, legs_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.responses.executions import BookLabel, ExecutionEntry, trade_id
 from p2pledger.primitives.text.amounts import amount_of, decimal_text
 from p2pledger.primitives.text.dates import day_of_text
@@ -217,7 +216,7 @@ class _Block:
             amounts = [done.settled[leg] for leg in legs if leg.asset == total.asset]
             return None if None in amounts else self._amount(replace(total, amount=sum(filter(None, amounts))))[1]
 
-        venue = owners.name(found.row.by, height) if found and found.row.origin is Origin.VENUE else None
+        venue = owners.name(found.row.place_of_trade, height) if found and found.row.place_of_trade else None
         for deal in deals:
             payments = total_by_asset(deal.payments)
             has_price = len(deal.deliveries) == len(payments) == 1

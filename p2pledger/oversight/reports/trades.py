@@ -43,7 +43,6 @@ from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.board import AcceptQuote, SendQuote
 from p2pledger.primitives.market.business_causes import BusinessCause
-from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.executions import BookLabel, ExecutionEntry, trade_id
@@ -285,7 +284,7 @@ class _Pricing:
         """
         books = books or self._read.books
         row = require_instruction(books, key)
-        venue = self.name(row.by) if row.origin is Origin.VENUE else ""
+        venue = self.name(row.place_of_trade) if row.place_of_trade else ""
         for part, (way, delivery, payment) in enumerate(_lines(self._pairing.of_instruction(books, key)), 1):
             terms = self._terms(delivery, payment)
             yield Trade(settled.time_ms, settled.height, venue, *terms, row.reference, row.trade_day, way, key, part)

@@ -20,8 +20,9 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions import holders
+from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.gridlock import usable_units
+from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.settlement.charges import charges_of, firm_route
 from p2pledger.market.features.settlement.fails.parts import Pieces
@@ -38,6 +39,7 @@ from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards, move
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.instructions import Instruct
 
 _MAX_SHARES: Final = 256
 """The most allocations among which one operation shares charges. Only allocations of allocations can exceed it."""
@@ -52,6 +54,18 @@ def add_charges(books: Books, place: BlockContext, identifier: bytes, charges: S
         added = [replace(each, is_charge=True) for each in charges]
         _append(books, identifier, added)
         _collect(books, place, identifier, added)
+
+
+def require_permitted_charges(
+    books: Books, place: BlockContext, sender: bytes, legs: Sequence[LegRow], charges: Iterable[LegRow]
+) -> None:
+    """Refuse the charges of an instruction that its sender may not instruct, counted as settlement counts its legs.
+
+    As added charges they would meet no permission later, and as legs they could stop a trade that binds another firm.
+    """
+    for money in dict.fromkeys(charge.asset for charge in charges):
+        total = sum(leg.amount for leg in legs if leg.asset == money)
+        permissions.require(books, place, sender, Instruct.code, asset=money, amount=total)
 
 
 def collect_added_charges(books: Books, place: BlockContext, identifier: bytes) -> None:
@@ -114,12 +128,15 @@ def _shares_of(books: Books, block: bytes) -> Iterator[tuple[bytes, list[LegRow]
     The shares are rounded as those of legs are (``fails/parts.py``).
     """
     pieces = _pieces_of(books, block)
-    rest = [*charges_of(legs_of(books, block)), *require_instruction(books, block).added_charges]
+    own = charges_of(legs_of(books, block))
+    rest = [*own, *require_instruction(books, block).added_charges]
     quantity = sum(each.quantity for each in pieces.shares)
     replacements = {each[:32]: each[32:] for each in pieces.replacements}
     for number, allocation in enumerate(pieces.shares, pieces.parts + 1):
-        heirs, shares = {pieces.allocated_by: allocation.account}, []
+        # An account with other keys has signed for the block's legs, but not for what is added to them.
+        has_same_keys, shares = signer_of(books, allocation.account) == signer_of(books, pieces.allocated_by), []
         for at, charge in enumerate(rest):
+            heirs = {pieces.allocated_by: allocation.account} if has_same_keys or at < len(own) else {}
             share = charge.amount * allocation.quantity // quantity
             rest[at] = replace(charge, amount=charge.amount - share)
             payer, payee = (heirs.get(end, end) for end in (charge.giver, charge.taker))

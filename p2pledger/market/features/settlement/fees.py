@@ -35,10 +35,12 @@ def hidden_legs(scope: Reader, books: Books, row: InstructionRow, legs: Sequence
     if scope.may_read(row.by):
         return set()
     trade = _trade_of(books, row)
-    if trade.pair and scope.may_read(row.counterparty):  # Both halves of a pair have stated all principal legs.
+    if (
+        trade.pair and row.counterparty and scope.may_read(row.counterparty)
+    ):  # Both halves of a pair have stated all principal legs.
         fees = {at for at, leg in enumerate(legs) if leg.is_charge}
     else:
-        venue = trade.by if trade.origin is Origin.VENUE else b""
+        venue = trade.place_of_trade
         fees = _fees(books, venue, legs, is_complete=len(legs) == row.leg_count)
     return {at for at in fees if not _may_see(scope, books, row, legs[at])}
 

@@ -8,10 +8,11 @@ import pytest
 from p2pledger.market.features.settlement.rows import REPEATS_TRADE
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
-from p2pledger.primitives.market.instructions import Affirm, Cancel, Leg, Origin, SetHold
+from p2pledger.primitives.market.instructions import Affirm, Cancel, Leg, Origin, SetHold, Settle
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from tests.market.features.corporate_actions.reorganising import outturn, reorganise, terms_of
 from tests.market.features.parties.customers import BROKER, CAROL, DAVE, open_sub, with_customer
+from tests.market.features.settlement.places import FEES, at_venue, otc, outcome, send, with_legs
 from tests.market.features.settlement.side_audit import audit
 from tests.market.features.settlement.sides import (
     ALICE,
@@ -30,33 +31,6 @@ from tests.market.features.settlement.sides import (
 )
 from tests.market.market_world import BOND, CASH, account
 from tests.market.trading import TODAY, instruct, leg, state
-
-SIGNERS = {ALICE: "alice", BOB: "bob", SSE: "sse", BROKER: "broker"}
-FEES = leg("alice", "sse", CASH, 12), leg("bob", "court", CASH, 5)
-
-
-def send(world, *operations):
-    for each in operations:
-        world.do(each, SIGNERS[getattr(each, "by", None) or each.account])
-
-
-def at_venue(made):
-    return replace(made, venue=SSE)
-
-
-def otc(made):
-    return replace(made, otc=True)
-
-
-def with_legs(made, *legs):
-    return replace(made, legs=(*made.legs, *legs), leg_count=made.leg_count + len(legs))
-
-
-def outcome(world):
-    """Return the bonds that Bob has bought, and the money of the venue and the tax office."""
-    result = bought(world), world.free("sse", CASH), world.free("court", CASH)
-    audit(world)
-    return result
 
 
 @pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
@@ -228,9 +202,24 @@ def test_an_equal_common_reference_outweighs_otc():
 
 
 def test_a_second_report_of_the_firms_trade_is_rejected():
-    world = with_venue()
-    send(world, sale(reference="T"), purchase(reference="T"), venue_trade(*FEES), again := venue_trade(*FEES))
+    world, sides = with_venue(), [made(reference="T", settle_day=TODAY) for made in (sale, purchase)]
+    world.do([*sides, Settle(sides[0].id, ALICE)], "alice", "bob")
+    send(world, venue_trade(*FEES, settle_day=TODAY), again := venue_trade(*FEES, settle_day=TODAY))
     assert (state(world, again.id).rule, outcome(world)) == (REPEATS_TRADE, (7, 12, 5))
+
+
+def test_a_report_takes_the_place_of_an_open_pair_with_its_own_amount():
+    world, sides = with_venue(), [made(reference="T", price=701, tolerance=1) for made in (sale, purchase)]
+    send(world, *sides, report := venue_trade(*FEES))
+    assert [state_of(world, each) for each in (*sides, report)] == ["linked", "linked", "matched"]
+    assert (outcome(world), world.free("alice", CASH)) == ((7, 12, 5), 50_000 + 700 - 12)
+
+
+def test_a_report_that_would_not_bind_both_firms_leaves_their_pair_in_place():
+    world, sides = with_venue("alice"), [sale(reference="T"), with_legs(purchase(reference="T"), FEES[1])]
+    send(world, *sides, report := venue_trade(replace(FEES[1], amount=4)))
+    assert [state_of(world, each) for each in (*sides, report)] == ["matched", "matched", "linked"]
+    assert outcome(world) == (7, 0, 5)
 
 
 def test_a_late_report_takes_no_charge_without_authority():

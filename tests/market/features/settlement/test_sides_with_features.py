@@ -63,6 +63,7 @@ from tests.market.features.netting import house
 from tests.market.features.netting.house import NET
 from tests.market.features.parties.customers import BOB, BROKER, CAROL, DAVE, open_sub, owned, with_customer
 from tests.market.features.settlement import fails
+from tests.market.features.settlement.further_accounts import further_account, register
 from tests.market.features.settlement.side_audit import audit
 from tests.market.features.settlement.sides import (
     ALICE,
@@ -110,15 +111,6 @@ def with_share_venue(*authorising, **settings):
     world = with_outturns(with_venue(*authorising, **settings))
     world.do(SetVenue(CSDC, SHARE, SSE, True), "csdc")
     return world
-
-
-def register(world, name, identifier, owner="alice"):
-    world.do(RegisterAccount(identifier, account(owner), CSDC, Tier.INVESTOR, AccountKind.OWN), owner, name, "csdc")
-
-
-def further_account(world, name="desk", owner="alice"):
-    register(world, name, identifier := world.open(owner, name), owner)
-    return identifier
 
 
 def holdings(world):

@@ -6,6 +6,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
+from p2pledger.market.features.settlement.fails.parts import allocations_of
 from p2pledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.real_time import retry_in_real_time, with_held_attempt
@@ -78,8 +79,9 @@ def pass_holds(
 
 
 def take_back_holds(books: Books, place: BlockContext, side: bytes, trade: bytes) -> None:
-    """Release the holds that a conflicting side has passed to a trade, if it has one."""
-    for account, said in list(participants_of(books, trade)) if trade else ():
-        row = require_instruction(books, trade) if said.held_for == side else None
-        if row and row.is_open and row.due_kind != DueKind.CYCLE:
-            set_hold(books, place, trade, row, account, on=False)
+    """Release the holds that a conflicting side has passed to a trade, if it has one, and so to its allocations."""
+    for identifier in (trade, *allocations_of(books, trade)) if trade else ():
+        for account, said in list(participants_of(books, identifier)):
+            row = require_instruction(books, identifier) if said.held_for == side else None
+            if row and row.is_open and row.due_kind != DueKind.CYCLE:
+                set_hold(books, place, identifier, row, account, on=False)

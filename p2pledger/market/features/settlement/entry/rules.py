@@ -80,6 +80,7 @@ from p2pledger.market.features.settlement.rows import (
     require_participant,
     require_revocable,
     settlement_day,
+    split_identifiers,
 )
 from p2pledger.market.features.settlement.unusual import has_unusual_legs
 from p2pledger.primitives.chain.versions import Gate
@@ -488,21 +489,24 @@ class CancelRule:
         if place.has(Gate.FIRMS_MATCH):
             if row.rule == SUPERSEDED and row.is_side and operation.by == row.by:
                 raise Refused(Reason.INSTRUCTION_CLOSED, SUPERSEDED)
-            if (side := require_instruction(books, operation.instruction)).by == operation.by:
+            side = require_instruction(books, operation.instruction)
+            if side.origin is Origin.VENUE and operation.instruction in split_identifiers(row.links):
+                return  # The report is linked to the firms' trade. This repeats a firm's answer that it is that trade.
+            if side.by == operation.by:
                 if side.rule != IN_DOUBT:  # Nothing ties that one to the trade, so its firm can withdraw it.
                     require_no_conflict(books, operation.instruction, side)
                 end_rejection(books, operation.instruction, side)
         if row.processing is Processing.CANCELLED and row.rule in (REJECTED_BY_PARTICIPANT, SUPERSEDED, CANNOT_TRADE):
             return  # Participants that cancel together succeed in any order.
         require_revocable(row)
+        if row.origin is Origin.VENUE and row.rule == IN_DOUBT and operation.by != row.by:
+            cancel_in_doubt(books, place, identifier, row, operation.by)
+            return
         is_unbound = not said.affirmed and _may_reject(books, place, row, operation.by)
         if is_unbound or _may_withdraw(books, place, identifier, row, operation.by):
             books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
             row = replace(row, cancels=row.cancels + (not said.cancels))
             reject(books, place, identifier, row, operation.by)
-            return
-        if row.origin is Origin.VENUE and row.rule == IN_DOUBT and operation.by != row.by:
-            cancel_in_doubt(books, place, identifier, row, operation.by)
             return
         if row.matched is Matched.UNMATCHED:
             if operation.by != row.by:

@@ -174,6 +174,13 @@ def _least_quantity(
     return least
 
 
+def allocations_of(books: Books, block: bytes) -> list[bytes]:
+    """Return the allocations of a block that have not retired."""
+    pieces = books.row(Pieces, Pieces.key(block)) or Pieces()
+    identifiers = (part_id(block, pieces.parts + 1 + at) for at in range(pieces.allocations))
+    return [each for each in identifiers if books.row(InstructionRow, each)]
+
+
 def has_parts_left(books: Books, identifier: bytes) -> bool:
     return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
 
@@ -242,15 +249,21 @@ def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Tr
     return part
 
 
-def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int, legs: Sequence[LegRow]) -> bytes:
+def add_piece(
+    books: Books, identifier: bytes, row: InstructionRow, number: int, legs: Sequence[LegRow], reference: str = ""
+) -> bytes:
     """Create a part or an allocation as a copy of an instruction with other legs, and return its identifier.
 
-    The copy is not scheduled. Both instructions of a matched pair are copied.
+    The copy is not scheduled. Both instructions of a matched pair are copied. ``reference`` is the pair's common one.
     """
     suffix = f"/{number}"
     for source in filter(None, (identifier, row.pair)):
         whole, piece = require_instruction(books, source), part_id(source, number)
-        name = (whole.name or source.hex()[:8]).encode()[: _REFERENCE_BYTES - len(suffix)].decode(errors="ignore")
+        name = (
+            (reference or whole.name or source.hex()[:8])
+            .encode()[: _REFERENCE_BYTES - len(suffix)]
+            .decode(errors="ignore")
+        )
         pair = whole.pair and part_id(whole.pair, number)
         whole = replace(whole, links=b"", stated_digest=b"", added_charges=())
         write_legs(

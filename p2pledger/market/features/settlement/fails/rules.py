@@ -22,6 +22,7 @@ from p2pledger.market.features.settlement.fails.parts import (
     Pieces,
     Trade,
     add_piece,
+    allocations_of,
     pass_consent,
     require_consent,
     trade_of,
@@ -30,6 +31,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import IndebtedCust
 from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow, fail_rules_of, fail_rules_row
 from p2pledger.market.features.settlement.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.matching.linking import require_no_conflict
+from p2pledger.market.features.settlement.matching.trade_keys import reference_of
 from p2pledger.market.features.settlement.matching.venue_reports import place_allocations
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.queue.rules import SetPriorityRule
@@ -61,7 +63,6 @@ from p2pledger.primitives.market.fails import (
     SetFailRules,
     SetPriority,
     SettlePart,
-    part_id,
 )
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
@@ -248,12 +249,13 @@ class AllocateBlockRule:
                 raise Refused(Reason.BAD_PART, "the central counterparty's trades are not allocated")
         pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
         reason = waiting_reason(require_calendar(books, row.calendar), row, place.time_ms)
+        reference = reference_of(books, row) if place.has(Gate.PLACE_OF_TRADE) else ""
         for number, allocation in enumerate(operation.allocations, pieces.parts + 1):
             numbers, whole = rest.numbers_in_piece(allocation.quantity), rest.delivery.amount
             cut, rest = rest.cut(allocation.quantity)
             swap = {operation.account: allocation.account}
             legs = [replace(x, giver=swap.get(x.giver, x.giver), taker=swap.get(x.taker, x.taker)) for x in cut]
-            piece = add_piece(books, identifier, row, number, legs)
+            piece = add_piece(books, identifier, row, number, legs, reference)
             pass_credit(books, identifier, row, piece, numbers)
             cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
             made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
@@ -268,10 +270,7 @@ class AllocateBlockRule:
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
         terminate(books, place, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
         if place.has(Gate.PLACE_OF_TRADE):
-            first = pieces.parts + 1
-            place_allocations(
-                books, place, identifier, [part_id(identifier, first + at) for at in range(len(operation.allocations))]
-            )
+            place_allocations(books, place, identifier, allocations_of(books, identifier))
 
     def _judge(
         self,

@@ -92,7 +92,7 @@ def _require_affirmable(
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
     if place.has(Gate.PLACE_OF_TRADE):
         place.effort.is_unusual |= row.is_side and (bool(row.rule) or any(books.rows(Rekeying)))
-        require_no_doubt(books, record_of(books, identifier, row))
+        require_no_doubt(books, place, record_of(books, identifier, row))
     key = key_of(books, identifier, row) if row.is_side and not is_separate else None
     if key is None:
         return

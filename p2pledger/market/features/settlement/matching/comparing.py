@@ -14,6 +14,7 @@ from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.matching.trade_keys import BOTH_FIRMS, TradeKey
 from p2pledger.market.features.settlement.record import AssetId, FirmId, TradeRecord, firm_of
 from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 
@@ -56,9 +57,13 @@ def compare_side(
     existing = {_kind_of(books, charge) for charge in charges_of(left)}
     link = Link([], labelled, [])
     for stated in label_charges(books, side.legs, venue):
-        if leg := _take_equal(books, key, stated, left, side.row.tolerance):
-            ends = key.bit_of(books, leg.giver), key.bit_of(books, leg.taker)
-            link.legs.append(leg if key.bit_of(books, side.sender) in ends else stated)  # It may not see that one.
+        # A tolerance would reveal the other firm's fee, which a closed network hides.
+        takes_part = key.bit_of(books, side.sender) in (
+            key.bit_of(books, stated.giver),
+            key.bit_of(books, stated.taker),
+        )
+        if leg := _take_equal(books, key, stated, left, side.row.tolerance if takes_part else 0):
+            link.legs.append(leg if takes_part else stated)
             continue
         is_own = signer_of(books, stated.giver) == signer_of(books, side.sender)
         if not (stated.is_charge and is_own) or _kind_of(books, stated) in existing:
@@ -73,21 +78,25 @@ def has_same_principal(
 ) -> bool:
     """Return whether a venue's report or an allocation has the settlement date and principal legs of a firms' trade."""
     left = principal_legs(label_charges(books, agreed, report.row.place_of_trade))
-    stated = [leg for leg in report.principal_legs if is_between_firms(books, key, leg) or leg in left]
+    stated = principal_legs(label_charges(books, report.legs, report.row.place_of_trade))
     are_equal = all(_take_equal(books, key, leg, left, trade.row.tolerance) for leg in stated)
-    is_whole = len(stated) == len(report.principal_legs) and not left
-    return are_equal and is_whole and report.row.settle_day == trade.row.settle_day
+    return are_equal and not left and report.row.settle_day == trade.row.settle_day
 
 
-def lacking_charges(books: Books, report: TradeRecord, trade: TradeRecord, agreed: Sequence[LegRow]) -> list[LegRow]:
-    """Return the part of a report's charges that a trade does not pay yet."""
-    present = charges_of(label_charges(books, agreed, report.row.place_of_trade))
-    paid, lacking = _totals(books, [*present, *trade.row.added_charges]), []
+def charges_of_trade(books: Books, trade: TradeRecord, agreed: Sequence[LegRow], venue: bytes) -> list[LegRow]:
+    """Return all charges of a trade. After a part they may be unknown, and then count as larger than any other."""
+    charges = [*charges_of(label_charges(books, agreed, venue)), *trade.row.added_charges]
     has_parts = (books.row(Pieces, Pieces.key(trade.id)) or Pieces()).parts > 0
-    known = set(paid) if has_parts else set()  # The remainder may not show what the parts have paid.
-    for charge in report.charges:
+    return [replace(each, amount=U64_MAX) for each in charges] if has_parts and agreed == trade.legs else charges
+
+
+def lacking_charges(books: Books, report: TradeRecord, present: Sequence[LegRow]) -> list[LegRow]:
+    """Return the part of a report's or an allocation's charges that is not among a trade's."""
+    paid, lacking = _totals(books, present), []
+    stated = label_charges(books, report.legs, report.row.place_of_trade)
+    for charge in (*charges_of(stated), *report.row.added_charges):
         kind = _kind_of(books, charge)
-        if charge.amount > paid[kind] and kind not in known:
+        if charge.amount > paid[kind]:
             lacking.append(replace(charge, amount=charge.amount - paid[kind]))
         paid[kind] = max(0, paid[kind] - charge.amount)
     return lacking

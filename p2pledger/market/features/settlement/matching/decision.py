@@ -8,6 +8,7 @@ An instruction is compared with the trades that exist, whichever came first. The
     such a trade that has retired                                     repeat
     an equal trade of the venue that it names, having no reference    counterpart
     an equal trade of a venue or an allocation, naming no place       conflict, in doubt
+    an equal allocation without a venue, having no reference          conflict, in doubt
     none of these                                                     new
 
     a report finds                                                    answer
@@ -27,6 +28,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import Enum, auto
+from operator import itemgetter
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
@@ -45,7 +47,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     terms_key,
     with_equal_terms,
 )
-from p2pledger.market.features.settlement.record import TradeId, TradeRecord, load_trade
+from p2pledger.market.features.settlement.record import TradeId, TradeRecord, firm_of, load_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
@@ -85,47 +87,56 @@ def decide_side(books: Books, place: BlockContext, side: TradeRecord, key: Trade
         equal = with_equal_terms(books, terms_key(books, key, side.row, side.legs), *classes)
         decision = _compare_with_trades(books, place, side, key, equal)
         return Decision(Answer.NEW) if decision.answer is Answer.CONFLICT else decision
-    if trade := doubted_trade(books, side, key):
-        place.effort.is_unusual = True
+    if trade := doubted_trade(books, place, side, key):
         return Decision(Answer.CONFLICT, trade, is_in_doubt=True)
     return Decision(Answer.NEW)
 
 
-def doubted_trade(books: Books, side: TradeRecord, key: TradeKey) -> TradeId:
-    """Return a venue's trade or an allocation that a side without a place may repeat; empty if there is none."""
-    if side.row.venue or side.row.otc:
+def doubted_trade(books: Books, place: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
+    """Return a venue's trade or an allocation that a side may repeat without saying so; empty if there is none.
+
+    An allocation can be over the counter too, so only a reference tells such a side from it.
+    """
+    if side.row.venue or (side.row.otc and key.reference):
         return TradeId(b"")
     terms = terms_key(books, key, side.row, side.legs)
-    equal = with_equal_terms(books, terms, key.bit_of(books, side.sender), BOTH_FIRMS)
-    return TradeId(equal[0][0] if equal else b"")
+    for identifier, _ in with_equal_terms(books, terms, key.bit_of(books, side.sender), BOTH_FIRMS):
+        place.effort.is_unusual = True
+        if not side.row.otc or ((trade := books.row(InstructionRow, identifier)) and not trade.place_of_trade):
+            return TradeId(identifier)
+    return TradeId(b"")
 
 
 def _compare_with_trades(
     books: Books, place: BlockContext, side: TradeRecord, key: TradeKey, candidates: Listings
 ) -> Decision:
-    """Choose among a side's candidates: one with its very accounts, an equal one, a differing one, a retired one."""
-    found: dict[Answer, Decision] = {}
+    """Choose among a side's candidates: the nearest equal one, or else a differing one, or else a retired one."""
+    equal: list[tuple[tuple[bool, int], Decision]] = []
+    conflict = repeat = None
     for identifier, listing in candidates:
         place.effort.is_unusual = True
         trade = load_trade(books, identifier)
         if trade is None or trade.row.trade_day != key.trade_day:
-            found.setdefault(Answer.REPEAT, Decision(Answer.REPEAT, TradeId(identifier)))
-        elif is_live(books, trade.id, trade.row) and _may_be_its_place(side, trade, key):
+            repeat = repeat or Decision(Answer.REPEAT, TradeId(identifier))
+        elif is_live(books, trade.id, trade.row) and _may_be_its_place(books, side, trade, key):
             agreed = first_legs(books, trade, listing)
             charge(place, len(agreed) * SEARCH_STEP_WORK)
-            link = compare_side(books, key, side, trade, agreed)
-            decision = Decision(Answer.COUNTERPART if link else Answer.CONFLICT, trade.id, link)
-            if link and has_own_accounts(books, key, side, link):
-                return decision
-            found.setdefault(decision.answer, decision)
-    best = (found[answer] for answer in (Answer.COUNTERPART, Answer.CONFLICT, Answer.REPEAT) if answer in found)
-    return next(best, Decision(Answer.NEW))
+            if (link := compare_side(books, key, side, trade, agreed)) is None:
+                conflict = conflict or Decision(Answer.CONFLICT, trade.id)
+                continue
+            apart = sum(abs(one.amount - other.amount) for one, other in zip(link.legs, side.legs, strict=True))
+            distance = not has_own_accounts(books, key, side, link), apart
+            equal.append((distance, Decision(Answer.COUNTERPART, trade.id, link)))
+            if not any(distance):
+                break
+    return min(equal, key=itemgetter(0))[1] if equal else conflict or repeat or Decision(Answer.NEW)
 
 
-def _may_be_its_place(side: TradeRecord, trade: TradeRecord, key: TradeKey) -> bool:
+def _may_be_its_place(books: Books, side: TradeRecord, trade: TradeRecord, key: TradeKey) -> bool:
     """Return whether a trade can be at a side's venue. With an equal reference, the firms' own trade can."""
-    venue = trade.row.place_of_trade
-    return side.row.venue in (b"", venue) or (not venue and bool(key.reference))
+    if not (venue := trade.row.place_of_trade):
+        return not side.row.venue or bool(key.reference)
+    return not side.row.venue or firm_of(books, side.row.venue) == firm_of(books, venue)
 
 
 def has_own_accounts(books: Books, key: TradeKey, side: TradeRecord, link: Link) -> bool:
@@ -161,24 +172,32 @@ def decide_report(
             conflict = conflict or trade.id
         elif trade.row.matched is Matched.UNMATCHED:
             waiting_firms |= key.bit_of(books, trade.sender)
-    if not conflict and waiting_firms != BOTH_FIRMS:
-        conflict = _held_back_by(books, report) or TradeId(next(iter(equal), b""))
     place.effort.is_unusual |= bool(equal)
+    if not conflict and waiting_firms != BOTH_FIRMS:
+        free = (each for each, listing in equal.items() if not _is_held_back(books, listing.report, each))
+        conflict = _held_back_by(books, report) or TradeId(next(free, b""))
     return Decision(Answer.CONFLICT, conflict, is_in_doubt=True) if conflict else Decision(Answer.NEW)
+
+
+def _is_held_back(books: Books, report: bytes, trade: bytes) -> bool:
+    row = books.row(InstructionRow, report) if report else None
+    return row is not None and row.is_unmatched and row.conflict == trade
 
 
 def _held_back_by(books: Books, report: TradeRecord) -> TradeId:
     """Return the trade that a report in doubt may repeat, unless that was cancelled or has got its own report."""
     trade = load_trade(books, report.row.conflict) if report.row.conflict else None
-    has_ended = trade is not None and (trade.row.venue or not is_live(books, trade.id, trade.row))
+    has_ended = trade is not None and (trade.row.place_of_trade or not is_live(books, trade.id, trade.row))
     return TradeId(b"" if has_ended else report.row.conflict)
 
 
 def sides_awaiting(books: Books, place: BlockContext, report: TradeRecord, key: TradeKey) -> list[bytes]:
-    """Return the sides without a reference that wait for a report of this venue with these terms."""
-    terms = terms_key(books, key, report.row, report.legs)
-    sides = [side for bit in (1, 2) for side, _ in with_equal_terms(books, terms, AWAITING_REPORT + bit)]
-    if sides:
-        charge(place, len(sides) * SEARCH_STEP_WORK)
-    rows = ((side, books.row(InstructionRow, side)) for side in sides)
-    return [side for side, row in rows if row and row.venue and row.venue == report.row.place_of_trade]
+    """Return the sides without a reference that wait for this venue's trade with these terms, the nearest first."""
+    terms, venue = terms_key(books, key, report.row, first_legs(books, report)), report.row.place_of_trade
+    found = []
+    for identifier, _ in with_equal_terms(books, terms, AWAITING_REPORT + 1, AWAITING_REPORT + 2):
+        charge(place, SEARCH_STEP_WORK)
+        side = load_trade(books, identifier)
+        if side and side.row.venue and venue and firm_of(books, side.row.venue) == firm_of(books, venue):
+            found.append((abs(terms_key(books, key, side.row, side.legs).cash - terms.cash), identifier))
+    return [identifier for _, identifier in sorted(found)]

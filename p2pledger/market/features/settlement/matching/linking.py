@@ -54,6 +54,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 
 
@@ -145,6 +146,8 @@ def conflicting_trade(books: Books, identifier: bytes, side: InstructionRow) -> 
 
 def require_no_conflict(books: Books, identifier: bytes, side: InstructionRow) -> None:
     """Refuse an operation on a side that would leave the trade which it may mean untouched."""
-    if side.is_open and (trade := conflicting_trade(books, identifier, side)):
+    if not side.is_open:
+        return
+    if trade := side.conflict if side.origin is Origin.VENUE else conflicting_trade(books, identifier, side):
         how = "it may be trade" if side.rule == IN_DOUBT else "it differs from its trade"
         raise Refused(Reason.NOT_MATCHED, f"{how} {trade.hex()[:16]}")

@@ -19,7 +19,7 @@ from p2pledger.market.features.settlement.matching.firms import (
 )
 from p2pledger.market.features.settlement.matching.terms import corresponding_legs
 from p2pledger.market.features.settlement.record import TradeRecord
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import InstructionRow, require_participant
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 
@@ -36,6 +36,8 @@ def pair(books: Books, place: BlockContext, new: TradeRecord, waiting: TradeReco
         require_able_to_trade(books, place, record.id, row)
     if added := tuple(leg for at, leg in enumerate(tail.legs) if at not in numbers.values()):
         place.effort.is_unusual = True
+        if not all(require_participant(books, tail.id, each.giver).affirmed for each in added):
+            raise Refused(Reason.NOT_MATCHED, "a charge's payer has not affirmed")
         head_row = replace(head_row, added_charges=added)
     merge_pair(books, place, head.id, head_row, tail.id, tail_row, last or _late_sender(books, new.row, waiting.row))
 

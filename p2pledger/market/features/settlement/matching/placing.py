@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import Rekeying, holder_of, signer_of
+from p2pledger.market.features.settlement.added_charges import require_permitted_charges
 from p2pledger.market.features.settlement.agreement import (
     require_able_to_trade,
     statement_of,
@@ -76,6 +77,8 @@ def place_instruction(
     """
     row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
     side = record_of(books, identifier, with_clients(books, identifier, row))
+    if is_new:
+        require_permitted_charges(books, place, row.by, side.legs, side.charges)
     place.effort.is_unusual |= len(side.row.clients) > 32 * USUAL_CLIENTS
     key = subject_of(books, identifier, row) if row.is_side else None
     if key and waits_for_registration(books, place, side, key):
@@ -204,7 +207,7 @@ def _take_counterpart(books: Books, place: BlockContext, side: TradeRecord, stat
             reject(books, place, other.id, other.row, b"")
         else:
             key = subject_of(books, other.id, other.row) if other.row.is_side else None
-            if key is None or not (trade := doubted_trade(books, other, key)):
+            if key is None or not (trade := doubted_trade(books, place, other, key)):
                 return other
             _put_in_doubt(books, key, other, trade)
         place.effort.is_unusual = True

@@ -21,11 +21,13 @@ from p2pledger.market.features.settlement.agreement import (
     is_live,
     require_able_to_trade,
     stop_waiting,
+    terminate,
 )
 from p2pledger.market.features.settlement.fails.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
 from p2pledger.market.features.settlement.legacy import placing as legacy_placing
 from p2pledger.market.features.settlement.legacy.earlier_trades import list_existing_trade
+from p2pledger.market.features.settlement.matching.decision import sides_awaiting
 from p2pledger.market.features.settlement.matching.firms import write_labels
 from p2pledger.market.features.settlement.matching.linking import sides_with
 from p2pledger.market.features.settlement.matching.placing import offer_trade, place_instruction, retry_later, withdraw
@@ -42,6 +44,8 @@ from p2pledger.market.features.settlement.matching.venue_reports import place_re
 from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
+    IsoReason,
+    Processing,
     require_instruction,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -51,9 +55,12 @@ from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SCHED
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE_ROWS: Final = 128
+_FINAL: Final = (Reason.OVER_LIMIT, Reason.BAD_NETTING, Reason.EXPELLED)
+"""The refusals that end a report which has only waited for a registration. They would have refused its entry."""
 _ALL: Final = bytes(32)
 
 
@@ -101,7 +108,10 @@ def place_again(books: Books, place: BlockContext, reference: bytes) -> int:
     if row is None or not row.is_unmatched or not (row.is_side or row.origin is Origin.VENUE):
         return 1
     place = _with_own_meter(place)
-    if not _place_waiting(books, place, reference, row):
+    refusal = _place_waiting(books, place, reference, row)
+    if refusal and refusal.reason in _FINAL and row.origin is Origin.VENUE and not row.conflict:
+        terminate(books, place, reference, row, Processing.REJECTED, IsoReason.NARR, refusal.rule)
+    elif refusal:
         retry_later(books, place, record_of(books, reference, row))
     return row.leg_count + place.effort.work // SCHEDULED_TASK_WORK
 
@@ -112,8 +122,8 @@ def _with_own_meter(place: BlockContext) -> BlockContext:
     return place
 
 
-def _place_waiting(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Place an unmatched instruction again, and return True. After a refusal it waits as before."""
+def _place_waiting(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+    """Place an unmatched instruction again. If that is refused, it waits as before, and the refusal is returned."""
     mark = books.savepoint()
     try:
         if not place.has(Gate.PLACE_OF_TRADE):
@@ -126,10 +136,10 @@ def _place_waiting(books: Books, place: BlockContext, identifier: bytes, row: In
             row = withdraw(books, place, identifier, row)
             write_labels(books, identifier, row)
             place_instruction(books, place, identifier, row, is_new=False)
-    except Refused:
+    except Refused as refusal:
         books.roll_back_to(mark)
-        return False
-    return True
+        return Refused(refusal.reason, refusal.rule)
+    return None
 
 
 def _take_step(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -181,6 +191,8 @@ def _rekey(books: Books, place: BlockContext, identifier: bytes, before_height: 
     if place.has(Gate.PLACE_OF_TRADE) and (subject := subject_of(books, identifier, row)):
         listing = find_listing(books, subject, identifier)
         list_by_terms(books, subject, identifier, row, listing[1].legs if listing else ())
+        for side in sides_awaiting(books, place, record_of(books, identifier, row), subject):
+            offer_trade(books, place, side, identifier)
     offer = offer_trade if place.has(Gate.PLACE_OF_TRADE) else legacy_placing.place_again
     for side in sides_with(books, place, key, SIDE) if key and only_lists else ():  # They may name only the firm.
         if books.row(InstructionRow, side):

@@ -78,17 +78,17 @@ def join_waiting(books: Books, place: BlockContext, identifier: bytes, row: Inst
         return
     records = record_of(books, identifier, row), record_of(books, other, require_instruction(books, other))
     for record in records:
-        require_no_doubt(books, record)
+        require_no_doubt(books, place, record)
     pair(books, place, *records)
 
 
-def require_no_doubt(books: Books, side: TradeRecord) -> None:
+def require_no_doubt(books: Books, place: BlockContext, side: TradeRecord) -> None:
     """Refuse to match a waiting side that is, or may be, a booking of a venue's trade."""
     if side.row.venue:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, "it waits for its venue's report")
     if (key := subject_of(books, side.id, side.row) if side.row.is_side else None) is None:
         return
-    if trade := doubted_trade(books, side, key):
+    if trade := doubted_trade(books, place, side, key):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it may be trade {trade.hex()[:16]}")
     if side.row.rule == BEING_REGISTERED or is_being_rekeyed(books, key):
         raise Refused(Reason.NOT_PERMITTED, "accounts are being registered; send it again")

@@ -37,6 +37,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import (
     Origin,
@@ -67,6 +68,10 @@ class KeyedInstruction(PartRow):
     kind: ClassVar[int] = 177
 
     legs: tuple[LegRow, ...] = ()
+    report: Annotated[bytes, since(9)] = b""
+    """The last report that the firms' trade has held back."""
+    charges: Annotated[tuple[LegRow, ...], since(9)] = ()
+    """The trade's charges at that time. It may retire before the firms answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +162,7 @@ def key_of_legs(books: Books, legs: Sequence[LegRow], trade_day: int, reference:
 
 def key_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey | None:
     """Return the trade key of an instruction or pair; None unless it has a common reference and a subject."""
-    return subject_of(books, identifier, row) if _reference_of(books, row) else None
+    return subject_of(books, identifier, row) if reference_of(books, row) else None
 
 
 def subject_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey | None:
@@ -165,11 +170,11 @@ def subject_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey
     if row.leg_count > LEGS_IN_BASE_COST:
         return None
     legs = agreed_legs(books, identifier, row) or legs_of(books, identifier)
-    key = key_of_legs(books, legs, row.trade_day, _reference_of(books, row))
+    key = key_of_legs(books, legs, row.trade_day, reference_of(books, row))
     return key if key and (row.origin is Origin.VENUE or key.bit_of(books, row.by)) else None
 
 
-def _reference_of(books: Books, row: InstructionRow) -> str:
+def reference_of(books: Books, row: InstructionRow) -> str:
     return row.reference or (require_instruction(books, row.pair).reference if row.pair else "")
 
 
@@ -277,13 +282,13 @@ def list_side_by_terms(books: Books, key: TradeKey, identifier: bytes, side: Ins
 
 def unlist_by_terms(books: Books, terms: TermsKey, identifier: bytes, *classes: int) -> KeyedInstruction | None:
     """Delete an instruction's row in one of these classes, and return it."""
-    if (found := _find_by_terms(books, terms, identifier, classes)) is None:
+    if (found := find_by_terms(books, terms, identifier, classes)) is None:
         return None
     books.put(KeyedInstruction, found[0], None)
     return found[1]
 
 
-def _find_by_terms(
+def find_by_terms(
     books: Books, terms: TermsKey, identifier: bytes, classes: Sequence[int] = range(1, UNREPORTED + 1)
 ) -> tuple[bytes, KeyedInstruction] | None:
     for row_key in (terms.row_key(each, identifier) for each in classes):
@@ -300,7 +305,7 @@ def _listings(books: Books, identifier: bytes, row: InstructionRow) -> Iterator[
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
     if upgrade and upgrade.terms_height and (key := subject_of(books, identifier, row)):
         terms = terms_key(books, key, row, agreed_legs(books, identifier, row) or legs_of(books, identifier))
-        if found := _find_by_terms(books, terms, identifier):
+        if found := find_by_terms(books, terms, identifier):
             yield found
 
 
@@ -310,7 +315,7 @@ def keep_agreed_legs(books: Books, identifier: bytes, trade: InstructionRow) -> 
         return
     for row_key, listing in _listings(books, identifier, trade):
         if not listing.legs:
-            books.put(KeyedInstruction, row_key, KeyedInstruction(tuple(legs_of(books, identifier))))
+            books.put(KeyedInstruction, row_key, replace(listing, legs=tuple(legs_of(books, identifier))))
 
 
 def unlist(books: Books, identifier: bytes, row: InstructionRow) -> None:

@@ -1,7 +1,9 @@
 """Places a venue's report or an allocation among the firms' own instructions.
 
-A report that is new is a trade at once. If the firms have matched that trade already, the report is linked to it and
-adds its charges. A report in doubt waits until the firms say whether it repeats their trade (``decision.py``).
+A report that is new is a trade at once. If the firms have matched that trade already, the report takes its place, as
+if it had come first. Once that is too late, the report is linked to the firms' trade and adds its charges.
+
+A report in doubt waits until the firms say whether it repeats their trade (``decision.py``).
 
 The core enters the reports that nothing concerns (``native/market/instruction_entry.c``): keep both in sync.
 """
@@ -9,28 +11,44 @@ The core enters the reports that nothing concerns (``native/market/instruction_e
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.market.features.settlement.added_charges import add_charges, note_replacements
+from p2pledger.market.features.settlement.added_charges import (
+    add_charges,
+    note_replacements,
+    pay_or_owe_charges,
+    require_permitted_charges,
+)
 from p2pledger.market.features.settlement.agreement import has_authorised, is_live, match_instruction, terminate
-from p2pledger.market.features.settlement.credit.usage import use_commitments
-from p2pledger.market.features.settlement.matching.comparing import lacking_charges
-from p2pledger.market.features.settlement.matching.decision import Answer, decide_report, first_legs, sides_awaiting
+from p2pledger.market.features.settlement.credit.usage import free_credit, use_commitments
+from p2pledger.market.features.settlement.fails.parts import Pieces, allocations_of
+from p2pledger.market.features.settlement.matching.comparing import charges_of_trade, lacking_charges
+from p2pledger.market.features.settlement.matching.decision import (
+    Answer,
+    decide_report,
+    decide_side,
+    first_legs,
+    sides_awaiting,
+)
 from p2pledger.market.features.settlement.matching.late_sides import with_missed_transformations
-from p2pledger.market.features.settlement.matching.linking import sides_with
+from p2pledger.market.features.settlement.matching.linking import link_side, sides_with
 from p2pledger.market.features.settlement.matching.placing import offer_trade, retry_later, waits_for_registration
 from p2pledger.market.features.settlement.matching.trade_keys import (
     MAX_CANDIDATES,
     SIDE,
     UNREPORTED,
+    KeyedInstruction,
     TradeKey,
+    find_by_terms,
     list_by_terms,
     list_trade,
     subject_of,
     terms_key,
-    unlist_by_terms,
+    unlist,
 )
+from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.record import TradeRecord, load_trade, record_of
 from p2pledger.market.features.settlement.rows import (
     BOOKED_BY_FIRMS,
@@ -41,6 +59,7 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     IsoReason,
+    LegRow,
     Matched,
     Processing,
     affirmation_key,
@@ -74,17 +93,53 @@ def place_report(
     if decision.answer is Answer.REPEAT or len(named) == MAX_CANDIDATES:  # A pair may be among the others.
         _reject(books, place, report, REPEATS_TRADE if decision.trade else TOO_MANY_SIDES)
     elif decision.answer is Answer.COUNTERPART and trade:
-        _link_report(books, place, key, report, trade)
+        if not _takes_over(books, place, key, report, trade):
+            _link_report(books, place, key, report, trade)
     elif decision.answer is Answer.CONFLICT and not is_separate:
         _hold_back(books, place, key, report, decision.trade)
     else:
-        held = load_trade(books, row.conflict) if row.conflict else None
-        if held and is_live(books, held.id, held.row):  # It may be the trade of a later report.
-            list_by_terms(books, key, held.id, held.row)
-        row = with_missed_transformations(books, place, identifier, _without_doubt(books, report))
-        accept_report(books, place, identifier, row)
+        _make_trade(books, place, report)
         for side in sides:
             offer_trade(books, place, side, identifier)
+
+
+def _make_trade(books: Books, place: BlockContext, report: TradeRecord) -> None:
+    row = with_missed_transformations(books, place, report.id, _without_doubt(books, report))
+    accept_report(books, place, report.id, row)
+
+
+def _takes_over(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> bool:
+    """Make a report the trade, and link the sides of the firms' pair to it. Return False, with nothing changed, if the
+    pair has a history, or if the report would not bind both firms.
+    """
+    row, mark = trade.row, books.savepoint()
+    is_untouched = row.is_open and row.due_kind == DueKind.SETTLE and not (row.is_locked or row.transformed_ms)
+    is_untouched &= not (row.holds or row.cancels or books.row(Pieces, Pieces.key(trade.id)))
+    if not (is_untouched and row.pair and len(trade.sides) == 2 and not row.links) or queued_trade(books, trade.id):
+        return False
+    with suppress(Refused):
+        unlist(books, trade.id, row)
+        free_credit(books, trade.id, row)
+        halves = [_detach(books, half) for half in (trade.id, row.pair)]
+        _make_trade(books, place, report)
+        for half in halves:
+            if link := decide_side(books, place, half, key, report.id).link:
+                link_side(books, place, key, half, report.id, link)
+        made = require_instruction(books, report.id)
+        if made.is_agreed and len(made.followers) == len(halves):
+            return True
+    books.roll_back_to(mark)
+    return False
+
+
+def _detach(books: Books, half: bytes) -> TradeRecord:
+    """Make one half of a pair without holds an unmatched side again. The second half may still have former holds."""
+    for account, said in list(participants_of(books, half)):
+        books.put(AffirmationRow, affirmation_key(half, account), replace(said, held=False))
+    row = replace(require_instruction(books, half), pair=b"", is_principal=True, holds=0, added_charges=())
+    row = replace(row, matched=Matched.UNMATCHED)
+    books.put(InstructionRow, half, row)
+    return record_of(books, half, row)
 
 
 def accept_report(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
@@ -119,12 +174,22 @@ def _reject(books: Books, place: BlockContext, report: TradeRecord, rule: str) -
     terminate(books, place, report.id, replace(report.row, conflict=b""), Processing.REJECTED, IsoReason.NARR, rule)
 
 
-def _hold_back(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
-    """Let a report wait in doubt. The firms' trade leaves the index of terms, so that it holds back no second one."""
+def _hold_back(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, identifier: bytes) -> None:
+    """Let a report wait in doubt. The listing of the firms' trade names it, so that this holds back no second one."""
     place.effort.is_unusual = True
-    unlist_by_terms(books, terms_key(books, key, report.row, report.legs), trade, UNREPORTED)
-    put_instruction(books, report.id, replace(report.row, conflict=trade, reason=IsoReason.NMAT, rule=IN_DOUBT))
+    trade, found = load_trade(books, identifier), _listing_of(books, key, report, identifier)
+    if trade and found:
+        charges = charges_of_trade(books, trade, first_legs(books, trade, found[1]), report.sender)
+        books.put(KeyedInstruction, found[0], replace(found[1], report=report.id, charges=tuple(charges)))
+    put_instruction(books, report.id, replace(report.row, conflict=identifier, reason=IsoReason.NMAT, rule=IN_DOUBT))
     retry_later(books, place, report)
+
+
+def _listing_of(
+    books: Books, key: TradeKey, report: TradeRecord, trade: bytes
+) -> tuple[bytes, KeyedInstruction] | None:
+    """Return the row that lists the firms' trade under a report's terms."""
+    return find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
 
 
 def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
@@ -137,16 +202,35 @@ def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
 
 def _link_report(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> None:
     """Make a report follow the firms' trade. It is rejected if the venue may not take one of its further charges."""
-    listing = unlist_by_terms(books, terms_key(books, key, report.row, report.legs), trade.id, UNREPORTED)
-    charges = lacking_charges(books, report, trade, first_legs(books, trade, listing))
-    agreeing = {account for account, said in participants_of(books, report.id) if said.affirmed}
-    if any(each.giver not in agreeing for each in charges):
-        _reject(books, place, report, "its trade has matched, and a payer has not authorised the venue")
+    found = _listing_of(books, key, report, trade.id)
+    agreed = first_legs(books, trade, found[1] if found else None)
+    charges = lacking_charges(books, report, charges_of_trade(books, trade, agreed, report.sender))
+    if rule := _bar_to_charges(books, place, report, charges):
+        _reject(books, place, report, rule)
         return
+    if found:
+        books.put(KeyedInstruction, found[0], None)
     row = with_due(books, report.id, _without_doubt(books, report), None, 0)
     books.put(InstructionRow, report.id, replace(row, pair=trade.id, is_principal=False))
     put_instruction(books, trade.id, replace(trade.row, venue=report.sender, links=trade.row.links + report.id))
     add_charges(books, place, trade.id, charges)
+    for identifier in allocations_of(books, trade.id):
+        put_instruction(books, identifier, replace(require_instruction(books, identifier), venue=report.sender))
+        piece = record_of(books, identifier, require_instruction(books, identifier))
+        for side in sides_awaiting(books, place, piece, key):
+            offer_trade(books, place, side, identifier)
+
+
+def _bar_to_charges(books: Books, place: BlockContext, report: TradeRecord, charges: Sequence[LegRow]) -> str:
+    """Return why a venue may not add these charges to the firms' trade; empty if it may."""
+    agreeing = {account for account, said in participants_of(books, report.id) if said.affirmed}
+    if any(each.giver not in agreeing for each in charges):
+        return "its trade has matched, and a payer has not authorised the venue"
+    try:
+        require_permitted_charges(books, place, report.sender, report.legs, charges)
+    except Refused as refusal:
+        return refusal.rule
+    return ""
 
 
 def cancel_in_doubt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
@@ -161,9 +245,14 @@ def cancel_in_doubt(books: Books, place: BlockContext, identifier: bytes, row: I
     report, trade = record_of(books, identifier, row), load_trade(books, row.conflict)
     if asked - {key.bit_of(books, each) for each in said if said[each].cancels}:
         put_instruction(books, identifier, row)
-    elif trade and is_live(books, trade.id, trade.row) and not trade.row.venue:
+    elif trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade:
         _link_report(books, place, key, report, trade)
     else:
+        found = _listing_of(books, key, report, row.conflict) if trade is None else None  # It has settled and retired.
+        charges = lacking_charges(books, report, found[1].charges) if found else []
+        if found and not _bar_to_charges(books, place, report, charges):
+            books.put(KeyedInstruction, found[0], None)
+            pay_or_owe_charges(books, place, identifier, charges)
         terminate(books, place, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
 
 
@@ -181,7 +270,9 @@ def place_allocations(books: Books, place: BlockContext, block: bytes, allocatio
         decision = decide_report(books, place, piece, key, named)
         trade = load_trade(books, decision.trade) if decision.answer is Answer.COUNTERPART else None
         if trade:
-            add_charges(books, place, trade.id, lacking_charges(books, piece, trade, first_legs(books, trade)))
+            present = charges_of_trade(books, trade, first_legs(books, trade), piece.row.place_of_trade)
+            add_charges(books, place, trade.id, lacking_charges(books, piece, present))
+            unlist(books, trade.id, trade.row)  # It replaces no second allocation, and holds back no report.
             terminate(books, place, identifier, piece.row, Processing.CANCELLED, IsoReason.CANI, BOOKED_BY_FIRMS)
             replacements[identifier] = trade.id
             continue

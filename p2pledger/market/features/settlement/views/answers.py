@@ -150,7 +150,7 @@ def _repeated_side(books: Books, side: Instruct, refusal: Refused) -> bytes:
 def _answer_state(read: Reading, books: Books, side: Instruct) -> SideAnswer:
     row = require_instruction(books, side.id)
     state, other = state_of(books, side.id, row)
-    state = place_status(books, side.id, row)[0] or state
+    state = place_status(books, read.place, side.id, row)[0] or state
     if state not in _ANSWERS:
         return SideAnswer(side.id, "refused", b"", state, f"the ledger would reject it: {row.rule}")
     if other == side.id:  # Its own legs would settle.

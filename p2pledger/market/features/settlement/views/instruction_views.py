@@ -154,7 +154,7 @@ def _digest_to_affirm(read: Reading, principal: bytes) -> bytes:
     row = require_instruction(read.books, principal)
     if row.is_open and row.processing is Processing.ACCEPTED:
         for account, said in participants_of(read.books, principal):
-            if not said.affirmed and read.scope.may_read(account):
+            if (row.conflict or not said.affirmed) and read.scope.may_read(account):
                 is_hidden = read.place.has(Gate.AFFIRM_WITHOUT_FEES)
                 return digest_for(read.books, principal, row, account) if is_hidden else row.legs_digest
     return bytes(32)

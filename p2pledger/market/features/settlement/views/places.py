@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
@@ -33,12 +34,12 @@ def place_of_trade(read: Reading, fields: Fields) -> PlaceOfTrade:
         raise read.scope.refusal(f"instruction {identifier.hex()[:8]}")
     trade = principal_of(read.books, identifier)[1] if row.matched is Matched.MATCHED else row
     venue = trade.place_of_trade or row.place_of_trade
-    status, other = place_status(read.books, identifier, row)
+    status, other = place_status(read.books, read.place, identifier, row)
     is_otc = not venue and trade.otc and (not trade.pair or require_instruction(read.books, trade.pair).otc)
     return PlaceOfTrade(venue, read.called(venue) if venue else "", is_otc, status, other)
 
 
-def place_status(books: Books, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:
+def place_status(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:
     """Return ``PlaceOfTrade.status`` and ``PlaceOfTrade.trade``."""
     state, trade = state_of(books, identifier, row)
     if state == "conflicting" and row.rule == IN_DOUBT:
@@ -51,7 +52,7 @@ def place_status(books: Books, identifier: bytes, row: InstructionRow) -> tuple[
         return "awaits_report", b""
     # A side that came before the venue's report is marked only when a counterpart arrives.
     key = subject_of(books, identifier, row)
-    equal = doubted_trade(books, record_of(books, identifier, row), key) if key else b""
+    equal = doubted_trade(books, place, record_of(books, identifier, row), key) if key else b""
     return "in_doubt" if equal else "", equal
 
 

@@ -37,27 +37,27 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
     if row.rule == BEING_REGISTERED:
         return Wait("OTHR", f"it waits while {BEING_REGISTERED}")
     if row.origin is Origin.VENUE:
-        choice = "if it is, both firms cancel this report; if not, either affirms it as separate"
+        choice = f"if it is, both firms cancel {identifier.hex()[:16]}; if not, either affirms that as separate"
         return Wait("OTHR", f"it may be the firms' own trade {row.conflict.hex()[:16]}: {choice}", "compare")
     if not row.is_side:
         return None
     if row.conflict:
         is_in_doubt = row.rule == IN_DOUBT and bool(conflicting_trade(read.books, identifier, row))
-        return _doubt(row.conflict) if is_in_doubt else None
+        return _doubt(read, row.conflict) if is_in_doubt else None
     return _wait_of_side(read, identifier, row)
 
 
 def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | None:
     books = read.books
     key = subject_of(books, identifier, row)
-    equal = doubted_trade(books, record_of(books, identifier, replace(row, venue=b"")), key) if key else b""
+    equal = doubted_trade(books, read.place, record_of(books, identifier, replace(row, venue=b"")), key) if key else b""
     if row.venue:
         sentence = f"it waits for the report of {read.called(row.venue)}"
         if equal:
             sentence += f"; if it is the equal trade {equal.hex()[:16]}, correct its reference or its accounts"
         return Wait("CMIS", sentence, "correct_instruction" if equal else "")
     if equal:
-        return _doubt(equal)
+        return _doubt(read, equal)
     if not row.rule.startswith(MATCH_REFUSED):
         return None
     if find_counterpart(books, statement_of(books, identifier, row, with_accounts=True)) is None:
@@ -65,6 +65,9 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
     return Wait("OTHR", f"its counterpart waits too, but {row.rule}; the ledger tries again", "wait")
 
 
-def _doubt(trade: bytes) -> Wait:
+def _doubt(read: Reading, trade: bytes) -> Wait:
+    if (row := read.books.row(InstructionRow, trade)) and not row.place_of_trade:
+        choice = "if it is, give that reference; if not, give another, and declare it over the counter"
+        return Wait("OTHR", f"it may be the allocation {row.reference}: {choice}", "correct_instruction")
     choice = "correct it with that trade's venue or reference, or as over the counter"
     return Wait("OTHR", f"it may be the reported trade {trade.hex()[:16]}: {choice}", "correct_instruction")
