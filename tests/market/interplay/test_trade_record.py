@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger import core
 from p2pledger.engine.ledger.tables import register_of
 from p2pledger.market.features.settlement.matching import rekeying
 from p2pledger.market.features.settlement.rows import BEING_REGISTERED, Moment, principal_of
@@ -11,13 +12,15 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.trades import _Pricing
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
-from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Cancel, Instruct, Leg, SetHold
 from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
 from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.views import InstructionStatement
 from tests.market.closing import close
 from tests.market.credit_world import grant
+from tests.market.execution.surcharged_paths import watch_paths
+from tests.market.features.drafts.drafts import posting
 from tests.market.features.netting import house
 from tests.market.features.settlement import fails
 from tests.market.features.settlement.further_accounts import further_account, register
@@ -39,7 +42,7 @@ from tests.market.features.settlement.sides import (
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.reading.queries import asked
 from tests.market.small_market import key
-from tests.market.trading import TODAY, calendar, leg, state
+from tests.market.trading import TODAY, calendar, instruct, leg, state
 
 CAROL = account("carol")
 
@@ -382,3 +385,35 @@ def test_the_feed_of_trades_names_the_venue_in_either_order(is_report_first):
     trade, _ = principal_of(world.books, messages[0].id)
     read = Reading(world.version, world.place, key("regulator").public_key)
     assert [each.venue for each in _Pricing(read).of_instruction(trade, Moment(1, 1))] == ["sse"]
+
+
+@pytest.mark.parametrize("place", ["none", "venue", "in doubt"])
+def test_a_side_that_waits_stops_the_other_firms_draft_of_both_sides(place):
+    """Alice has booked the trade as a side. Bob's draft would enter it again, whatever her side waits for."""
+    world, both = with_venue(), instruct("alice", sale().legs, "bob", reference="B", settle_day=TODAY + 2)
+    send(world, *[venue_trade()] * (place == "in doubt"), at_venue(sale()) if place == "venue" else sale())
+    world.refuse("already_booked", posting(world, both, Affirm(both.id, BOB, both.digest), by="bob"), "bob")
+
+
+# The core
+
+
+@pytest.mark.skipif(not core.compiled, reason="needs the compiled core")
+@pytest.mark.parametrize("cause", ["passed hold", "three links"])
+def test_an_affirmation_that_the_core_declines_bears_the_surcharge(monkeypatch, cause):
+    """A block's work is bounded only if each simple transaction that runs in Python is charged for that."""
+    world, paths = with_venue(), []
+    if cause == "passed hold":
+        send(world, trade := venue_trade())
+        paid = purchase(reference="Y", quantity=9)
+        world.do([paid, SetHold(paid.id, BOB, True), correction(replace(paid, reference="T"))], "bob")
+        identifier = trade.id
+    else:
+        send(world, block := sale(reference="T"), purchase(reference="T"))
+        allocate(world, block, 4, 3)
+        sides = allocation_sides(reference="T/1")
+        send(world, *sides, replace(venue_trade(), reference="T/1", legs=sides[0].legs))
+        identifier = part_id(block.id, 1)
+    watch_paths(monkeypatch, lambda is_surcharged, is_in_python, *_: paths.append((is_surcharged, is_in_python)))
+    world.do(Affirm(identifier, BOB, state(world, identifier).legs_digest), "bob")
+    assert paths in ([(True, True)], [(False, False)])

@@ -25,8 +25,15 @@ from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.entry.repeats import side_prefixes
 from p2pledger.market.features.settlement.indexes import own_reference_subject, side_subjects
 from p2pledger.market.features.settlement.matching.match_index import find_counterpart
+from p2pledger.market.features.settlement.matching.trade_keys import (
+    AWAITING_REPORT,
+    figures_of,
+    key_of_legs,
+    with_equal_terms,
+)
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
+    LegRow,
     principal_of,
     require_instruction,
 )
@@ -121,6 +128,8 @@ def _require_no_side(
                     raise Refused(Reason.ALREADY_BOOKED, f"its poster has entered it as side {identifier.hex()[:16]}")
     if not is_separate:
         _require_no_counterpart(books, deal, firm, other, deal.tolerance)
+        if place.has(Gate.PLACE_OF_TRADE):
+            _require_no_side_beside_venue(books, trade, other, deal.tolerance)
 
 
 def _sides_with_reference(
@@ -151,6 +160,15 @@ def _require_no_counterpart(books: Books, deal: Deal, firm: bytes, other: bytes,
         statement = replace(deal.statement, by=firm, counterparty=other, calendar=calendar, tolerance=tolerance)
         if (side := find_counterpart(books, statement)) and require_instruction(books, side).is_side:
             raise Refused(Reason.ALREADY_BOOKED, f"side {side.hex()[:16]} waits for the other side")
+
+
+def _require_no_side_beside_venue(books: Books, trade: Instruct, other: bytes, tolerance: int) -> None:
+    """Refuse a trade if ``other`` has an equal side that waits for a venue's report or is in doubt."""
+    legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in trade.legs if books.asset(leg.asset)]
+    if key := key_of_legs(books, legs, trade.trade_day, ""):
+        terms = figures_of(books, key, trade.settle_day, legs, tolerance)
+        for side, _ in with_equal_terms(books, terms, AWAITING_REPORT + key.bit_of(books, other))[:1]:
+            raise Refused(Reason.ALREADY_BOOKED, f"side {side.hex()[:16]} has these terms")
 
 
 def _with_equal_cash(books: Books, deal: Deal, firm: bytes) -> Iterator[UnpairedBooking]:

@@ -23,7 +23,7 @@ from p2pledger.market.conditions.corporate_actions import ClaimDays
 from p2pledger.market.conditions.orders import OrderOver
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.queue.rows import queued_trade
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key, legs_of, require_instruction
 from p2pledger.market.holdings.flags import asset_flags
 from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import Leg
@@ -31,6 +31,16 @@ from p2pledger.primitives.reasons import Reason
 
 USUAL_SETTLED_LEGS: Final = 4
 """The number of legs that the charge of a simple *settle* covers: both sides of a trade, and their fees."""
+USUAL_CLIENTS: Final = 4
+USUAL_LINKS: Final = 2
+
+
+def has_unusual_rows(books: Books, row: InstructionRow) -> bool:
+    """Return whether an instruction or one of its followers has more than the core's rows have room for."""
+    if row.added_charges or len(row.links) > 32 * USUAL_LINKS:
+        return True
+    rows = (row, *(require_instruction(books, follower) for follower in row.followers))
+    return any(len(each.clients) > 32 * USUAL_CLIENTS for each in rows)
 
 
 def has_unusual_legs(books: Books, leg_count: int, legs: Sequence[Leg | LegRow]) -> bool:
@@ -43,7 +53,7 @@ def is_unusual_settlement(books: Books, identifier: bytes, row: InstructionRow) 
     """Return whether the core leaves this instruction's settlement to Python, even if the deliverers have the units."""
     if row.is_locked or row.transformed_ms or row.leg_count > USUAL_SETTLED_LEGS or queued_trade(books, identifier):
         return True
-    if row.added_charges or require_calendar(books, row.calendar).closed_day(row.effective_day) is not None:
+    if has_unusual_rows(books, row) or require_calendar(books, row.calendar).closed_day(row.effective_day) is not None:
         return True
     legs = legs_of(books, identifier)
     uses = (books.row(UseRow, UseRow.key(leg_key(identifier, index))) for index in range(len(legs)))

@@ -82,7 +82,7 @@ from p2pledger.market.features.settlement.rows import (
     settlement_day,
     split_identifiers,
 )
-from p2pledger.market.features.settlement.unusual import has_unusual_legs
+from p2pledger.market.features.settlement.unusual import has_unusual_legs, has_unusual_rows
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
@@ -267,7 +267,8 @@ class AffirmRule:
         if not _is_right_digest(books, place, operation, identifier, row):
             raise Refused(Reason.BAD_LEGS)
         if place.effort.is_still_simple:
-            is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms or row.conflict or row.added_charges)
+            is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms or row.conflict or said.held_for)
+            is_odd |= has_unusual_rows(books, row)
             place.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
         if place.has(Gate.PLACE_OF_TRADE) and _answers_doubt(books, place, operation, identifier, row, said):
             return

@@ -53,14 +53,13 @@ from p2pledger.market.features.settlement.rows import (
     put_instruction,
     require_instruction,
 )
+from p2pledger.market.features.settlement.unusual import has_unusual_rows
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 
 MAX_BARRED: Final = 4
 """The limit on the counterparts of one instruction that are set aside, because they cannot trade or are in doubt."""
-USUAL_CLIENTS: Final = 4
-"""The number of stated clients for which the core has room."""
 _RETRY_PERIODS_MS: Final = tuple(1_000 * 4**power for power in range(7))
 """From a second to 68 minutes."""
 _RETRY_LEAD_MS: Final = 60_000
@@ -79,7 +78,7 @@ def place_instruction(
     side = record_of(books, identifier, with_clients(books, identifier, row))
     if is_new:
         require_permitted_charges(books, place, row.by, side.legs, side.charges)
-    place.effort.is_unusual |= len(side.row.clients) > 32 * USUAL_CLIENTS
+    place.effort.is_unusual |= has_unusual_rows(books, side.row)
     key = subject_of(books, identifier, row) if row.is_side else None
     if key and waits_for_registration(books, place, side, key):
         return
@@ -175,6 +174,7 @@ def _match_or_wait(books: Books, place: BlockContext, side: TradeRecord, last: b
     """Match an instruction and return its counterpart, or let it wait for one."""
     statement, row = statement_of(books, side.id, side.row, with_accounts=True), side.row
     if other := _take_counterpart(books, place, side, statement):
+        place.effort.is_unusual |= has_unusual_rows(books, other.row)
         mark = books.savepoint()
         try:
             pair(books, place, side, other, last)

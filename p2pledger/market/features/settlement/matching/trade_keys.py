@@ -137,15 +137,19 @@ class TermsKey(NamedTuple):
 
 
 def terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey:
+    principal = principal_legs(label_charges(books, legs, row.place_of_trade))
+    return figures_of(books, key, row.settle_day, principal, row.tolerance if row.origin is Origin.PARTY else 0)
+
+
+def figures_of(books: Books, key: TradeKey, settle_day: int, principal: Sequence[LegRow], tolerance: int) -> TermsKey:
     delivered, cash = [0, 0], 0
-    for leg in principal_legs(label_charges(books, legs, row.place_of_trade)):
+    for leg in principal:
         if leg.asset == key.security:
             delivered[key.bit_of(books, leg.giver) - 1] += leg.amount
         else:
             cash += leg.amount
-    numbers = b"".join(min(each, U64_MAX).to_bytes(8) for each in (row.settle_day, *delivered))
+    numbers = b"".join(min(each, U64_MAX).to_bytes(8) for each in (settle_day, *delivered))
     digest = tagged_hash(MATCHING_TAG, b"".join(key.firms) + key.security + numbers)
-    tolerance = row.tolerance if row.origin is Origin.PARTY else 0
     return TermsKey(min(key.trade_day, LAST_DAY).to_bytes(4) + digest[:16], min(cash, U64_MAX), tolerance)
 
 
