@@ -13,13 +13,14 @@ from typing import Any
 import pytest
 
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
-NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4, "8f7fdf91": 5, "c7905d87": 6, "ee852d0a": 7}
+NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4, "8f7fdf91": 5, "c7905d87": 6, "ee852d0a": 7, "451179b2": 8}
 """Release -> the rules version with which its networks begin."""
 RELEASED = tuple(NEWEST_RULES_OF)
 """Commits whose users are promised that their programs and their data go on."""
 RECORDED = REPOSITORY / "tests" / "released" / "recorded"
 """One folder for each release that ``tests.released.recorder`` has recorded."""
-QUICK_COMPILER = f"""sh -c 'exec {os.environ.get("CC", "gcc")} "$@" -O0 -g0' cc"""
+COMPILER = os.environ.get("CC", "gcc")
+QUICK_COMPILER = f"""sh -c 'exec {COMPILER} "$@" -O0 -g0' cc"""
 """Tests ask an earlier core for its answers, not for its speed. These flags come last, so they override its own."""
 
 
@@ -42,9 +43,9 @@ def source_of(commit: str, folder: Path) -> Path:
     return folder
 
 
-def program_of(commit: str) -> Path:
+def program_of(commit: str, *, is_optimised: bool = False) -> Path:
     """An earlier version with its compiled core, ready to run: ``environment_of``. It is built once, below build/."""
-    kept = REPOSITORY / "build" / "released" / commit
+    kept = REPOSITORY / "build" / "released" / (f"{commit}-optimised" if is_optimised else commit)
     kept.parent.mkdir(parents=True, exist_ok=True)
     with kept.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # tests run side by side, and one build is enough
@@ -58,7 +59,7 @@ def program_of(commit: str) -> Path:
                         **os.environ,
                         "P2PLEDGER_REQUIRE_CORE": "1",
                         "P2PLEDGER_WITHOUT_AVX512": "1",
-                        "CC": QUICK_COMPILER,
+                        "CC": COMPILER if is_optimised else QUICK_COMPILER,
                     },
                     check=True,
                 )

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import time
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ MARKETS = {
     "8f7fdf91": ("repos", "exchange", "corporate-actions", "offerings", "confidential", "your-company"),
     "c7905d87": ("exchange", "corporate-actions", "your-company", "import", "programs", "otc-board"),
     "ee852d0a": ("settlement-day", "real-time", "prices", "omnibus"),
+    "451179b2": ("matching", "settlement-queue", "settlement-fails", "import"),
 }
 """Release -> the pages of its manual whose networks are recorded."""
 
@@ -29,6 +31,13 @@ def unpacked(commit: str, name: str, folder: Path) -> Path:
 def facts_in(directory: Path) -> Any:
     """Return the answers that the release gave when it wrote this directory."""
     return json.loads((directory / "facts.json").read_text(encoding="utf-8"))
+
+
+def rewind_clocks(directory: Path) -> None:
+    """Let a stored Simplex cluster resume at the time of its recording, so that none of its deadlines has passed."""
+    facts, file = facts_in(directory), directory / "cluster.json"
+    recorded_ms = facts["answers"][f"block show {facts['transfer']['height']}"]["time_ms"]
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"ahead_ms": recorded_ms - time.time_ns() // 10**6}))
 
 
 def enter_samples(archive: Path, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Any:

@@ -36,6 +36,7 @@ RELEASED_COUNTS = {
     "8f7fdf91": ((1, 3, 4, 5), 194, 59),
     "c7905d87": ((1, 3, 4, 5, 6), 201, 60),
     "ee852d0a": ((1, 3, 4, 5, 6, 7), 209, 67),
+    "451179b2": ((1, 3, 4, 5, 6, 7, 8), 213, 77),
 }
 """Release -> its rules versions, and the numbers of its operations and of its kinds of scheduled tasks."""
 UNRECORDED_REASONS = {
@@ -55,6 +56,12 @@ UNRECORDED_GATES = {
         "POOLS_HAVE_NO_LEGS": "a chain has the refusal, but the recorder cannot switch off a gate of the compiled core",
     },
     "ee852d0a": {},
+    "451179b2": {
+        "APPROVED_STEPS_IN_BULK": "chains have such steps, but the recorder cannot switch off a gate of the core",
+        "CLOSED_GENESIS": "it only admits a parameter of the genesis, which a chain sets",
+        "PARTY_ACCESS": "it only admits a parameter of the genesis, which a chain sets",
+        "NEW_VALIDATORS_FINALISE": "it decides when a block is proposed, and no block's result",
+    },
 }
 
 

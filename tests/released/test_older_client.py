@@ -1,34 +1,44 @@
-"""A client of 0.5.0 keeps paying after the activation of rules version 8, and is told which blocks it cannot read."""
+"""Clients of earlier releases keep paying under later rules. Their wire version decides which blocks they may read."""
 
 import os
 import subprocess
 import sys
+from functools import partial
 
 import pytest
 
 from p2pledger import sync
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.released.history import environment_of, program_of
 
 PAYMENT = "broker-1", "broker-2", "CNY@ICBC", 1
 
 
+def run_client(program, directory, *words):
+    line = [sys.executable, "-m", "p2pledger", *map(str, (*words, "-d", directory))]
+    return subprocess.run(line, env=os.environ | environment_of(program), capture_output=True, text=True, timeout=60)
+
+
+def activate_newest_rules(p2pledger, cluster, file):
+    """Pay until they are in force, on a network with epochs of 16 blocks."""
+    rules, place = partial(p2pledger, "network", "rules"), ("-d", cluster.directory)
+    for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
+        assert rules(*step, *place).code == 0
+    ledger = cluster.ledger()
+    for _ in range(40):
+        ledger.transfer(*PAYMENT).check()
+    assert rules("show", "--json", *place).values["in_force"] == NEWEST_RULES
+
+
 @pytest.mark.slow
 def test_a_client_of_0_5_0_is_refused_only_the_transactions_of_version_8(p2pledger, tmp_path):
-    environment = os.environ | environment_of(program_of("ee852d0a"))
+    program = program_of("ee852d0a")
     with sync.Cluster(1, processes=False, index=False, rules=7, overrides={"epoch_blocks": 16}) as cluster:
-        place = "-d", cluster.directory
-
-        def run_old(*words):
-            line = [sys.executable, "-m", "p2pledger", *map(str, (*words, *place))]
-            return subprocess.run(line, env=environment, capture_output=True, text=True, timeout=60)
-
+        place, run_old = ("-d", cluster.directory), partial(run_client, program, cluster.directory)
         before = cluster.ledger().transfer(*PAYMENT, once="before").check()
-        file = tmp_path / "rules.json"
-        for step in ("propose", file), ("approve", file, cluster.nodes[0]), ("submit", file, "--accept-risk"):
-            assert p2pledger("network", "rules", *step, *place).code == 0
+        activate_newest_rules(p2pledger, cluster, tmp_path / "rules.json")
         ledger = cluster.ledger()
-        for _ in range(40):
-            plain = ledger.transfer(*PAYMENT).check()
+        plain = ledger.transfer(*PAYMENT).check()
         dated = ledger.transfer(*PAYMENT, once="dated").check()
         referenced = ledger.transfer(*PAYMENT, reference="INV-1").check()
         for outcome in before, plain:
@@ -40,3 +50,18 @@ def test_a_client_of_0_5_0_is_refused_only_the_transactions_of_version_8(p2pledg
             assert outcome.id.hex()[:16] in p2pledger("block", "show", outcome.height, *place).data
         assert "a repeat" in run_old("tx", "transfer", *PAYMENT, "--once", "dated").stdout
         assert run_old("tx", "transfer", *PAYMENT, "--once", "new").returncode == 0
+
+
+@pytest.mark.slow
+def test_a_client_of_0_6_0_reads_and_sends_transactions_of_version_8_under_later_rules(p2pledger, tmp_path):
+    """It offers wire version 4. A node that chose an earlier one would refuse it these blocks."""
+    program = program_of("451179b2")
+    with sync.Cluster(1, processes=False, index=False, rules=8, overrides={"epoch_blocks": 16}) as cluster:
+        activate_newest_rules(p2pledger, cluster, tmp_path / "rules.json")
+        ledger, run_old = cluster.ledger(), partial(run_client, program, cluster.directory)
+        for options in ({"once": "dated"}, {"reference": "INV-1"}):
+            outcome = ledger.transfer(*PAYMENT, **options).check()
+            assert outcome.id.hex()[:16] in run_old("block", "show", outcome.height).stdout
+        assert "a repeat" in run_old("tx", "transfer", *PAYMENT, "--once", "dated").stdout
+        assert run_old("tx", "transfer", *PAYMENT, "--once", "new", "--reference", "INV-2").returncode == 0
+        assert ledger.transfer(*PAYMENT, once="new", reference="INV-2").check().is_repeat

@@ -9,12 +9,15 @@ import pytest
 from p2pledger import sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.client.api.clocks import SigningClock
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.outbox import Outbox
+from p2pledger.client.light.client import LightClient
 from p2pledger.cluster.key_rotation import rotate_key
 from p2pledger.cluster.proposal import Proposal
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.directory.contacts import Contacts
+from p2pledger.engine.directory.trusted_header import format_trusted_block, load_trusted_header, parse_trusted_block
 from p2pledger.engine.network.addressbook import AddressBook
 from p2pledger.engine.signers import session_keys
 from p2pledger.primitives.errors import BadConfiguration
@@ -63,6 +66,25 @@ def test_the_founding_files_give_the_same_network(facts, run):
         run(f"node init Client-{name} --kind client", name)
         run(f"node join {name}.json", name)
         assert Path(name, "genesis.bin").read_bytes() == Path("alpha/genesis.bin").read_bytes()
+
+
+@pytest.mark.parametrize("release", RELEASED[5:])
+def test_an_invitation_and_a_directory_have_their_pinned_block(facts, run):
+    run("node init Another --kind reader", "another")
+    run(f"node join invitation.json --trusted-block {facts['trusted_block']}", "another")
+    genesis = load_genesis(Path("alpha"))
+    for directory in ("newcomer", "newcomer/nodes/Newcomer", "another"):
+        assert format_trusted_block(load_trusted_header(Path(directory), genesis)) == facts["trusted_block"]
+    parameters = genesis.parameters
+    assert (parameters.starts_closed, parameters.party_access, parameters.idempotency_days) == (1, 1, 7)
+
+
+@pytest.mark.parametrize("release", RELEASED[5:])
+def test_the_state_of_a_light_client_has_its_verified_pin(facts):
+    height, block_id = parse_trusted_block(facts["light_pin"])
+    light = LightClient(load_genesis(Path("cluster")), "pinned.state")
+    assert light.newest.height >= height
+    assert light._verified_pin == block_id
 
 
 def test_key_files_sign(facts):
@@ -137,8 +159,9 @@ def test_an_outbox_has_the_first_outcome_of_a_repeated_call(facts):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASED[4:])
-def test_a_call_repeats_the_idempotency_key_that_a_release_left_on_the_ledger(facts):
+def test_a_call_repeats_the_idempotency_key_that_a_release_left_on_the_ledger(facts, monkeypatch):
     """The client must derive the same key and digest, or the call would be refused or paid twice."""
+    monkeypatch.setattr(SigningClock, "_own_ms", lambda clock: facts["token"]["made_ms"])  # The key lasts five days.
     with sync.Cluster(directory="pruned", processes=False), sync.connect("pruned") as ledger:
         outcome = ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
     assert (outcome.is_repeat, outcome.id.hex()) == (True, facts["outbox"]["T-1"])

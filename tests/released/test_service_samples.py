@@ -2,6 +2,7 @@
 
 import sqlite3
 import subprocess
+from collections import Counter
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -17,6 +18,7 @@ from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.server.children import module_command
 from p2pledger.engine.server.safety_stop import recorded_stop, require_not_ended
 from p2pledger.engine.server.scrubbing import Progress
+from p2pledger.engine.storage.batch_files import Location, list_batch_files
 from p2pledger.engine.storage.holds import holds_in
 from p2pledger.engine.storage.store import Store as NodeStore
 from p2pledger.market.index.reader import IndexReader
@@ -45,7 +47,7 @@ from tests.released.surface import answer_faults
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 NODE = Path("market/nodes/CSDC")
-FORMATS = {"8f7fdf91": (5, 2, 1), "c7905d87": (6, 3, 2), "ee852d0a": (6, 3, 2)}
+FORMATS = {"8f7fdf91": (5, 2, 1), "c7905d87": (6, 3, 2), "ee852d0a": (6, 3, 2), "451179b2": (6, 3, 2)}
 """Release -> the formats of its index, its FIX store and its keeper's store."""
 
 
@@ -123,6 +125,37 @@ def test_a_crashed_node_keeps_its_transfers_and_settles(facts):
         ledger = cluster.ledger()
         assert ledger.holdings("broker-2")[BOND] == 1_000_321
         assert ledger.transfer("broker-1", "broker-2", BOND, 4).check().height > facts["crashed"]["height"]
+
+
+# Batch files
+
+
+def stored_batches(node):
+    """Return the format of ``chain.db``, and for each batch the name of its file, or None if its row holds it."""
+    [(version,)] = query(node / "chain.db", "PRAGMA user_version")
+    locations = (Location.parse(data) for (data,) in query(node / "chain.db", "SELECT data FROM batches"))
+    return version, Counter(location and location.file for location in locations)
+
+
+@pytest.mark.parametrize("release", RELEASED[5:])
+def test_a_node_recovers_the_batch_files_to_which_its_rows_and_its_record_log_refer(facts, run):
+    node = Path("busy/nodes/Alpha")
+    first, second = (path.name for path in list_batch_files(node))
+    assert stored_batches(node) == (3, {None: 2, first: 2})
+    assert not list(answer_faults([facts["busy"]], run("verify", "busy")["nodes"]))
+    with open_store(node):
+        pass
+    assert stored_batches(node) == (3, {None: 2, first: 2, second: 2})
+    assert not list(answer_faults([facts["busy"]], run("verify", "busy")["nodes"]))
+
+
+@pytest.mark.parametrize("release", RELEASED[5:])
+def test_a_backup_is_restored_with_its_batch_file(facts, run):
+    run("node restore busy.backup --member-key busy/keys/Alpha.json", "restored")
+    node = Path("restored/nodes/Alpha")
+    [file] = list_batch_files(node)
+    assert stored_batches(node) == (3, {None: 2, file.name: 2})
+    assert not list(answer_faults([facts["busy_backup"]], run("verify", "restored")["nodes"]))
 
 
 # The index and exports

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.primitives.chain.versions import Gate
 from tests.cli.commands import Command
 from tests.polling import wait_until
-from tests.released.history import RELEASED
-from tests.released.stored import ENGINES, MARKETS, facts_in, unpacked
+from tests.released.history import NEWEST_RULES_OF, RELEASED
+from tests.released.stored import ENGINES, MARKETS, facts_in, rewind_clocks, unpacked
 from tests.released.surface import answer_faults
 
 SHARE = "CNE100000007@CSDC"
@@ -35,6 +36,8 @@ def test_a_stored_cluster_opens_and_settles_on(engine: str, release: str, tmp_pa
     place = ("--json", "--directory", directory)
     before = p2pledger("verify", *place).values
     assert before["ok"]
+    if engine == "simplex" and Gate.UNMATCHED_WAIT_IS_LIMITED.applies(NEWEST_RULES_OF[release]):
+        rewind_clocks(directory)  # Its unmatched instruction times out after 90 days.
 
     up = p2pledger("cluster", "up", "--detach", *place)
     assert up.code == 0, up.talk
@@ -79,7 +82,7 @@ def test_stored_proofs_still_prove(release: str, p2pledger: Command, tmp_path: P
     assert p2pledger("proof", "verify", directory / "bond.proof", "--amount", 999_951, *place).code == 1
 
 
-@pytest.mark.quick_cases("8b1b3a8-simplex", "ee852d0a-simplex")
+@pytest.mark.quick_cases("8b1b3a8-simplex", "451179b2-simplex")
 @pytest.mark.parametrize("engine", ENGINES)
 @pytest.mark.parametrize("release", RELEASED)
 def test_a_stored_cluster_replays(engine: str, release: str, tmp_path: Path, p2pledger: Command) -> None:
@@ -95,7 +98,7 @@ def test_a_stored_cluster_replays(engine: str, release: str, tmp_path: Path, p2p
         }
 
 
-@pytest.mark.quick_cases("ee852d0a-settlement-day")
+@pytest.mark.quick_cases("451179b2-matching")
 @pytest.mark.parametrize(("commit", "market"), [(commit, each) for commit in RELEASED[1:] for each in MARKETS[commit]])
 def test_a_stored_market_replays_to_its_roots(commit: str, market: str, tmp_path: Path, p2pledger: Command) -> None:
     directory = unpacked(commit, market, tmp_path)

@@ -6,7 +6,7 @@ The release is built from the Git history. The results go to ``tests/released/re
 COMMIT to ``RELEASED`` in ``history.py``, and never record it again to make a test pass.
 
 The scripts for ``chains`` and ``samples`` run under the release, not under today's code. So they import the release's
-module paths and test helpers, and must not follow when these move. They are written for release 0.5.0, and are adapted
+module paths and test helpers, and must not follow when these move. They are written for release 0.6.0, and are adapted
 to the next one when that is recorded. The scripts for an earlier release are this folder as of its successor. The other
 parts work with every release.
 """
@@ -81,7 +81,8 @@ def main() -> None:
     parser.add_argument("--only", choices=PARTS, action="append")
     parser.add_argument("--cases", type=Path, help="more pytest files; their chains are kept whole, even if they fail")
     options = parser.parse_args()
-    program, folder = program_of(options.commit), RECORDED / options.commit
+    program = program_of(options.commit, is_optimised=True)  # Otherwise proof of work takes too long.
+    folder = RECORDED / options.commit
     folder.mkdir(parents=True, exist_ok=True)
     os.environ.update(environment_of(program))
     parts = options.only or PARTS

@@ -3,6 +3,7 @@
     cluster/      one validator with its index, a named cluster snapshot, the message inbox and the exceptions list
     pruned/       the same network with a pruned store and its anchor snapshot
     alpha/        an institution that founded a network; with its founding files, its backup and its session key
+    newcomer/     a reader that has joined it by invitation.json, and has pinned the invitation's block
     rotating/     one validator, and a member whose key rotation was interrupted while both keys are valid
     facts.json    identifiers and roots, as the release reported them
 
@@ -17,6 +18,7 @@ import json
 import os
 import shlex
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -116,6 +118,9 @@ def write_cluster(facts):
         run(f"export register --asset {BOND} --proofs --out register")
         run("export ledger --out ledger")
         facts["light"] = run(f"light holding broker-2 {BOND} --state light.state")
+        facts["light_pin"] = run("node invite cluster-invitation.json")["trusted_block"]
+        Path("cluster-invitation.json").unlink()
+        run(f"light holding broker-2 {BOND} --state pinned.state --trusted-block {facts['light_pin']}")
         run("validators propose seats.json --weight CCDC=2")
         run("validators approve seats.json CCDC")
         facts["token"] = {**run("web token --as broker-1"), "made_ms": time.time_ns() // 10**6}
@@ -142,19 +147,22 @@ def free_address():
 
 
 @contextmanager
-def running_node(directory):
-    command = [sys.executable, "-m", "p2pledger", "node", "run", "--session-key", "-d", directory]
+def running_node(directory, patches="", stop_signal=signal.SIGTERM):
+    """``patches`` is Python code that runs in the node's process first."""
+    program = f"{patches}\nimport runpy\nrunpy.run_module('p2pledger', run_name='__main__')"
+    command = [sys.executable, "-c", program, "node", "run", "--session-key", "-d", directory]
     with subprocess.Popen(command) as node:
         try:
             run("node status --wait 120", directory)
             yield
         finally:
-            node.terminate()
+            node.send_signal(stop_signal)
 
 
 def write_institution(facts):
     run(f"node init Alpha --address {free_address()} --region frankfurt --role depository --register CSD", "alpha")
-    run("genesis draft founding.toml alpha/card.toml --name bonds --set epoch_blocks=100")
+    settings = "--set epoch_blocks=100 --set idempotency_days=7 --access restricted --set accredited_issuers=0"
+    run(f"genesis draft founding.toml alpha/card.toml --name bonds {settings}")
     run("genesis sign founding.toml", "alpha")
     run("genesis assemble founding.toml Alpha.signature --out network.json")
     run("node join network.json", "alpha")
@@ -164,6 +172,9 @@ def write_institution(facts):
         run(f"market define {asset} --kind security --decimals 0 --issuer Alpha --name Bond", "alpha")
         for _ in range(5):
             run(f"market issue {asset} --target Alpha --amount 100", "alpha")
+        facts["trusted_block"] = run("node invite invitation.json", "alpha")["trusted_block"]
+    run("node init Newcomer --kind reader", "newcomer")
+    run("node join invitation.json", "newcomer")
     run("node backup alpha.backup", "alpha")
     [facts["alpha"]] = run("verify", "alpha")["nodes"]
 

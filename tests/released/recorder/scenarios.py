@@ -44,6 +44,7 @@ from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import SignDraft
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.faults import CancelTask, RetryTask
+from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import (
     Accredit,
@@ -75,7 +76,10 @@ from tests.core import form_values
 from tests.engine.ledger.elections import staking
 from tests.market.authority import by_authority, release
 from tests.market.features.confidential.notes import pooled
-from tests.market.features.governance.council import accept, enact, propose
+from tests.market.features.governance.council import VOTERS, accept, council, enact, propose
+from tests.market.features.parties.customers import BROKER, CAROL, open_sub, with_customer
+from tests.market.features.settlement import test_real_time as real_time
+from tests.market.features.settlement.sides import venue_trade, with_venue
 from tests.market.market_world import (
     BASE_CASH,
     BOND,
@@ -98,7 +102,7 @@ from tests.market.features.rscoin.periods import issued
 from tests.market.features.settlement.test_match_index import side, upload
 from tests.market.features.faults.broken_tasks import escrow
 from tests.market.features.corporate_actions.servicing import announced, called, fund, market
-from tests.market.trading import TODAY, at, calendar, dvp, instruct, matched, settle
+from tests.market.trading import TODAY, at, calendar, dvp, instruct, matched, offer, settle, state
 from tests.market.walk import stage
 from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
@@ -710,6 +714,41 @@ def test_quick_older_unmatched_instructions_time_out_after_the_upgrade():
     run(world, TODAY + 95, 0)
 
 
+def test_quick_an_unaffirmed_trade_of_a_venue_times_out():
+    world, trade = with_venue("bob"), venue_trade(settle_day=TODAY + 200)
+    world.do(trade, "sse")
+    world.wait_until(world.now_ms + 90 * DAY_MS)
+    assert state(world, trade.id).rule == "not affirmed in time"
+
+
+def test_quick_a_review_of_fails_runs_after_the_upgrade():
+    """Only rules version 7 schedules it."""
+    world = real_time.opened(rules_version=7)
+    lifting = real_time.freeze(world)
+    trade = matched(world, calendar="TARGET")
+    real_time.idle(world)
+    world.do(lifting, *REGULATORS)
+    assert DueKind.REVIEW_FAILS in {key[8] for key, _ in rows(world.version, Table.DUE)}
+    world.rules_version = NEWEST_RULES
+    for _ in range(3):
+        world.block()
+    assert real_time.is_settled(world, trade)
+
+
+def test_quick_a_customer_ports_units_that_her_expelled_broker_has_offered():
+    world = with_customer(council(VOTERS[:4]))
+    sub_account = open_sub(world)
+    world.do(replace(offer(lots=10, expires_ms=at(TODAY + 365)), by=sub_account), "broker")
+    enact(world, changes.ExpelMember(BROKER))
+    world.do(PortHolding(BROKER, CAROL, BOND, CAROL), "carol")
+    assert world.free("carol", BOND) == 400
+
+
+def test_quick_a_genesis_closes_the_network_and_admits_parties():
+    world = World(replace(genesis(starts_closed=1, party_access=1, idempotency_days=7), rules=NEWEST_RULES))
+    world.do(Define(BOND, AssetKind.SECURITY, 0, ISSUER, "Bond"), "csdc", "issuer")
+
+
 def test_quick_an_ending_scheme_issues_no_notes():
     world, end = issued(), EndRscoin(account("pboc"), BASE_CASH)
     world.do(end, "pboc")
@@ -758,6 +797,6 @@ def test_a_walk(monkeypatch, seed):
     walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400)
 
 
-@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis"), (102, 6, "")])
+@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis"), (102, 7, "")])
 def test_long_walk(monkeypatch, seed, earlier_rules, retains):
     walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400, earlier_rules, retains)

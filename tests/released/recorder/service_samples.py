@@ -1,6 +1,8 @@
 """Write samples of the formats that came after 0.2.0: ``python service_samples.py FILE.tar.xz``, under a release.
 
     crashed/      one validator after SIGKILL, whose newest blocks and votes are only in its record log
+    busy/         an institution after SIGKILL, with batches in chain.db and in two batch files. Only its record log
+                  refers to the second file. busy.backup was made before that file
     paged/        one validator whose state pages fill several segments, the first of which compaction has deleted
     market/       one validator with its index, on which all the following services ran; it holds their keys
       keepers/    a keeper's register, with notes and lodged tickets
@@ -57,6 +59,7 @@ from p2pledger.engine.server.safety_stop import record_stop
 from p2pledger.engine.server.scrubbing import FIRST_PASS_DELAY_S
 
 SHARE, BASE_MONEY, COMPANY_SHARE = "CNE100000007@CSDC", "CNY@PBOC", "US0378331005@CSDC"
+ALPHA_BOND = "DE0005140008@CSD"
 CRASH = f"""
 import os, signal
 from p2pledger import sync
@@ -70,6 +73,12 @@ with sync.Cluster(directory="crashed", processes=False) as cluster:
     os.kill(os.getpid(), signal.SIGKILL)
 """
 """A node whose transfers from the record log to the databases never get their turn."""
+USE_BATCH_FILES = """
+from p2pledger.engine.storage import writer
+
+writer.MIN_TRANSFER_FILE_BYTES = writer.MIN_APPEND_FILE_BYTES = 1
+"""
+"""A node that stores each batch as if it were under load."""
 
 
 def market(words, code=0):
@@ -91,6 +100,33 @@ def write_crashed_node(facts):
     [facts["crashed"]] = run("verify", "crashed")["nodes"]
     facts["height_before_crash"] = before["height"]
     assert facts["crashed"]["height"] >= int(done.stdout) > before["height"]
+
+
+def found_network(directory, prefix=""):
+    """Found a network of the institution Alpha. The names of the founding files begin with ``prefix``."""
+    run(f"node init Alpha --address {free_address()} --role depository --register CSD", directory)
+    run(f"genesis draft {prefix}founding.toml {directory}/card.toml --name bonds", directory)
+    run(f"genesis sign {prefix}founding.toml --out {prefix}Alpha.signature", directory)
+    run(f"genesis assemble {prefix}founding.toml {prefix}Alpha.signature --out {prefix}network.json", directory)
+    run(f"node join {prefix}network.json", directory)
+    with running_node(directory):
+        run(f"asset define --asset {ALPHA_BOND} --kind security --decimals 0 --issuer Alpha --name Bond", directory)
+
+
+def write_busy_node(facts):
+    def issue(*amounts):
+        for amount in amounts:
+            run(f"asset issue --asset {ALPHA_BOND} --target Alpha --amount {amount}", "busy")
+
+    found_network("busy", "busy-")
+    with running_node("busy", USE_BATCH_FILES):
+        issue(1, 20, 300)
+    run("node backup busy.backup", "busy")
+    [facts["busy_backup"]] = run("verify", "busy")["nodes"]
+    with running_node("busy", USE_BATCH_FILES + "writer.Writer.transfer_log = lambda writer: None", signal.SIGKILL):
+        issue(4_000, 50_000)
+    [facts["busy"]] = run("verify", "busy")["nodes"]
+    assert len(list(Path("busy/nodes/Alpha").glob("chain.db-batches-*"))) == 2
 
 
 async def pay_all_brokers():
@@ -259,13 +295,7 @@ def write_restart(facts):
     def survivor(words):
         return run(words, "survivor")
 
-    survivor(f"node init Alpha --address {free_address()} --role depository --register CSD")
-    survivor("genesis draft founding.toml survivor/card.toml --name bonds")
-    survivor("genesis sign founding.toml")
-    survivor("genesis assemble founding.toml Alpha.signature --out network.json")
-    survivor("node join network.json")
-    with running_node("survivor"):
-        survivor("asset define --asset DE0005140008@CSD --kind security --decimals 0 --issuer Alpha --name Bond")
+    found_network("survivor")
     survivor("network restart report Alpha.report --yes")
     proposed = survivor("network restart propose draft.restart Alpha.report --validator survivor/card.toml")
     facts["restart_hash"] = proposed["genesis_hash"]
@@ -285,6 +315,7 @@ def write_safety_stop(facts):
 if __name__ == "__main__":
     writers = (
         write_crashed_node,
+        write_busy_node,
         write_paged_node,
         write_market,
         write_linked_networks,
