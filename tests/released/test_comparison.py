@@ -11,6 +11,7 @@ from p2pledger import core
 from p2pledger.market.features.settlement import real_time, settling
 from tests.market.walk.tally import Tally
 from tests.released.comparison import __main__ as comparison
+from tests.released.comparison.matching import count_deals
 from tests.released.comparison.release import open_release
 from tests.released.comparison.walk import FROZEN_RULES, PLANS, command, walk
 from tests.released.history import RELEASED, program_of
@@ -45,6 +46,13 @@ def test_each_frozen_version_and_upgrade_gives_the_released_results(release):
         assert tally.succeeded[operation] >= 5, operation
     for reason in ("late", "too_early", "insufficient_free", "approval_ended", "already_done", "key_reused"):
         assert tally.refused[reason], reason
+    for reason in ("retired", "before_window", "identifier_used", "ambiguous_affirmation"):
+        assert tally.refused[reason], reason
+    deals = count_deals(tally)
+    for situation in ("paired", "linked", "conflicting", "rejected", "allocated", "retired"):
+        assert deals[situation] >= 3, situation
+    assert deals["allocated with a linked side"]
+    assert deals["settled with fees and a linked side"]
 
 
 def test_a_removed_gate_is_reported_with_the_command_that_repeats_it(release, monkeypatch, capsys):

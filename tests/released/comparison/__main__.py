@@ -6,6 +6,7 @@ import sys
 import traceback
 
 from tests.market.walk.tally import Tally
+from tests.released.comparison.matching import count_deals
 from tests.released.comparison.release import open_release
 from tests.released.comparison.walk import FROZEN_RULES, command, walk
 from tests.released.history import RELEASED
@@ -38,6 +39,8 @@ def main(arguments=None) -> int:
                 print(f"{finding}\n  {command(seed, options.rules)}\n", flush=True)
     refused = tally.steps - tally.refused["ok"]
     print(f"{tally.blocks:,} blocks, {tally.steps:,} transactions, {refused:,} refused")
+    if deals := count_deals(tally):
+        print("deals:", ", ".join(f"{count:,} {name}" for name, count in sorted(deals.items())))
     print(f"{findings} of {len(options.seeds)} seeds differ from {RELEASED[-1]}")
     return 1 if findings else 0
 

@@ -10,10 +10,11 @@ from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import Issue, SetPolicy, SignedTransaction, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS, DecideApproval, ExecuteApproved
+from p2pledger.primitives.market.bookings import BOOKING_OPERATIONS
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
-from p2pledger.primitives.market.fails import FAIL_OPERATIONS, AllowPartial, AuthorisePenalties, SetPriority, SettlePart
+from p2pledger.primitives.market.fails import FAIL_OPERATIONS, AllowPartial, AuthorisePenalties, SettlePart
 from p2pledger.primitives.market.instructions import (
     INSTRUCTION_OPERATIONS,
     AddLegs,
@@ -39,8 +40,9 @@ from tests.market.walk import sides
 
 KINDS = (
     *INSTRUCTION_OPERATIONS,
-    *(each for each in FAIL_OPERATIONS if each is not SetPriority),
+    *FAIL_OPERATIONS,
     *APPROVAL_OPERATIONS,
+    *BOOKING_OPERATIONS,
     *(CloseDay, CommitUnits, ReserveUnits, ReleaseUnits),
 )
 """The operations of the general walk that are drawn most often."""
@@ -150,13 +152,17 @@ def _draw_actions(room, trade):
 
 
 def _draw_key(room, transaction):
-    """Return the transaction, at times with an idempotency key."""
+    """Return the transaction, at times with an idempotency key. Its signer's clock may be days off."""
     if not Gate.IDEMPOTENCY_KEYS.applies(room.stage.rules_version) or not room.one_in(4):
         return transaction
     data, operations = transaction
     signed = SignedTransaction.decode(data)
     digests = [key_digest(str(room.dice.below(count))) for count in (30, 8, 8)]
-    keyed = replace(signed.transaction, once=Once(*digests, room.one_in(4), b""))
+    once = Once(*digests, room.one_in(4), b"")
+    if Gate.KEYS_EXPIRE.applies(room.stage.rules_version) and not room.one_in(3):
+        earliest_ms, latest_ms = sorted(room.now_ms + room.pick((0, 0, 0, -4, 6)) * DAY_MS for _ in range(2))
+        once = replace(once, earliest_ms=earliest_ms, latest_ms=latest_ms)
+    keyed = replace(signed.transaction, once=once)
     return keyed.signed(dict(signed.signatures)), operations
 
 

@@ -20,6 +20,7 @@ from tests.market.walk.walker import Walker, cached_rows
 from tests.market.walk.ways import spots
 from tests.released.comparison import business
 from tests.released.comparison.execution import execute
+from tests.released.comparison.matching import Deals
 from tests.released.history import NEWEST_RULES_OF, RELEASED
 
 FROZEN_RULES = tuple(version for version in RULES_VERSIONS if version <= NEWEST_RULES_OF[RELEASED[-1]])
@@ -27,6 +28,7 @@ PLANS = (*((version,) for version in FROZEN_RULES), FROZEN_RULES, FROZEN_RULES[-
 """The rules versions through which a walk passes. Consecutive seeds take consecutive plans."""
 ROUNDS = 24
 """Each has some business at one time, and then around the next boundary."""
+DEALS_PER_ROUND = 3
 _MAX_TASK_BLOCKS = 30
 """Blocks for scheduled tasks on the way to a boundary. The rest of the way is an outage."""
 
@@ -81,6 +83,20 @@ class BoundaryWalker(Walker):
             execution = business.sign_as_clerk(room, room.pick(executions))
             self.send([execution, *business.draw(room)], boundary_ms + offset_ms)
 
+    def play_deals(self, deals):
+        """Enter new deals, and return to earlier ones. At times days pass first, in which finished trades retire."""
+        room = self.room
+        if room.one_in(6):
+            self.pause(room.pick((2, 4, 7)))
+        for draw in (deals.draw_steps, deals.draw_later_steps) * DEALS_PER_ROUND:
+            steps = draw()
+            if room.one_in(3):
+                self.send([room.transaction([each]) for each in steps], room.now_ms)
+            else:
+                for each in steps:
+                    self.send([room.transaction([each])], room.now_ms)
+            deals.count_situations()
+
     def draw_boundary_ms(self):
         """Return a coming time at which a rule changes its answer; seldom one that is weeks ahead."""
         room = self.room
@@ -103,11 +119,12 @@ class BoundaryWalker(Walker):
             self.send([], due_ms)
 
 
-def draw_genesis(dice, rules_version):
-    """Some networks have a small budget for tasks, and so backlogs. Some retire their records."""
-    retention_days = int(Gate.RETENTION.applies(rules_version) and dice.below(3) == 0)
+def draw_genesis(dice, rules_version, has_retention):
+    """Some networks have a small task budget, and so backlogs. Most remember retired trades for 30 days."""
+    retention_days = int(Gate.RETENTION.applies(rules_version) and has_retention)
     made = genesis(ENGINES[dice.below(len(ENGINES))], retention_days)
-    parameters = replace(made.parameters, due_per_block=(8, 40, 400)[dice.below(3)])
+    window_days = retention_days * (5, 30, 30)[dice.below(3)]
+    parameters = replace(made.parameters, due_per_block=(8, 40, 400)[dice.below(3)], duplicate_window_days=window_days)
     return replace(made, rules=rules_version, parameters=parameters).check()
 
 
@@ -116,15 +133,21 @@ def walk(seed, rules_version, tally) -> LoggedStage:
     """Walk under one rules version; with None, under those of the seed's plan."""
     plan = (rules_version,) if rules_version else PLANS[seed % len(PLANS)]
     dice = SeededDice.of(seed)
-    stage = LoggedStage.from_genesis(draw_genesis(dice, plan[0]))
+    stage = LoggedStage.from_genesis(draw_genesis(dice, plan[0], has_retention=seed % 4 != 3))
     stage.earlier_rules = plan[0]
     room = Room(stage, dice)
     walker = BoundaryWalker(stage, room, tally)
     found(stage, walker.send_founding, has_crowd=False)
+    deals = Deals(room, tally.others)
     for version in plan:
         stage.earlier_rules = version
         walker.send(business.set_up_markets(room), room.now_ms)
+        has_deals = Gate.TRADES_SETTLE_ONCE.applies(version)  # Those of version 7 are open during the upgrade to 8.
+        for operation in deals.set_up() if has_deals else ():
+            walker.send([room.transaction([operation])], room.now_ms)
         for _ in range(ROUNDS // len(plan)):
+            if has_deals:
+                walker.play_deals(deals)
             walker.play_round()
     if stage.rules_version >= 4:  # Episodes need the operations of that version.
         list(walker.play(draw_episode(room), kinds=()))
