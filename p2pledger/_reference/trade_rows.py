@@ -29,7 +29,7 @@ TRADE_TABLES: Final = (INSTRUCTIONS, LEGS, AFFIRMATIONS)
 _Change = tuple[bytes, bytes | None, bytes | None]
 
 
-def resolve_table(tables: Tables, table: int) -> tuple[int, bool]:
+def resolve_table(tables: Tables, table: object) -> tuple[int, bool]:
     """Check a table's number. Return the stored table, and whether its rows are views of records."""
     if isinstance(table, int) and table - STORED in TRADE_TABLES:
         return tables.check_table(table - STORED), False

@@ -210,3 +210,19 @@ def test_threads_read_write_and_compact_at_once(compiled, tmp_path):
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(work, range(400)))
     assert not list(tmp_path.iterdir())
+
+
+def test_rows_that_come_and_go_do_not_bring_a_checkpoint_forward(compiled, tmp_path):
+    cache, rng = open_cache(compiled, tmp_path, ALL), random.Random(1)
+    version = with_rows(cache.open_state(), rng, 100)
+    unwritten = cache.unwritten_bytes(version)
+    with version.branch() as branch:
+        keys = [rng.randbytes(81) for _ in range(1_000)]
+        for key in keys:
+            branch.put(9, key, rng.randbytes(rng.choice((9, 300))))
+        for key in keys[:500]:
+            branch.delete(9, key)
+        assert cache.unwritten_bytes(branch.savepoint()) > 500 * 81
+        for key in keys[500:]:
+            branch.delete_prefix(9, key[:32])
+        assert 100 * 48 < unwritten == pytest.approx(cache.unwritten_bytes(branch.commit()), abs=64)

@@ -87,9 +87,9 @@ class LockLine:
 
 
 def rows(
-    version: Readable, table: Table, prefix: bytes = b"", after: bytes | None = None
+    version: Readable, table: int, prefix: bytes = b"", after: bytes | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield a table's stored rows with a prefix and after ``after``, in key order, reading page by page."""
+    """Yield a table's encoded rows with a prefix and after ``after``, in key order, reading page by page."""
     while True:
         page = version.scan(table, prefix, after, _PAGE_ROWS)
         yield from page

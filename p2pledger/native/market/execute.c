@@ -36,6 +36,7 @@
 #include "market/offers.h"
 #include "market/surcharges.h"
 #include "market/omnibus.h"
+#include "market/prefetch.h"
 #include "market/trades.h"
 #include "market/trade_checks.h"
 #include "generated/reasons.h"
@@ -92,6 +93,7 @@ struct window {
 enum { STEPS_MAX = 64, OPERATIONS_MAX = 192 /* unless the first transaction alone has more */ };
 
 struct execution {
+    struct p2l_memo *memo;
     struct p2l_state *state;
     const struct p2l_columns *columns;
     const struct p2l_place *place;
@@ -320,7 +322,8 @@ static int window_open(struct execution *execution, size_t start)
     struct p2l_search replays[STEPS_MAX];
     const struct p2l_order_operation *orders[OPERATIONS_MAX];
     const uint8_t *instructions[OPERATIONS_MAX];
-    size_t operations = 0, order_count = 0, instruction_count = 0, known = books->count;
+    const struct p2l_instruct *entries[OPERATIONS_MAX];
+    size_t operations = 0, order_count = 0, instruction_count = 0, entry_count = 0, known = books->count;
 
     window->count = window->operation_count = window->account_count = 0;
     for (size_t i = start; i < columns->count && window->count < STEPS_MAX; i++) {
@@ -369,6 +372,8 @@ static int window_open(struct execution *execution, size_t start)
                 orders[order_count++] = &terms->order;
             if (instruction_count < OPERATIONS_MAX)
                 instruction_count += (instructions[instruction_count] = instruction_of(operation, terms)) != NULL;
+            if (operation->number == INSTRUCT && entry_count < OPERATIONS_MAX)
+                entries[entry_count++] = &terms->instruct;
             if (is_dealing(operation) || row->call)
                 continue;
             operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, NULL);
@@ -387,8 +392,11 @@ static int window_open(struct execution *execution, size_t start)
         window->steps[i].remembered = replays[i].value.data != NULL;
     if (order_count > 0)
         p2l_orders_prefetch(&execution->exchange, orders, order_count);
-    if (instruction_count > 0)
+    if (instruction_count > 0) {
+        p2l_prefetch_begin(execution->state, execution->memo);
         p2l_instructions_prefetch(execution->state, instructions, instruction_count);
+        p2l_prefetch_entries(execution->state, entries, entry_count);
+    }
     return P2L_OK;
 }
 
@@ -1025,6 +1033,7 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     struct step steps[STEPS_MAX];
     enum { EXPECTED_MAX = 1 << 15 };
     struct execution execution;
+    struct p2l_memo memo;
     size_t expected = 0; /* rows: at most two for each operation, one for a fee; the books grow from there on */
     int status = P2L_OK;
 
@@ -1058,6 +1067,7 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
     execution.exchange.dealings = &execution.dealings;
     execution.exchange.matches_left = trading->matches_left;
     execution.window.steps = steps;
+    execution.memo = &memo;
     execution.books.secret = execution.memory.secret = execution.assets.secret = execution.secret;
     p2l_random((uint8_t *)execution.secret, sizeof execution.secret); /* without it the prints are no secret */
     for (size_t i = start; i < columns->count && expected < EXPECTED_MAX; i++) {
@@ -1079,6 +1089,7 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
         }
         start += i;
     }
+    p2l_prefetch_end(state);
     if (p2l_failed_allocations() != failed_before)
         status = P2L_NO_MEMORY;
     if (status == P2L_OK || status == UNDECIDED) {

@@ -33,6 +33,7 @@ struct buffer {
 struct update {
     struct buffer changes[INDEXES], entries;
     struct buffer participations, references; /* the changes of the two indexes by generation */
+    struct buffer member_counts;              /* the outcomes of members, of which those of sub-accounts are not counted */
     int is_out_of_memory;
     struct p2l_span asset_cursor; /* a table and key: later rows are not in the indexes by asset yet */
     struct seen_asset {
@@ -373,7 +374,8 @@ static int note_instruction(struct update *update, const struct p2l_state *state
     memcpy(subject, row->by, 32);
     subject[32] = (uint8_t)row->outcome;
     subject[COUNTED] = (uint8_t)adds;
-    return append(update, &update->changes[INDEX_OUTCOME_COUNTS], subject, sizeof subject);
+    return append(update, row->member != NULL ? &update->member_counts : &update->changes[INDEX_OUTCOME_COUNTS], subject,
+                  sizeof subject);
 }
 
 static int has_participant(const struct p2l_member *member, const uint8_t *account)
@@ -452,6 +454,28 @@ static int note_share(struct update *update, const uint8_t key[80], int adds)
     return memcmp(key + 48, NOBODY, 32) == 0 || append(update, &update->changes[INDEX_SHARES], change, sizeof change);
 }
 
+/* Counts the members whose sender is no sub-account. */
+static int note_member_counts(struct update *update, const struct p2l_state *state)
+{
+    enum { SOME = 64, CHANGE = COUNTED + 1 };
+    uint8_t keys[SOME][KEY] = {{0}};
+    struct p2l_search searches[SOME];
+    for (size_t start = 0; start < update->member_counts.size; start += SOME * CHANGE) {
+        const uint8_t *changes = update->member_counts.bytes + start;
+        size_t count = 0;
+        for (; count < SOME && start + count * CHANGE < update->member_counts.size; count++) {
+            keys[count][0] = SUB_ACCOUNT;
+            memcpy(keys[count] + 1, changes + count * CHANGE, 32);
+            searches[count].key = keys[count];
+        }
+        p2l_state_search(state, SHARED, searches, count);
+        for (size_t i = 0; i < count; i++)
+            if (searches[i].value.data == NULL && !append(update, &update->changes[INDEX_OUTCOME_COUNTS], changes + i * CHANGE, CHANGE))
+                return 0;
+    }
+    return 1;
+}
+
 static int note_changes(struct update *update, const struct p2l_state *before, const struct p2l_state *after)
 {
     const struct p2l_state *const states[] = {before, after};
@@ -495,7 +519,7 @@ static int note_changes(struct update *update, const struct p2l_state *before, c
     while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
         if (p2l_reserved_prefix_size(LEGS, key.data) > 0 && !note_record(update, states, key.data, was, is))
             return 0;
-    return 1;
+    return note_member_counts(update, after);
 }
 
 /* Pages and counts ---------------------------------------------------------------------------------------------- */
@@ -550,14 +574,32 @@ static int put_row(struct update *update, struct p2l_state *state, const uint8_t
     return !update->is_out_of_memory;
 }
 
+/* Loads the paths to the pages or counts of some changes from `start` on, together. Returns the end of these changes. */
+static size_t prefetch_rows(const struct p2l_state *state, int kind, int index, const struct walk *walk, size_t start)
+{
+    enum { SOME = 32 };
+    uint8_t keys[SOME][KEY];
+    struct p2l_search searches[SOME];
+    size_t count = 0;
+    for (; count < SOME && start < walk->changes->size; count++, start += walk->width + 1) {
+        make_key(keys[count], kind, index, walk->changes->bytes + start, walk->width, 0);
+        searches[count].key = keys[count];
+    }
+    p2l_state_prefetch(state, SHARED, searches, count);
+    return start;
+}
+
 static int write_counts(struct update *update, struct p2l_state *state)
 {
     struct walk walk = sorted_walk(&update->changes[INDEX_OUTCOME_COUNTS], COUNTED, compare_counted);
+    size_t prefetched = 0;
     for (; walk.entry != NULL; advance(&walk)) {
         uint8_t key[KEY], row[2 + 9] = {0x92, 1};
         struct p2l_span value;
         uint64_t count = 0;
         int64_t sum;
+        if (walk.at > prefetched)
+            prefetched = prefetch_rows(state, INDEX_COUNT, INDEX_OUTCOME_COUNTS, &walk, (size_t)(walk.entry - walk.changes->bytes));
         make_key(key, INDEX_COUNT, INDEX_OUTCOME_COUNTS, walk.entry, COUNTED, 0);
         if (p2l_state_get(state, SHARED, key, &value)) {
             struct p2l_reader reader = p2l_reader_over(value);
@@ -629,21 +671,6 @@ static int put_pieces(struct update *update, struct p2l_state *state, int index,
     return put_page(update, state, key, entries + width * start, width * (count - start));
 }
 
-/* Loads the paths to the pages of some changes from `start` on, together. Returns the end of these changes. */
-static size_t prefetch_pages(const struct p2l_state *state, int index, const struct walk *walk, size_t start)
-{
-    enum { SOME = 32 };
-    uint8_t keys[SOME][KEY];
-    struct p2l_search searches[SOME];
-    size_t count = 0;
-    for (; count < SOME && start < walk->changes->size; count++, start += walk->width + 1) {
-        make_key(keys[count], INDEX_PAGE, index, walk->changes->bytes + start, walk->width, 0);
-        searches[count].key = keys[count];
-    }
-    p2l_state_prefetch(state, SHARED, searches, count);
-    return start;
-}
-
 static int write_pages(struct update *update, struct p2l_state *state, int index, struct walk walk)
 {
     const size_t width = walk.width, capacity = INDEX_PAGE_BYTES / width;
@@ -656,7 +683,7 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
         struct p2l_span found, value, page = {last, 0};
         if (count == 0) {
             if (walk.at > prefetched)
-                prefetched = prefetch_pages(state, index, &walk, (size_t)(walk.entry - walk.changes->bytes));
+                prefetched = prefetch_rows(state, INDEX_PAGE, index, &walk, (size_t)(walk.entry - walk.changes->bytes));
             make_key(key, INDEX_PAGE, index, walk.entry, width, 0);
             update->entries.size = 0;
             if (!append(update, &update->entries, last, HEAD_MAX))
@@ -733,6 +760,7 @@ int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *befo
                delete_new_sides(&update, state, after);
     free(update.participations.bytes);
     free(update.references.bytes);
+    free(update.member_counts.bytes);
     free(update.entries.bytes);
     return update.is_out_of_memory ? P2L_NO_MEMORY : P2L_OK;
 }

@@ -7,6 +7,7 @@
 
 #include "allocator.h"
 #include "market/matching.h"
+#include "market/prefetch.h"
 #include "state/packed.h"
 #include "state/trade_rows.h"
 
@@ -329,12 +330,16 @@ int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sw
 int p2l_sweep_entries(struct p2l_state *state, const uint8_t *entries, size_t size, struct p2l_sweep *sweep)
 {
     enum { PART = 6, WIDTH = INDEX_SUBJECT_BYTES + PART };
+    size_t prefetched = 0;
     if (!has_tables(state))
         return P2L_OK;
     for (; size >= WIDTH && sweep->status == P2L_OK && sweep->cost < sweep->budget; entries += WIDTH, size -= WIDTH) {
         struct p2l_cursor cursor;
         struct p2l_span found, row;
         uint8_t id[32];
+        if (prefetched == 0)
+            prefetched = p2l_prefetch_retirements(state, entries, WIDTH, size / WIDTH);
+        prefetched--;
         p2l_cursor_open(&cursor, state, INSTRUCTIONS, entries + INDEX_SUBJECT_BYTES, PART, NULL);
         if (!p2l_cursor_next(&cursor, &found, &row))
             break;

@@ -3,6 +3,7 @@
 
 #include "exchange/exchange.h"
 #include "market/floods.h"
+#include "market/prefetch.h"
 #include "market/queue.h"
 #include "market/trades.h"
 
@@ -71,6 +72,8 @@ int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, u
     struct p2l_dealings dealings = {.books = &books, .assets = &assets, .journal = {.state = state}, .height = height,
                                     .time_ms = time_ms, .rules_version = rules_version, .moved = moved};
     struct p2l_exchange exchange = {.dealings = &dealings};
+    struct p2l_memo memo;
+    size_t settled = 0, prefetched = 0;
     uint8_t key[41];
     int status;
     if (p2l_state_width(state, DUE) != 41 || time_ms > P2L_TIME_MAX || !next_due(&dealings, key))
@@ -80,10 +83,16 @@ int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, u
 
     while (dealings.conditions != NULL && moved->cost < budget && next_due(&dealings, key)) {
         uint64_t cost = 0;
+        /* Python asks before each of its tasks, so the first one shows whether the core will get far. */
+        if (key[8] == DUE_SETTLE && settled++ > prefetched) {
+            p2l_prefetch_begin(state, &memo);
+            prefetched += p2l_prefetch_settlements(state, time_ms);
+        }
         if (!run_task(&exchange, key, &cost))
             break;
         moved->cost += cost;
     }
+    p2l_prefetch_end(state);
     status = p2l_failed_allocations() != failed_before ? P2L_NO_MEMORY : dealings.journal.status;
     if (status == P2L_OK)
         status = p2l_books_write(&books, state);

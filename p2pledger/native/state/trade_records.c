@@ -17,6 +17,7 @@ enum {
                  2 * P2L_MEMBER_ROW_MAX,
     BODY_MAX = P2L_MEMBERS_MAX * MEMBER_MAX,
     HEAD_MAX = 2 + 3,
+    PACKED_AHEAD = 32,
     FIELDS_BEFORE_PAIR = 21, /* of an instruction row, with its schema number */
 };
 _Static_assert(BODY_MAX <= UINT16_MAX, "an offset has two bytes");
@@ -24,7 +25,7 @@ _Static_assert(BODY_MAX <= UINT16_MAX, "an offset has two bytes");
 /* Keys ---------------------------------------------------------------------------------------------------------- */
 
 /* The first byte is the generation. It spreads the records over the subtrees from which the history index rebuilds proofs. */
-static const uint8_t *record_key(uint64_t number, uint8_t key[36])
+const uint8_t *p2l_trade_record_key(uint64_t number, uint8_t key[36])
 {
     key[0] = (uint8_t)(number / GENERATION_RECORDS);
     memcpy(key + 1, RECORD_TAG, 27);
@@ -159,7 +160,7 @@ static void load_record(const struct p2l_state *state, uint64_t number, struct p
     uint8_t key[36];
     struct p2l_span row;
     record->count = 0;
-    if (number != 0 && p2l_state_get(state, LEGS, record_key(number, key), &row))
+    if (number != 0 && p2l_state_get(state, LEGS, p2l_trade_record_key(number, key), &row))
         p2l_trade_record_read(row, record);
 }
 
@@ -380,14 +381,14 @@ static int write_record(struct packing *packing, uint64_t number, const struct p
             write_member(&writer, &record->members[i], p2l_member_row(&record->members[i], packing->row));
     }
     if (writer.size == 0)
-        return p2l_state_delete(packing->state, LEGS, record_key(number, key), &found) == P2L_OK;
+        return p2l_state_delete(packing->state, LEGS, p2l_trade_record_key(number, key), &found) == P2L_OK;
     *--row = (uint8_t)writer.size;
     if (writer.size > UINT8_MAX)
         *--row = (uint8_t)(writer.size >> 8);
     *--row = writer.size > UINT8_MAX ? 0xc5 : 0xc4;
     *--row = 0;
     *--row = 0x92;
-    return p2l_state_put(packing->state, LEGS, record_key(number, key), row, (size_t)(writer.body - row) + writer.size) == P2L_OK;
+    return p2l_state_put(packing->state, LEGS, p2l_trade_record_key(number, key), row, (size_t)(writer.body - row) + writer.size) == P2L_OK;
 }
 
 /* The record of its pair, which it joins; or 0. A principal that has a record stays there, and so does an unchanged row. */
@@ -407,6 +408,21 @@ static uint64_t choose_pairs_record(struct packing *packing, const struct change
     }
     load_record(packing->state, number, &packing->other);
     return packing->other.count > 0 && packing->other.count < P2L_MEMBERS_MAX ? number : 0;
+}
+
+/* Loads the paths to some changes' pointers and records together. */
+static void prefetch_changes(const struct packing *packing, size_t first)
+{
+    uint8_t keys[PACKED_AHEAD][36];
+    struct p2l_search pointers[PACKED_AHEAD], records[PACKED_AHEAD];
+    size_t count = 0;
+    for (; count < PACKED_AHEAD && first + count < packing->count; count++) {
+        const struct change *change = &packing->changes[first + count];
+        pointers[count].key = change->id;
+        records[count].key = p2l_trade_record_key(change->number, keys[count]);
+    }
+    p2l_state_search(packing->state, INSTRUCTIONS, pointers, count);
+    p2l_state_prefetch(packing->state, LEGS, records, count);
 }
 
 static int pack_instruction(struct packing *packing, const struct change *change)
@@ -459,8 +475,11 @@ int p2l_trades_pack(struct p2l_state *state, const struct p2l_state *parent)
     is_done = list_changes(packing, parent);
     if (is_done && packing->count > 1)
         qsort(packing->changes, packing->count, sizeof *packing->changes, compare_changes);
-    for (size_t i = 0; is_done && i < packing->count; i++)
+    for (size_t i = 0; is_done && i < packing->count; i++) {
+        if (i % PACKED_AHEAD == 0)
+            prefetch_changes(packing, i);
         is_done = pack_instruction(packing, &packing->changes[i]);
+    }
     if (is_done && packing->last_number != last_before)
         is_done = p2l_state_put(state, SHARED, LAST_NUMBER_KEY, row, 2 + p2l_write_uint(row + 2, packing->last_number)) == P2L_OK;
     free(packing->changes);

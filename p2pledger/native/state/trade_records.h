@@ -45,6 +45,8 @@ int p2l_pointer_follow(const struct p2l_state *state, struct p2l_span row, const
 
 /* The length of the common prefix of the records (LEGS) or open members (AFFIRMATIONS) with such a key; 0 for a loose row. */
 size_t p2l_reserved_prefix_size(unsigned table, const uint8_t *key);
+/* Returns `key`. */
+const uint8_t *p2l_trade_record_key(uint64_t number, uint8_t key[36]);
 void p2l_open_key(const uint8_t id[32], uint8_t key[64]);
 /* Whether the three tables have the protocol's key widths. Otherwise they are ordinary tables. */
 int p2l_has_trade_tables(const struct p2l_state *state);

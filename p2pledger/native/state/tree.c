@@ -173,6 +173,7 @@ struct p2l_state *p2l_state_branch(const struct p2l_state *state)
         return NULL;
     memcpy(branch, state, offsetof(struct p2l_state, store));
     memset(&branch->store, 0, sizeof branch->store);
+    branch->memo = NULL;
     for (int table = 0; table < P2L_TABLES; table++)
         if (branch->tops[table] != NULL)
             node_retain(branch->tops[table]);
@@ -200,15 +201,45 @@ uint64_t p2l_state_count(const struct p2l_state *state, unsigned table)
     return state->counts[table];
 }
 
+void p2l_state_lend_memo(struct p2l_state *state, struct p2l_memo *memo, uint64_t tables)
+{
+    if (memo != NULL && state->memo != memo) {
+        memset(memo->leaves, 0, sizeof memo->leaves);
+        memo->tables = tables;
+    }
+    state->memo = memo;
+}
+
+/* A key's slot in the memo, or NULL. Equal keys of different tables have different slots. A collision only costs time. */
+static inline const struct p2l_node **memo_slot(const struct p2l_state *state, unsigned table, const uint8_t *key)
+{
+    uint64_t words[2], mixed;
+    if (state->memo == NULL || !(state->memo->tables >> table & 1))
+        return NULL;
+    P2L_ASSERT(state->widths[table] >= sizeof words);
+    memcpy(words, key, sizeof words);
+    mixed = (words[0] ^ words[1]) * UINT64_C(0x9e3779b97f4a7c15) >> (64 - P2L_MEMO_BITS);
+    return &state->memo->leaves[mixed ^ table];
+}
+
+static inline void memo_forget(struct p2l_state *state, const struct p2l_path *path)
+{
+    const struct p2l_node **slot = memo_slot(state, path->table, path->key);
+    if (slot != NULL)
+        *slot = NULL;
+}
+
 int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span *value)
 {
-    const struct p2l_node *leaf;
+    const struct p2l_node **slot = memo_slot(state, table, key), *leaf = slot != NULL ? *slot : NULL;
     size_t width = state->widths[table];
-    if (state->tops[table] == NULL)
-        return 0;
-    leaf = nearest_leaf(state->tops[table], key);
-    if (leaf == NULL || memcmp(leaf_key(leaf), key, width) != 0)
-        return 0;
+    if (leaf == NULL || leaf_width(leaf) != width || memcmp(leaf_key(leaf), key, width) != 0) {
+        leaf = state->tops[table] != NULL ? nearest_leaf(state->tops[table], key) : NULL;
+        if (leaf == NULL || memcmp(leaf_key(leaf), key, width) != 0)
+            return 0;
+        if (slot != NULL)
+            *slot = leaf;
+    }
     *value = leaf_value(leaf);
     return 1;
 }
@@ -299,6 +330,7 @@ int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const
         *slot = leaf_new(state, path->table, path->key, value, size);
         if (*slot == NULL)
             return P2L_NO_MEMORY;
+        state->dirtied_bytes += (int64_t)(sizeof(struct fork) + leaf_memory_size(*slot));
         state->counts[path->table] = 1;
         return P2L_OK;
     }
@@ -306,6 +338,7 @@ int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const
         return insert(state, path, value, size);
     if (leaf_has_value(path->leaf, value, size))
         return P2L_OK;
+    memo_forget(state, path);
     for (const uint8_t *side = path->sides; !is_leaf(*slot); side++) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL)
@@ -384,8 +417,12 @@ static inline void search(const struct p2l_state *state, unsigned table, struct 
         const struct p2l_node *leaf = searches[i].node;
         if (i + 8 < count)
             __builtin_prefetch((const uint8_t *)searches[i + 8].node + 64);
-        if (memcmp(leaf_key(leaf), searches[i].key, width) == 0)
+        if (memcmp(leaf_key(leaf), searches[i].key, width) == 0) {
+            const struct p2l_node **slot = memo_slot(state, table, searches[i].key);
             searches[i].value = leaf_value(leaf);
+            if (slot != NULL)
+                *slot = leaf;
+        }
     }
 }
 
@@ -616,6 +653,7 @@ int p2l_state_change(struct p2l_state *state, unsigned table, const struct p2l_c
 
     if (count == 0)
         return P2L_OK;
+    P2L_ASSERT(memo_slot(state, table, changes[0].key) == NULL);
     walk.items = p2l_allocate(count * sizeof *walk.items);
     walk.groups = memory[0] = p2l_allocate(count * sizeof *walk.groups);
     walk.following = memory[1] = p2l_allocate(count * sizeof *walk.following);
@@ -697,11 +735,22 @@ int p2l_state_insert_all(struct p2l_state *state, unsigned table, const struct p
     return status;
 }
 
+/* Takes deleted rows off the memory that waits for a checkpoint. Rows that come and go within a block would otherwise bring
+ * checkpoints forward, and fewer changes would share a page. A subtree with its hash may be cold, and is left out. */
+static void discount_deleted(struct p2l_state *state, const struct p2l_node *node)
+{
+    for (; !is_leaf(node) && !node->hashed; node = as_fork(node)->child[1])
+        discount_deleted(state, as_fork(node)->child[0]);
+    if (is_leaf(node))
+        state->dirtied_bytes -= (int64_t)(sizeof(struct fork) + leaf_memory_size(node));
+}
+
 /* Takes the own fork in the slot away, with the child of that side; its other child takes its place. */
 static void fork_remove(struct p2l_state *state, struct p2l_node **slot, int side)
 {
     struct fork *fork = as_fork(*slot);
     *slot = fork->child[!side];
+    discount_deleted(state, fork->child[side]);
     p2l_node_release(&state->store, fork->child[side]);
     p2l_store_put(&state->store, fork, sizeof *fork);
 }
@@ -711,6 +760,7 @@ static int subtree_remove(struct p2l_state *state, unsigned table, const uint8_t
 {
     struct p2l_node **slot = &state->tops[table], **above = NULL;
     int side = 0;
+    P2L_ASSERT(state->memo == NULL || !(state->memo->tables >> table & 1));
     while (!is_leaf(*slot) && (*slot)->mark < until) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL)
@@ -720,6 +770,7 @@ static int subtree_remove(struct p2l_state *state, unsigned table, const uint8_t
         slot = &own->child[side];
     }
     if (above == NULL) {
+        discount_deleted(state, *slot);
         p2l_node_release(&state->store, *slot);
         *slot = NULL;
     } else {
@@ -734,6 +785,7 @@ int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path)
     const uint8_t *side = path->sides;
     if (!path->is_there)
         return P2L_OK;
+    memo_forget(state, path);
     for (; !is_leaf(*slot); side++) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL)
@@ -742,6 +794,7 @@ int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path)
         slot = &own->child[*side];
     }
     if (above == NULL) {
+        discount_deleted(state, *slot);
         p2l_node_release(&state->store, *slot);
         *slot = NULL;
     } else {

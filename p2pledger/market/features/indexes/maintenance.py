@@ -107,6 +107,10 @@ def _needs_indexing(parent: core.Version, version: core.Version, table: Table) -
     return version.get(IndexRequest.table, key) != parent.get(IndexRequest.table, key)
 
 
+def _if_loose(table: Table, key: bytes, stored: bytes | None) -> bytes | None:
+    return stored if is_loose(table, key, stored) else None
+
+
 def _changed_rows(
     sources: IndexesByTable, parent: core.Version, version: core.Version, table: Table
 ) -> Iterator[_Change]:
@@ -118,7 +122,7 @@ def _changed_rows(
     last, limit = None, _FIRST_PAGE
     while page := version.changes(parent, stored_table(table), last, limit):
         if table in TRADE_TABLES:
-            yield from ((key, *(row if is_loose(table, key, row) else None for row in rows)) for key, *rows in page)
+            yield from ((key, _if_loose(table, key, old), _if_loose(table, key, new)) for key, old, new in page)
         else:
             yield from page
         dependants.update(own + key[1:] for other, own in inputs for key, _, _ in page if key.startswith(other))

@@ -14,6 +14,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.conditions.markets import MarketRow
+from p2pledger.market.conditions.parties import SubAccount
 from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.rows import (
@@ -115,13 +116,20 @@ OUTCOME_COUNTS: Final = Index(4, InstructionRow, lambda books, key, row: (row.by
 INSTRUCTIONS_BY_ASSET: Final = by_asset(32, InstructionRow, _securities_if_open, followed=LegRow)
 
 
+def has_outcome_counts(books: Books, sender: bytes) -> bool:
+    """Return whether ``OUTCOME_COUNTS`` has all instructions of an account. That never changes."""
+    return books.row(SubAccount, SubAccount.key(sender)) is None
+
+
 def member_entries(books: Books, identifier: bytes, record_number: int) -> Iterator[tuple[Index[Any], bytes]]:
     """Yield the index entries of an instruction that is stored in a trade's record, each with its set of pages.
 
     A side with its ``derived_identifier`` needs no entry for its ``side_subjects``, since that identifier finds it.
+    A sub-account's instructions are not counted: each would rewrite another page, and they are few enough to list.
     """
     row, generation = require_instruction(books, identifier), trade_records.generation_of(record_number)
-    for index in OPEN_INSTRUCTIONS, SETTLED_INSTRUCTIONS, OUTCOME_COUNTS, INSTRUCTIONS_BY_ASSET:
+    counts = (OUTCOME_COUNTS,) if has_outcome_counts(books, row.by) else ()
+    for index in OPEN_INSTRUCTIONS, SETTLED_INSTRUCTIONS, INSTRUCTIONS_BY_ASSET, *counts:
         yield from ((index, entry) for entry in index.entries_of(books, identifier, row))
     for account, _ in participants_of(books, identifier):
         yield by_generation(PARTICIPATIONS), generation + PARTICIPATIONS.entry(account, identifier)

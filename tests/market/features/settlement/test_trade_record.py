@@ -11,14 +11,15 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, LastTradeNumber, record_number
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.retired import is_retired
-from p2pledger.market.features.settlement.indexes import PARTICIPATIONS, REFERENCES
+from p2pledger.market.features.settlement.indexes import OUTCOME_COUNTS, PARTICIPATIONS, REFERENCES
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, Settlement
 from p2pledger.market.reading import indexes
-from p2pledger.market.reading.indexes import by_generation, listed_parts, stored_entries
+from p2pledger.market.reading.indexes import by_generation, count_of, listed_parts, stored_entries
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.serving.queries import answer_about
 from p2pledger.primitives.chain.messages import Query
-from p2pledger.primitives.responses.views import InstructionList
+from p2pledger.primitives.responses.views import InstructionList, VenueReport
+from tests.market.features.parties.customers import open_sub, sale, with_customer
 from tests.market.features.settlement.test_own_sides import correction, delivered, enter, side
 from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.reading.queries import seen
@@ -107,6 +108,21 @@ def test_a_side_in_a_record_is_not_repeated_under_another_salt(derived_first):
     sides = [derived := side("alice", "desk-41"), replace(derived, salt=b"s" * 16)][:: 1 if derived_first else -1]
     world.do(sides[0], "alice")
     assert world.judged(sides[1], "alice")[0] == "identifier_used"
+
+
+def test_a_sub_accounts_instructions_are_counted_without_a_row_of_counts():
+    world = with_customer(founded(rules_version=8))
+    hers = open_sub(world)
+    world.do(sale(hers, 1, 100), "broker", "bob")
+    world.rules_version = 9
+    world.do(sale(hers, 2, 200), "broker", "bob")
+    world.do(sale(hers, 3, 300, settle_day=TODAY + 9), "broker", "bob")
+    world.do(replace(sale(hers, 4, 400)[0], by=account("bob"), counterparty=hers), "bob")
+    assert delivered(world) == 3
+    report = seen(world, VenueReport, "venue_report", account("carol"), b"", 100, reader="carol")
+    assert (report.settled, report.pending, len(report.lines)) == (2, 1, 3)
+    assert [count_of(world.books, OUTCOME_COUNTS, hers + bytes([each])) for each in range(4)] == [0, 0, 1, 0]
+    assert check_invariants(world.version) == []
 
 
 @pytest.mark.parametrize("max_seeks", [0, 1_024])

@@ -19,6 +19,7 @@ from p2pledger.market.features.settlement.indexes import (
     OUTCOMES,
     PARTICIPATIONS,
     REFERENCES,
+    has_outcome_counts,
     outcome_of,
     reference_subject,
 )
@@ -274,8 +275,11 @@ def venue_report(read: Reading, fields: Fields) -> VenueReport:
     accounts, counts = set(read.accounts_for("the trades of", venue)), dict.fromkeys(OUTCOMES, 0)
     page: list[tuple[bytes, InstructionRow]] = []
     if read.has_indexes:
-        for account, (number, outcome) in product(accounts, enumerate(OUTCOMES)):
+        uncounted = {account for account in accounts if not has_outcome_counts(read.books, account)}
+        for account, (number, outcome) in product(accounts - uncounted, enumerate(OUTCOMES)):
             counts[outcome] += count_of(read.books, OUTCOME_COUNTS, account + bytes((number,)))
+        for _, row in read.candidates(PARTICIPATIONS, InstructionRow, uncounted):
+            counts[OUTCOMES[outcome_of(row)]] += row.by in uncounted
         rows = read.candidates(PARTICIPATIONS, InstructionRow, accounts, after)
         page += islice((each for each in rows if each[1].by in accounts), limit)
     else:
