@@ -26,9 +26,11 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.state_size import memory_bytes
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.state_store import StateStore
+from p2pledger.market.conditions import retired
 from p2pledger.market.conditions.retired import RetiredIds
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
@@ -54,7 +56,9 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 MIB = 2**20
 _MONDAY, _RETENTION_DAYS, _BLOCK_MS, _BLOCK_TRADES, _CHECKPOINT_BLOCKS = 20_514, 2, 20, 250, 2_000
-_ALL_CACHED_BYTES, _IDS_PER_PAGE = 2**34, 45
+_ALL_CACHED_BYTES = 2**34
+_IDS_PER_PAGE = round(0.7 * getattr(retired, "MAX_RETIRED_ENTRIES", MAX_ENTRIES))
+"""Pages that split in half are 70 % full on average. Release 0.6.0 has one limit for all kinds."""
 _ROLES = {"csd": ("bank", "depository", "issuer", "operator")} | {f"broker-{each}": ("broker",) for each in range(16)}
 _KEYS = {genesis_account_id(name): Keypair.from_seed(sha256(name.encode()).digest()) for name in _ROLES}
 _CSD, *_BROKERS = _KEYS
@@ -235,13 +239,13 @@ class _Market:
         return 1e6 * self.cpu_s / count, (self.states.statistics()[2] - written) / count
 
 
-def fill_market(folder: Path, investors: int, retained: int, retired: int) -> None:
+def fill_market(folder: Path, investors: int, retained: int, in_window: int) -> None:
     """Write the state of a market with these numbers of investors, retained trades and trades in the window."""
     states = StateStore(folder, _SPEC.network_id, _ALL_CACHED_BYTES)
     market = _Market(_Progress(investors), states, states.adopt(genesis_state(_GENESIS)))
     market.open_market()
     market.add_investors()
-    market.fill_duplicate_window(retired)
+    market.fill_duplicate_window(in_window)
 
     def memory_at_rest() -> int:
         for _ in range(101):  # The rows against replay expire.

@@ -31,7 +31,7 @@ LAST_TRADE_NUMBER: Final = 83
 """The kind of the row of SHARED that has the number of the newest record."""
 RECORD_TAG: Final = b"p2pledger: record of trade:"
 OPEN_TAG: Final = b"p2pledger: an open instruction: "
-GENERATION_RECORDS: Final = 16_384
+GENERATION_RECORDS: Final = 4_096
 MAX_MEMBERS, MAX_LEGS, MAX_AFFIRMATIONS, MAX_ROW_BYTES = 6, 16, 18, 2_048
 
 _WIDTHS: Final = {INSTRUCTIONS: 32, LEGS: 36, AFFIRMATIONS: 64, SHARED: 81}

@@ -23,7 +23,7 @@ from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.conditions.parties import KeyedAccount, Rekeying, SubAccount, SubAccountByCustomer
 from p2pledger.market.conditions.permissions import Flagging
 from p2pledger.market.conditions.reorganisations import Converting, Reorganised
-from p2pledger.market.conditions.retired import Horizon, RetiredIds
+from p2pledger.market.conditions.retired import MAX_RETIRED_ENTRIES, Horizon, RetiredIds
 from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.containment import BULK_OPERATIONS
 from p2pledger.market.execution.surcharges import FREE_REFUSALS, FREE_TRADING_REFUSALS
@@ -147,6 +147,7 @@ def header() -> str:
     }
     retention = {
         "PACKED_MAX_ENTRIES": MAX_ENTRIES,
+        "RETIRED_MAX_ENTRIES": MAX_RETIRED_ENTRIES,
         "RETIRED_IDS": RetiredIds.kind,
         "RETIRED_HORIZON": Horizon.kind,
         "RETIRED_PIECE_OF": PieceOf.kind,

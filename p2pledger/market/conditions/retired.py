@@ -14,13 +14,16 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.holdings.packed import Page
+from p2pledger.engine.ledger.trade_records import has_records
+from p2pledger.market.holdings.packed import MAX_ENTRIES, Page
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 LAST_DAY: Final = 2**32 - 1
+MAX_RETIRED_ENTRIES: Final = 24
+"""The limit on a page of identifiers once trades have records. These pages are then the largest cost of retirement."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +94,8 @@ def horizon_day(books: Books) -> int:
 def remember(books: Books, place: BlockContext, identifier: bytes, day: int = 0) -> None:
     """Keep an identifier for the duplicate window, counted from today or from the record's date if that is later."""
     day = min(max(day, place.time_ms // DAY_MS), LAST_DAY)
-    RetiredIds.add(books, identifier[: RetiredIds.key_width], day.to_bytes(4, "big"))
+    max_entries = MAX_RETIRED_ENTRIES if has_records(books.state) else MAX_ENTRIES
+    RetiredIds.add(books, identifier[: RetiredIds.key_width], day.to_bytes(4, "big"), max_entries)
 
 
 def is_retired(books: Books, identifier: bytes) -> bool:

@@ -50,13 +50,13 @@ class Page(PartRow):
         return entries[start + cls.key_width : end] if end > start else None
 
     @classmethod
-    def add(cls, books: Books, key: bytes, value: bytes) -> None:
-        """Add an entry, or replace the value of its key."""
+    def add(cls, books: Books, key: bytes, value: bytes, max_entries: int = MAX_ENTRIES) -> None:
+        """Add an entry, or replace the value of its key. Smaller pages take more memory, and less time to write."""
         assert (len(key), len(value)) == (cls.key_width, cls.value_width), f"an entry of {cls.__name__} is not valid"
         page_key, entries, start, end = cls._locate(books, key)
         entries, width = entries[:start] + key + value + entries[end:], len(key) + len(value)
-        if len(entries) > MAX_ENTRIES * width:
-            half = MAX_ENTRIES // 2 * width
+        if len(entries) > max_entries * width:
+            half = len(entries) // width // 2 * width
             bound = entries[half - width :][: cls.key_width]
             books.put(cls, cls.key(bound, b"\1"), cls(entries[:half]))
             entries = entries[half:]

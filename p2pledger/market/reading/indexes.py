@@ -45,7 +45,7 @@ PAGE_BYTES: Final = 576
 
 It is small because each change rehashes the page, and a node's history index stores every version of it.
 """
-_MAX_SEEKS: Final = 1_024
+_MAX_SEEKS: Final = 256
 """The number of subjects above which it is cheaper to read a generation whole."""
 EVERYBODY: Final = bytes(32)
 """The index subject for rare rows that name no account. Every reader looks these rows up."""

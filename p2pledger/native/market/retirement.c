@@ -65,7 +65,7 @@ int p2l_identifier_remember(struct p2l_state *state, const uint8_t id[32], uint6
         day = time_ms / DAY_MS;
     memcpy(entry, id, ID);
     p2l_store32(entry + ID, day < UINT32_MAX ? (uint32_t)day : UINT32_MAX);
-    return p2l_packed_add(state, &IDS, entry);
+    return p2l_packed_add(state, &IDS, entry, p2l_has_trade_records(state) ? RETIRED_MAX_ENTRIES : PACKED_MAX_ENTRIES);
 }
 
 static enum verdict visit_page(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t *key, struct p2l_span row)

@@ -91,7 +91,7 @@ int p2l_packed_find(const struct p2l_state *state, const struct p2l_packed *set,
     return 1;
 }
 
-int p2l_packed_add(struct p2l_state *state, const struct p2l_packed *set, const uint8_t *entry)
+int p2l_packed_add(struct p2l_state *state, const struct p2l_packed *set, const uint8_t *entry, size_t max_entries)
 {
     const size_t width = set->key_width + set->value_width;
     uint8_t entries[PAGE_MAX], lower[P2L_PACKED_KEY];
@@ -103,8 +103,8 @@ int p2l_packed_add(struct p2l_state *state, const struct p2l_packed *set, const 
     memcpy(entries + at.start, entry, width);
     memcpy(entries + at.start + width, at.entries.data + at.end, at.entries.size - at.end);
     size = at.start + width + at.entries.size - at.end;
-    if (size > PACKED_MAX_ENTRIES * width) {
-        half = PACKED_MAX_ENTRIES / 2 * width;
+    if (size > max_entries * width) {
+        half = size / width / 2 * width;
         page_key(set, entries + half - width, 1, lower);
         if (p2l_packed_write(state, lower, entries, half) != P2L_OK)
             return P2L_NO_MEMORY;

@@ -20,7 +20,8 @@ int p2l_packed_entries(const struct p2l_packed *set, struct p2l_span row, struct
 int p2l_packed_write(struct p2l_state *state, const uint8_t page[P2L_PACKED_KEY], const uint8_t *entries, size_t size);
 /* 1 with the value of a key; 0 if it is absent; -1 if its page cannot be read. */
 int p2l_packed_find(const struct p2l_state *state, const struct p2l_packed *set, const uint8_t *key, const uint8_t **value);
-/* Adds an entry, or replaces the value of its key. P2L_MALFORMED, with nothing written, if its page cannot be read. */
-int p2l_packed_add(struct p2l_state *state, const struct p2l_packed *set, const uint8_t *entry);
+/* Adds an entry, or replaces the value of its key. A page splits above `max_entries`, which is at most PACKED_MAX_ENTRIES.
+ * P2L_MALFORMED, with nothing written, if its page cannot be read. */
+int p2l_packed_add(struct p2l_state *state, const struct p2l_packed *set, const uint8_t *entry, size_t max_entries);
 
 #endif

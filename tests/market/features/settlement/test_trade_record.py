@@ -10,7 +10,7 @@ from p2pledger.core import trade_records
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, LastTradeNumber, record_number
 from p2pledger.market.catalogue import check_invariants
-from p2pledger.market.conditions.retired import is_retired
+from p2pledger.market.conditions.retired import RetiredIds, is_retired
 from p2pledger.market.features.settlement.indexes import OUTCOME_COUNTS, PARTICIPATIONS, REFERENCES
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, Settlement
 from p2pledger.market.reading import indexes
@@ -102,6 +102,17 @@ def test_the_duplicate_window_runs_from_retirement():
     assert not any(is_retired(world.books, each.id) for each in sides)
 
 
+@pytest.mark.parametrize(("rules_version", "max_entries"), [(8, 64), (9, 24)])
+def test_retired_identifiers_have_smaller_pages_beside_records(rules_version, max_entries):
+    world = founded(rules_version=rules_version, retention_days=1)
+    sides = [side(by, f"T-{number}", 1, 10) for number in range(40) for by in ("alice", "bob")]
+    world.do(sides, "alice", "bob")
+    world.pass_days(5)
+    assert all(is_retired(world.books, each.id) for each in sides)
+    sizes = [len(list(page.items())) for _, page in world.books.rows(RetiredIds)]
+    assert max_entries // 2 <= min(sizes) <= max(sizes) <= max_entries
+
+
 @pytest.mark.parametrize("derived_first", [True, False])
 def test_a_side_in_a_record_is_not_repeated_under_another_salt(derived_first):
     world = founded()
@@ -125,7 +136,7 @@ def test_a_sub_accounts_instructions_are_counted_without_a_row_of_counts():
     assert check_invariants(world.version) == []
 
 
-@pytest.mark.parametrize("max_seeks", [0, 1_024])
+@pytest.mark.parametrize("max_seeks", [0, 256])
 def test_views_page_through_loose_rows_and_all_generations(monkeypatch, max_seeks):
     monkeypatch.setattr(indexes, "_MAX_SEEKS", max_seeks)
     world = founded(rules_version=8)
