@@ -61,6 +61,9 @@ class Comparison:
         self.counts["refused" if refusal else "accepted", step.action] += 1
         for name, side in self.seen.sides.items():
             self.counts["sides became", side.status] += before.sides.get(name, (None,))[0] != side.status
+        for name, side in before.sides.items():
+            is_moved = side.status is model.Status.MATCHED and self.seen.sides[name].status is model.Status.LINKED
+            self.counts["sides became", "linked after a match"] += is_moved
         for name, report in self.seen.reports.items():
             self.counts["reports became", report.status] += before.reports.get(name) != report
 

@@ -118,7 +118,7 @@ class Trade(NamedTuple):
     """A pair or a venue's report. A report that is in doubt or linked is no trade of its own."""
 
     name: str
-    """A venue's common reference, or the own references of a pair."""
+    """A venue's common reference, or the own references of a pair. A pair loses it when a report takes its place."""
     terms: Terms
     is_from_venue: bool
     unaffirmed: frozenset[str]
@@ -307,6 +307,8 @@ def cancel_trade(state, number, by):
         return _cancel_report(state, number, by)
     if state.trades[number].was_rejected:
         return {state}
+    if state.trades[number].status is Status.LINKED and by in state.trades[number].cancellation_requests:
+        return {state}
     trade = _require_open(state, number)
     required = set(trade.terms.firms)
     if trade.is_from_venue:
@@ -404,10 +406,11 @@ def _join_trade(state, side):
     """Return the states in which a side is linked to a trade that it names, or conflicts with it."""
     unbooked = [at for at in _unbooked_trades(state, side) if _names(side, state.trades[at])]
     present = [at for at in unbooked if not state.trades[at].is_retired]
-    # Assumption: the choice among several trades is arbitrary.
     if equal := [at for at in present if _has_terms(side, state.trades[at].terms)]:
-        return {after for at in equal for after in _link(state, side, at)}
-    if present:
+        ranks = {at: _rank_trade(side, state.trades[at].terms) for at in equal}
+        nearest = [at for at, rank in ranks.items() if rank == min(ranks.values())]
+        return {after for at in nearest for after in _link(state, side, at)}
+    if present:  # Assumption: the choice among several trades with other terms is arbitrary.
         return {_put_in_conflict(state, side, at) for at in present}
     if unbooked:
         raise RefusedError("retired")
@@ -480,6 +483,10 @@ def _rank(side, other):
     # Assumption: two absent references are not an equal reference.
     is_preferred = bool(reference) and reference == other.terms.common_reference
     return not is_preferred, abs(side.terms.cash - other.terms.cash)
+
+
+def _rank_trade(side, terms):
+    return side.account != terms.account_of(side.id.firm), abs(side.terms.cash - terms.cash)
 
 
 def _pair(state, side, other):
@@ -570,7 +577,9 @@ def _place_report(state, number):
         if any(state.trades[at].is_retired or state.trades[at].terms.place == VENUE for at in named):
             return {state.with_trade(number, status=Status.CANCELLED, pair=None)}  # A rejection is no refusal.
         if equal := [at for at in named if _is_reported_by(state, at, terms, with_accounts=True)]:
-            return {after for at in equal for after in _link_report(state, number, at)}
+            return {
+                after for at in equal for after in _replace_pair(state, number, at) or _link_report(state, number, at)
+            }
         return {state.with_trade(number, pair=at) for at in named}
     unreported = [at for at in pairs if not state.trades[at].terms.place]
     free = [at for at in unreported if set(state.reports_of(at, Status.IN_DOUBT)) <= {number}]
@@ -621,8 +630,22 @@ def _offer_trade(state, side_id):
         return {state}
 
 
+def _replace_pair(state, number, pair):
+    """Return the state in which a report has taken the place of an untouched pair, if it then binds both firms."""
+    trade, report, halves = state.trades[pair], state.trades[number], state.sides_of(pair)
+    if trade.status is not Status.MATCHED or trade.holds or trade.cancellation_requests:
+        return set()
+    if not all(_names(half, report) and _has_terms(half, report.terms) for half in halves):
+        return set()
+    state = state.with_trade(pair, name="", status=Status.CANCELLED)
+    state = state.with_trade(number, status=Status.MATCHED, pair=None, cancellation_requests=frozenset())
+    for half in halves:
+        state = _book(state, half._replace(is_held=False, was_paired=False), number, Status.LINKED)
+    return set() if state.trades[number].unaffirmed else {state}
+
+
 def _link_report(state, number, pair):
-    state = state.with_trade(number, status=Status.LINKED, pair=pair, cancellation_requests=frozenset())
+    state = state.with_trade(number, status=Status.LINKED, pair=pair)
     return {state.with_trade(pair, terms=state.trades[pair].terms._replace(place=VENUE))}
 
 
@@ -631,12 +654,9 @@ def _cancel_report(state, number, by):
     report = state.trades[number]
     if by == VENUE:
         return _end_trade(state, number)
-    if by in {firm_of(account) for account in report.unaffirmed}:  # It has given the venue no authority.
-        return _end_trade(state, number, rejected_by=by)
     requests = report.cancellation_requests | {by}
-    if requests == set(report.terms.firms):
-        return _link_report(state, number, report.pair)
-    return {state.with_trade(number, cancellation_requests=requests)}
+    state = state.with_trade(number, cancellation_requests=requests)
+    return _link_report(state, number, report.pair) if requests == set(report.terms.firms) else {state}
 
 
 # Cancellation and preconditions

@@ -75,6 +75,8 @@ def possible_steps(run, deals, mistakes):
             yield step("report", deal.terms)
         elif deal.is_on_venue and name in run.seen.reports:
             yield from (step("cancel_trade", firm, name) for firm in (VENUE, *deal.terms.firms))
+            if run.seen.reports[name].status is Status.IN_DOUBT:
+                yield from (step("hold_trade", firm, name, True) for firm in deal.terms.firms)
         elif deal.is_on_venue and name in run.seen.trades:
             yield step("cancel_trade", VENUE, name)
             yield from (step("affirm_trade", booking, name) for booking in deal.bookings)
@@ -274,6 +276,7 @@ async def play_seed(market, seed, counts):
         mistakes = {booking: draw_mistake(generator, booking) for booking in bookings_of(deals)}
         # Task lists go out of date.
         earlier_work += [each for each in work_of(run, deals) if each.action not in ("enter", "report")]
+        earlier_work = [each for each in earlier_work if not _names_replaced_pair(run, each)]
         choices = {"work": earlier_work[-8:], "repeat": list(_repeats(run)), "end_day": [step("end_day")]}
         for each in possible_steps(run, deals, mistakes):
             choices.setdefault(each.action, []).append(each)
@@ -285,6 +288,11 @@ async def play_seed(market, seed, counts):
         return generator.choices(work, [weights["report"] if each.action == "report" else 3 for each in work])[0]
 
     await finish(run, deals, choose, set())
+
+
+def _names_replaced_pair(run, each):
+    pairs = {argument for argument in each.arguments if isinstance(argument, str) and "+" in argument}
+    return bool(pairs - {trade.name for trade in run.state.trades})
 
 
 def _repeats(run):

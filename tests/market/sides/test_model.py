@@ -220,6 +220,58 @@ def test_the_guarantee_needs_the_venue_if_another_side_has_the_same_terms():
     assert count_settlements(state, [Booking("1", FIRST, {}, is_on_venue=True)]) == {A1: 2, B1: 1, B2: 1}
 
 
+def statuses(state):
+    return [side.status for side in state.sides], state.trades[-1].status
+
+
+def test_a_late_report_gives_the_same_result_as_an_early_one():
+    sides, report = (
+        [(model.enter, own, FIRST, 2) for own in (A1, B1)],
+        (model.enter_from_venue, FIRST._replace(cash=701)),
+    )
+    early, late = play(report, *sides), play(*sides, report)
+    assert statuses(late) == statuses(early) == ([Status.LINKED] * 2, Status.MATCHED)
+    assert [trade for trade in late.trades if trade.is_live] == list(early.trades)
+
+
+@pytest.mark.parametrize("step", [(model.hold, A1), (model.cancel, A1, "a"), (model.settle,)])
+def test_a_report_is_only_linked_to_a_pair_that_was_touched(step):
+    state = play((model.enter, A1, FIRST), (model.enter, B1, FIRST), step, (model.enter_from_venue, FIRST))
+    assert state.trades[1].status is Status.LINKED
+
+
+@pytest.mark.parametrize(("terms", "purchase"), [(FIRST, PLAIN), (FIRST._replace(seller="a:1"), FIRST)])
+def test_a_report_that_would_not_bind_both_firms_leaves_their_pair(terms, purchase):
+    state = play((model.enter, A1, terms), (model.enter, B1, purchase), (model.enter_from_venue, terms, terms.accounts))
+    assert statuses(state) == ([Status.MATCHED] * 2, Status.LINKED)
+
+
+def test_no_firm_rejects_or_holds_a_report_in_doubt():
+    steps = (model.enter, A1, PLAIN), (model.enter, B1, PLAIN), (model.enter_from_venue, FIRST, ("b",))
+    state = play(*steps, (model.cancel_trade, 1, "b"))
+    assert state.trades[1].status is Status.IN_DOUBT
+    with pytest.raises(RefusedError):
+        model.hold_trade(state, 1, "a")
+    (linked,) = model.cancel_trade(state, 1, "a")
+    assert linked.trades[1].status is Status.LINKED
+    assert model.cancel_trade(linked, 1, "a") == {linked}
+
+
+def test_a_pair_holds_back_the_next_report_once_the_first_is_separate():
+    steps = (model.enter, A1, PLAIN), (model.enter, B1, PLAIN), (model.enter_from_venue, FIRST)
+    second = model.enter_from_venue, SECOND
+    assert play(*steps, second).trades[2].status is Status.MATCHED
+    assert play(*steps, (model.declare_separate, 1, "a"), second).trades[2].status is Status.IN_DOUBT
+
+
+@pytest.mark.parametrize(("seller", "expected"), [("a", "T-2"), ("a/1", "T-1")])
+def test_a_side_takes_a_trade_of_its_own_account_and_then_the_nearest(seller, expected):
+    fills = FIRST._replace(seller="a/1"), SECOND._replace(cash=701), PLAIN._replace(cash=698, common_reference="T-3")
+    side = model.enter, A1, PLAIN._replace(seller=seller, place=VENUE), 2
+    state = play(*((model.enter_from_venue, each) for each in fills), side)
+    assert state.trades[state.side(A1).trade].name == expected
+
+
 def test_one_firm_cannot_release_a_report_by_naming_it():
     """Each half of the pair belongs to another of the venue's two trades."""
     crossed = (model.enter, A1, PLAIN), (model.enter, B2, PLAIN)

@@ -32,6 +32,7 @@ async def test_seeded_sequences_reach_each_interface():
     assert all(counts["entries", interface] for interface in WorldMarket.interfaces)
     assert counts["sides became", Status.IN_DOUBT]
     assert counts["reports became", Status.LINKED]
+    assert counts["sides became", "linked after a match"]
 
 
 @pytest.mark.slow
