@@ -174,8 +174,13 @@ async def test_fix_reads_the_last_market(cluster, tmp_path, p2pledger):
         await fill("T-2", 2, "its firms decide")
         for firm in (seller, buyer):
             await capture(firm, "3", 3, "accepted", TrdMatchID="T-3")
-        await fill("T-3", 3, "linked to the firms' trade")
-        assert await place_of(seller, "S-1") == (VENUE, "linked")
+            await capture(firm, "S-4" if firm.sells else "B-4", 4, "accepted", TrdMatchID="T-4")
+        await fill("T-3", 3, "accepted, matched")  # The report takes the place of the open pair.
+        async with connect(cluster.directory) as ledger:
+            (await ledger.market.set_hold(instruction="S-4", party=SELLER, on=True)).check()
+        await fill("T-4", 4, "linked to the firms' trade")
+        places = [await place_of(seller, reference) for reference in ("S-1", "3", "S-4")]
+        assert places == [(VENUE, "linked"), (VENUE, "linked"), (VENUE, "matched")]
 
 
 @pytest.mark.slow
