@@ -1,8 +1,9 @@
 """Counts the situations that a day has reached, so that a run without findings shows what it has covered."""
 
 from collections import Counter
+from itertools import takewhile
 
-from tests.market.days.day import CASHLESS, can_cross
+from tests.market.days.day import CASHLESS, ROLES, can_cross
 from tests.market.days.market import ACCOUNTS, CENTRAL, MARKETS
 
 _SIDES = {
@@ -33,6 +34,7 @@ SITUATIONS = {
         "a side after a split",
         "a doubt overnight",
         "a pair before its report",
+        "a report in a pair's place",
         "a pair before its allocation",
         "a linked side",
     ),
@@ -97,5 +99,15 @@ def _of_order(run):
             state = run.status(identifier).state if trade.venue else ""
             if state == "linked":
                 yield "a linked side"
+                if _was_paired(run, trade):
+                    yield "a report in a pair's place"
             elif state == "matched":
                 yield f"a pair before its {'allocation' if '/' in side.reference else 'report'}"
+
+
+def _was_paired(run, trade):
+    """Return whether both sides of a venue's trade came before its report, and could match."""
+    if not all(side.has_reference and not side.has_place for side in trade.sides.values()):
+        return False
+    earlier = takewhile(f"report-t{trade.number}".__ne__, run.log)
+    return {f"{role}-t{trade.number}" for role in ROLES} <= set(earlier)
