@@ -61,7 +61,7 @@ REASONS = {
         "settlement": "Mandate",
         "bookings": "UnpairedBooking",
         "payments": "Money Attestation Payment Waiting",
-        "netting": "Member Debt WrittenOff",
+        "netting": "Member Debt WrittenOff DeferredCharges",
         "rscoin": "Scheme NoteEntry RedeemedNote",
     },
     "its numbers are counts, ratios, days or settings": {
