@@ -133,6 +133,22 @@ async def test_commands_and_the_library_state_a_place(cluster, tmp_path, p2pledg
         assert await place_of(seller, "S-2") == ("OTC", "matched")
 
 
+@pytest.mark.parametrize("own", ["S-1", "T-1"])
+async def test_a_reference_shared_with_a_report_in_doubt_cancels_neither(cluster, tmp_path, p2pledger, own):
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
+        await enter(seller, own, 7, "--reference", "T-1")
+        await enter(buyer, "B-1", 7, "--reference", "T-1")
+        doubted = await report(cluster, 8, "T-1")
+        for firm in (seller, buyer):
+            refused = await firm.run("instruction", "cancel", "--instruction", "T-1", "--by", firm.name)
+            assert refused.code
+            assert f"the report is {doubted[:16]}" in " ".join(refused.talk.split())
+            assert (await firm.run("instruction", "cancel", "--instruction", doubted[:16], "--by", firm.name)).code == 0
+        lines = (await seller.ledger.client.instruction_list(reference="T-1")).statement.lines
+        assert {(x.line.processing, x.line.matching) for x in lines} == {("accepted", "matched")}
+        assert await place_of(seller, own) == (VENUE, "matched")
+
+
 async def test_a_repeated_own_reference_is_advised_to_correct_the_side(cluster, tmp_path, p2pledger):
     async with open_firms(cluster, tmp_path, p2pledger) as (seller, _):
         await enter(seller, "S-1", 7)

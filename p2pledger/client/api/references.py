@@ -262,6 +262,8 @@ async def expand_references(
         if kind == INSTRUCTION_KIND:
             own = await _own_side_fields(client, names, plan.name, given)
             given |= own or {field: (await resolve_instruction_field(client, names, operation, given)).hex()}
+            if plan.name == "cancel" and given.get("by"):
+                await _require_no_report_in_doubt(client, names, text, given)
         elif _needs_lookup(kind, text):
             given[field] = (await find_unique_match(client, kind, text)).id.hex()
         if given[field] != text and (is_prefix(text) or kind == "contract"):
@@ -553,6 +555,23 @@ async def _suggest_reference(client: Queries, text: str, party: bytes, by: bytes
 
 def _is_open(line: InstructionLine) -> bool:
     return line.processing in ("pending", "accepted") and line.settlement != "settled"
+
+
+async def _require_no_report_in_doubt(client: Queries, names: Names, reference: str, fields: Mapping[str, Any]) -> None:
+    """Refuse to cancel by a reference that also names a report in doubt: either of the two may be the wrong one."""
+    from p2pledger.primitives.notation.values import parse_scalar
+    from p2pledger.primitives.responses.matching import IN_DOUBT
+    from p2pledger.primitives.schema.fields import Account
+
+    acting, chosen = parse_scalar(Account("by"), fields["by"], names), bytes.fromhex(fields[INSTRUCTION_KIND])
+    for line in await _instructions_by_reference(client, reference, acting, b""):
+        if line.id != chosen and line.rule == IN_DOUBT and not line.counterparty and _is_open(line):
+            raise InvalidInput(
+                f"{reference} names both a trade and a venue's report that may repeat it",
+                why=f"the trade is {chosen.hex()[:16]}, and the report is {line.id.hex()[:16]}",
+                hint="Give the first digits of the one that you mean to cancel",
+                code="unknown_instruction",
+            )
 
 
 async def _own_side_fields(client: Queries, names: Names, operation: str, fields: Mapping[str, Any]) -> dict[str, str]:

@@ -10,6 +10,9 @@ from p2pledger.primitives.responses.views import LegLine, TaskLine
 MAX_ANSWERED_SIDES: Final = 256
 """The limit on the sides in one query of ``side_answers``."""
 
+IN_DOUBT: Final = "it equals a trade that may be the same"
+"""The ``rule`` of a side or a venue's report that waits until the firms say whether it repeats that trade."""
+
 
 @dataclass(frozen=True, slots=True)
 class InstructionTerms:

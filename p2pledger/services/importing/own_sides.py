@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.client.api.places import OTC
 from p2pledger.client.api.queries import Queries
-from p2pledger.market.features.settlement.rows import IN_DOUBT, SUPERSEDED, InstructionRow
+from p2pledger.market.features.settlement.rows import SUPERSEDED, InstructionRow
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.responses.matching import SideStatus
+from p2pledger.primitives.responses.matching import IN_DOUBT, SideStatus
 from p2pledger.primitives.responses.views import InstructionLine, InstructionStatement
 from p2pledger.services.importing.answers import doubt_text
 from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, reference_salt, reversal_id, side_key

@@ -19,9 +19,10 @@ from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.features.settlement.entry.rejections import Rejection
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.market.features.settlement.rows import IN_DOUBT, MATCH_REFUSED, InstructionRow, LegRow, Processing
+from p2pledger.market.features.settlement.rows import MATCH_REFUSED, InstructionRow, LegRow, Processing
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Leg, Origin
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.responses.matching import IN_DOUBT
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.outturns import Outturns
 from tests.market.walk.books.records import Block, name

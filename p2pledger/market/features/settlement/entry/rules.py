@@ -56,7 +56,6 @@ from p2pledger.market.features.settlement.matching.venue_reports import cancel_i
 from p2pledger.market.features.settlement.real_time import with_earlier_attempt
 from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
-    IN_DOUBT,
     NEVER,
     REJECTED_BY_PARTICIPANT,
     SUPERSEDED,
@@ -99,6 +98,7 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.matching import IN_DOUBT
 from p2pledger.primitives.schema.forms import Operation
 
 __all__ = ["RULES"]

@@ -37,7 +37,6 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 from p2pledger.market.features.settlement.real_time import with_earlier_attempt
 from p2pledger.market.features.settlement.record import TradeId, TradeRecord
 from p2pledger.market.features.settlement.rows import (
-    IN_DOUBT,
     AffirmationRow,
     InstructionRow,
     IsoReason,
@@ -56,6 +55,7 @@ from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.matching import IN_DOUBT
 
 
 def sides_with(books: Books, place: BlockContext, key: TradeKey, *classes: int, besides: bytes = b"") -> list[bytes]:

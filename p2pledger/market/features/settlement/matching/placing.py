@@ -42,7 +42,6 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 from p2pledger.market.features.settlement.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.rows import (
     BEING_REGISTERED,
-    IN_DOUBT,
     LINK_REFUSED,
     MATCH_REFUSED,
     AffirmationRow,
@@ -57,6 +56,7 @@ from p2pledger.market.features.settlement.unusual import has_unusual_rows
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.matching import IN_DOUBT
 
 MAX_BARRED: Final = 4
 """The limit on the counterparts of one instruction that are set aside, because they cannot trade or are in doubt."""

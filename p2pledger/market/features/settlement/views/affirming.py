@@ -25,7 +25,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     subject_of,
     unbooked_firms,
 )
-from p2pledger.market.features.settlement.rows import IN_DOUBT, InstructionRow, Matched, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.own_references import (
     day_of_scope,
@@ -42,7 +42,7 @@ from p2pledger.primitives.codec import Fields, encode
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction, Instruct, Leg, Origin
 from p2pledger.primitives.market.sides import build_side
-from p2pledger.primitives.responses.matching import Affirmation
+from p2pledger.primitives.responses.matching import IN_DOUBT, Affirmation
 
 
 class _Instruction(NamedTuple):

@@ -21,7 +21,6 @@ from p2pledger.market.features.settlement.matching.near_matches import MAX_COMPA
 from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS
 from p2pledger.market.features.settlement.matching.trade_keys import find_listing, key_of
 from p2pledger.market.features.settlement.rows import (
-    IN_DOUBT,
     LINK_REFUSED,
     InstructionRow,
     LegRow,
@@ -43,6 +42,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.matching import (
+    IN_DOUBT,
     DefaultCalendar,
     Difference,
     InstructionTerms,

@@ -10,7 +10,6 @@ from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import (
-    IN_DOUBT,
     InstructionRow,
     Matched,
     principal_of,
@@ -22,7 +21,7 @@ from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.instructions import Origin
-from p2pledger.primitives.responses.matching import PlaceOfTrade, VenueName, VenueNames
+from p2pledger.primitives.responses.matching import IN_DOUBT, PlaceOfTrade, VenueName, VenueNames
 
 
 def place_of_trade(read: Reading, fields: Fields) -> PlaceOfTrade:

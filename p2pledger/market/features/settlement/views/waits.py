@@ -12,7 +12,6 @@ from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import (
     BEING_REGISTERED,
-    IN_DOUBT,
     MATCH_REFUSED,
     InstructionRow,
 )
@@ -20,6 +19,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.responses.matching import IN_DOUBT
 
 
 class Wait(NamedTuple):
