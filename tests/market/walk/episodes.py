@@ -357,7 +357,7 @@ def own_sides(episode: Episode) -> None:
     episode.send(0, SetVenue(account("csdc"), asset, sides.VENUE, True))
     episode.send(0, Allocate(POOL, b"", sides.CUSTOMER, asset, 900))
     episode.cues.append((0, lambda: sides.open_sub_account(room)))
-    if room.stage.rules_version >= 9 and not room.one_in(3):  # A firm without this authority rejects a report alone.
+    if room.stage.rules_version >= 9 and not room.one_in(3):  # A firm without this authority must affirm a report.
         episode.send(0, *(AuthoriseVenue(who, sides.VENUE, True) for who in episode.parties))
     dividend = AnnounceAction(ISSUER, room.salt(), ActionKind.DIVIDEND, asset, 10, CASH, 1, day - 1, day)
     episode.send(0, dividend, FundAction(dividend.id, CASH, 500))

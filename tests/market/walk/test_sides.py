@@ -17,6 +17,7 @@ OUTCOMES = (
     "matched by firm", "matched after a reorganisation", "linked", "conflicting", "rejected", "sent again",
     "expired after a rejection", "waiting for their venue", "linked by their venue and terms", "matched as OTC",
     "in doubt", "a report in doubt", "a report linked to a pair", "a report declared separate",
+    "a report in a pair's place",
 )  # fmt: skip
 FAULTS = {
     "does not deliver": (agreement, "with_missed_transformations", lambda books, place, identifier, row: row),

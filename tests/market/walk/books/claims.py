@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     Settlement,
 )
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
 from tests.market.walk.books import prices
@@ -188,12 +189,13 @@ class Claims:
                     yield f"an order holds {held} {asset_text(each)} of {name(account)} instead of {amount}"
 
     def _keeps_units(self, books: Books, business: Business, rules_version: int) -> bool:
-        """An instruction that waits for its counterparty must still equal that firm's booking."""
+        """An instruction that waits for its counterparty, or a report in doubt, must still equal a firm's booking."""
         if business[0] != "unmatched trade" or rules_version < 8:
             return False
         row = books.row(InstructionRow, business[1])
         is_complete = row.legs_there == row.leg_count <= 16
-        return row.is_bilateral and is_complete and row.trade_day <= self.outturns.terms.record_day
+        is_compared = row.is_bilateral or (row.origin is Origin.VENUE and rules_version >= 9)
+        return is_compared and is_complete and row.trade_day <= self.outturns.terms.record_day
 
     def _gains(self, claims: list[Claim], slack: Counter, rules_version: int, *, is_owed: bool = False) -> Counter:
         """A call draws a position's units by lot, and the claims on one position share its rounding."""

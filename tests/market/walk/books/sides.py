@@ -5,6 +5,7 @@ They keep the terms from the operations, and compare them with the rows after ea
 
 From rules version 9 on they also follow the place of trade and the stated clients. A side that names a venue never
 pairs. Nothing settles beside an equal trade of the other kind until a firm has said that the two are separate.
+A late report takes the place of an untouched pair, and only if it then binds both firms.
 """
 
 from __future__ import annotations
@@ -58,6 +59,8 @@ class Sides:
             if row.pair and not (was and was.pair == row.pair):
                 is_paired = block.after.row(InstructionRow, row.pair).pair == key
                 yield from (self._check_pair if is_paired else self._check_link)(block, key, row)
+                if was and was.pair and was.is_open and was.is_principal:
+                    yield from self._check_replacement(block, key, was, row)
             elif row.is_unmatched and key in placed:
                 yield from self._check_unmatched(block, key, row)
             elif row.rule == "rejected by a participant" and not row.matched and (key in placed or was.is_open):
@@ -129,6 +132,26 @@ class Sides:
             if not (is_named and has_clients and _has_terms(block.after, side, trade, side.tolerance)):
                 yield f"a side of {name(row.by)} is linked to another trade"
 
+    def _check_replacement(self, block: Block, key: bytes, was: InstructionRow, row: InstructionRow) -> Iterator[str]:
+        """The halves of a pair leave it only together, for a venue's report to which all participants have agreed."""
+        self._counts["sides: a report in a pair's place"] += 1
+        report = block.after.row(InstructionRow, row.pair)
+        if report.origin is not Origin.VENUE or not report.is_agreed or set(report.followers) != {key, was.pair}:
+            yield f"a pair of {name(row.by)} is dissolved for a trade that does not bind both firms"
+        if not _is_untouched(block.before, key) and not _names_any(block, key, was.pair):
+            yield f"the report {report.reference} takes the place of a pair that was held, locked or changed"
+
+    def _must_replace(self, block: Block, report: Instruct, pair: bytes, halves: list[Instruct]) -> bool:
+        """Return whether a report that is linked to a pair certainly had to take its place."""
+        accounts = {report.legs[0].giver, report.legs[0].taker}
+        return (
+            {half.by for half in halves} == accounts
+            and all(_names(block.after, x, report) and _has_terms(block.after, x, report, x.tolerance) for x in halves)
+            and all(_is_untouched(books, pair) for books in (block.before, block.after))
+            and not _names_any(block, report.id, *(half.id for half in halves))
+            and block.time_ms < block.after.row(InstructionRow, pair).settle_from_ms  # It cannot be queued yet.
+        )
+
     def _check_unmatched(self, block: Block, key: bytes, row: InstructionRow) -> Iterator[str]:
         books, side = block.after, self._stated[key]
         trades = self._unbooked_trades(block, side)
@@ -163,6 +186,10 @@ class Sides:
         self._counts["sides: a report in doubt"] += bool(row.conflict) and was is None
         if not row.matched or (was and was.matched):
             return
+        if was and not row.pair and row.is_open and not books.row(Pieces, Pieces.key(key)):
+            owed = _owed_now(books, report.legs, report.trade_day)
+            if owed is not None and owed != _totals([leg for _, leg in books.rows(LegRow, key)]):
+                yield f"the report {report.reference} does not deliver today's units after its doubt"
         if row.pair:
             self._counts["sides: a report linked to a pair"] += 1
             other = books.row(InstructionRow, row.pair)
@@ -173,6 +200,8 @@ class Sides:
                 self._counts["sides: a report that both firms cancelled"] += not is_named
                 if not is_named and not self._repeats.get(key, set()) >= set(_firms(books, report)):
                     yield f"the report {report.reference} is linked to another trade without both firms"
+                if self._must_replace(block, report, row.pair, halves):
+                    yield f"the report {report.reference} does not take the place of an untouched pair"
         elif any(isinstance(x, Affirm) and x.instruction == key and x.separate for x in block.operations):
             self._counts["sides: a report declared separate"] += 1
         elif not was and any(self._is_repeated_by(block, report, halves) for halves in self._unreported_pairs(block)):
@@ -251,6 +280,17 @@ def _is_plain(books: Books, stated: Instruct) -> bool:
     senders = {holder_of(books, each) for each in (stated.by, stated.counterparty) if each}
     is_between_firms = len(firms) == 2 and (stated.origin is Origin.VENUE or senders == firms)
     return is_between_firms and (delivery.giver, delivery.taker) == (payment.taker, payment.giver)
+
+
+def _is_untouched(books: Books, pair: bytes) -> bool:
+    row = books.row(InstructionRow, pair)
+    if not (row and row.pair and row.is_open) or books.row(Pieces, Pieces.key(pair)):
+        return False
+    return not (row.is_locked or row.holds or row.cancels or row.transformed_ms)
+
+
+def _names_any(block: Block, *instructions: bytes) -> bool:
+    return any(getattr(each, "instruction", None) in instructions for each in block.operations)
 
 
 def _firms(books: Books, stated: Instruct) -> tuple[bytes, bytes]:
