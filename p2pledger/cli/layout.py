@@ -613,7 +613,10 @@ ABOUT_TASKS: Final = {
         "'p2pledger party parked WHO' lists the parked tasks, and 'p2pledger party retry-task' runs one again"
     ),
     "correct_instruction": "'p2pledger instruction breaks WHO' shows both sides; 'instruction correct' changes yours",
-    "compare": "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects",
+    "compare": (
+        "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects. "
+        "For a venue's report, give its identifier to 'instruction cancel' or 'instruction affirm --separate on'"
+    ),
     "affirm": "'p2pledger instruction show ID' has the digest for 'instruction affirm --legs D --own-reference R'",
 }
 """The hint that is printed below a list of tasks, by the kind of task that it explains."""

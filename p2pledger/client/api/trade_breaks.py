@@ -20,7 +20,7 @@ class TradeBreakCalls(LedgerBase):
 
     @checks_arguments
     async def side_answers(self, sides: Iterable[Mapping[str, FieldInput]]) -> list[SideAnswer]:
-        """Return new, repeat, counterpart or conflict for each of up to 256 sides, without sending them.
+        """Return new, repeat, counterpart, conflict or refused for each of up to 256 sides, without sending them.
 
         A side is the fields of ``instruct``, with an own reference. The ledger's rule answers, as if they were sent in
         this order now.

@@ -54,7 +54,7 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
     if row.venue:
         sentence = f"it waits for the report of {read.called(row.venue)}"
         if equal:
-            sentence += f"; if it is the equal trade {equal.hex()[:16]}, correct its reference or its accounts"
+            sentence += f"; if it is the equal trade {equal.hex()[:16]}, correct its reference, accounts or charges"
         return Wait("CMIS", sentence, "correct_instruction" if equal else "")
     if equal:
         return _doubt(read, equal)
