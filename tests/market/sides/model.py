@@ -635,7 +635,8 @@ def _replace_pair(state, number, pair):
     trade, report, halves = state.trades[pair], state.trades[number], state.sides_of(pair)
     if trade.status is not Status.MATCHED or trade.holds or trade.cancellation_requests:
         return set()
-    if not all(_names(half, report) and _has_terms(half, report.terms) for half in halves):
+    # The pair's trade key stands for both halves, so one reference suffices (docs/reference/matching-rules.md).
+    if not all(_has_terms(half, report.terms) for half in halves):
         return set()
     state = state.with_trade(pair, name="", status=Status.CANCELLED)
     state = state.with_trade(number, status=Status.MATCHED, pair=None, cancellation_requests=frozenset())

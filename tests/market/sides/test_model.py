@@ -240,9 +240,9 @@ def test_a_report_is_only_linked_to_a_pair_that_was_touched(step):
     assert state.trades[1].status is Status.LINKED
 
 
-@pytest.mark.parametrize(("terms", "purchase"), [(FIRST, PLAIN), (FIRST._replace(seller="a:1"), FIRST)])
-def test_a_report_that_would_not_bind_both_firms_leaves_their_pair(terms, purchase):
-    state = play((model.enter, A1, terms), (model.enter, B1, purchase), (model.enter_from_venue, terms, terms.accounts))
+def test_a_report_that_would_not_bind_both_firms_leaves_their_pair():
+    terms = FIRST._replace(seller="a:1")
+    state = play((model.enter, A1, terms), (model.enter, B1, FIRST), (model.enter_from_venue, terms, terms.accounts))
     assert statuses(state) == ([Status.MATCHED] * 2, Status.LINKED)
 
 

@@ -101,6 +101,7 @@ def _ways_with_places(
         [trade, bare[0], replace(bare[1], **otc), replace(correction, reference="", **otc)],
         [replace(bare[0], **otc), replace(bare[1], **otc), trade],
         [first, second, SetHold(first.id, first.by, True), trade, SetHold(first.id, first.by, False)],
+        [first, bare[1], trade],
         [*bare, trade, Cancel(trade.id, seller), Cancel(trade.id, buyer)],
         [*bare, trade, Affirm(trade.id, buyer, trade.digest, separate=True)],
     ]

@@ -127,7 +127,12 @@ class Sides:
         if trade and not block.after.row(InstructionRow, row.pair).pair:
             is_by_terms = side.venue == trade.by and not (side.reference and trade.reference)
             self._counts["sides: linked by their venue and terms"] += is_by_terms
-            is_named = is_by_terms or _names(block.after, side, trade)
+            # The halves of a pair share its trade key. They may have matched in this block.
+            halves = [self._stated.get(each) for each in block.after.row(InstructionRow, row.pair).followers]
+            was = block.before.row(InstructionRow, key)
+            was_paired = bool(was and was.pair) or not block.before.row(InstructionRow, row.pair)
+            has_pairs_key = was_paired and any(each and _names(block.after, each, trade) for each in halves)
+            is_named = is_by_terms or has_pairs_key or _names(block.after, side, trade)
             has_clients = block.rules_version < 9 or _has_client(block.after, side, trade)
             if not (is_named and has_clients and _has_terms(block.after, side, trade, side.tolerance)):
                 yield f"a side of {name(row.by)} is linked to another trade"
@@ -146,7 +151,8 @@ class Sides:
         accounts = {report.legs[0].giver, report.legs[0].taker}
         return (
             {half.by for half in halves} == accounts
-            and all(_names(block.after, x, report) and _has_terms(block.after, x, report, x.tolerance) for x in halves)
+            and any(_names(block.after, half, report) for half in halves)
+            and all(_has_terms(block.after, half, report, half.tolerance) for half in halves)
             and all(_is_untouched(books, pair) for books in (block.before, block.after))
             and not _names_any(block, report.id, *(half.id for half in halves))
             and block.time_ms < block.after.row(InstructionRow, pair).settle_from_ms  # It cannot be queued yet.
