@@ -13,37 +13,15 @@ from p2pledger.primitives.market.calendars import CashTolerance
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import (
     Cancel,
-    CorrectInstruction,
     SetHold,
     fit_own_reference,
-    own_reference_salt,
 )
 from p2pledger.primitives.responses.matching import Rivals, TradeBreaks
 from p2pledger.primitives.responses.views import Tasks
+from tests.market.features.settlement.own_sides import correction, delivered, enter, side
 from tests.market.market_world import BOND, CASH, SHARE, account, founded, in_bulk
 from tests.market.reading.queries import seen
 from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, state
-
-
-def side(by, own, quantity=7, price=700, **terms):
-    made = instruct(by, dvp(quantity=quantity, price=price), "bob" if by == "alice" else "alice", **terms)
-    return replace(made, own_reference=own, salt=own_reference_salt(own)) if own else made
-
-
-def enter(world, by, *terms, **more):
-    made = side(by, *terms, **more)
-    assert in_bulk(world, made, by)
-    return made
-
-
-def correction(ours, theirs):
-    terms = theirs.reference, theirs.trade_day, theirs.settle_day, theirs.calendar, theirs.legs
-    return CorrectInstruction(ours.id, ours.by, *terms)
-
-
-def delivered(world):
-    world.pass_days(3)
-    return world.free("bob", BOND) - founded().free("bob", BOND)
 
 
 def test_equal_trades_stay_two_and_repeats_are_refused():

@@ -20,7 +20,7 @@ from p2pledger.market.serving.queries import answer_about
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.responses.views import InstructionList, VenueReport
 from tests.market.features.parties.customers import open_sub, sale, with_customer
-from tests.market.features.settlement.test_own_sides import correction, delivered, enter, side
+from tests.market.features.settlement.own_sides import correction, delivered, enter, side
 from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.reading.queries import seen
 from tests.market.small_market import altered, key
