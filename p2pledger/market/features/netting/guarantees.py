@@ -52,6 +52,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.schema.forms import since
 
 CLOSED_OUT: Final = "closed out after the default of a member"
@@ -153,7 +154,7 @@ def novate_within_caps(
     costs: dict[bytes, int] = {}
     for account in dict.fromkeys(leg.giver for leg in trade.principal):
         cost, member = replacement_cost(prices, trade.legs, account), member_of(books, market, account)
-        if member is None or (cost is None and not trade.row.place_of_trade):
+        if member is None or (cost is None and trade.row.origin is not Origin.VENUE):
             return {}
         costs[account] = max(0, cost or 0)
         if exposure_to(books, market, account) + costs[account] > member.cap:

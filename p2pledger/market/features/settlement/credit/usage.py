@@ -171,6 +171,27 @@ def use_limits(books: Books, identifier: bytes, row: InstructionRow, *, by_firm:
             _put_use(books, identifier, index, _with_amounts(UseRow(use.committed), keys, amounts))
 
 
+def require_room_for_charges(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+) -> None:
+    """Refuse with ``over_limit`` unless the charges among a report's legs fit its positions and limits. Count none."""
+    if books.is_empty(Table.CREDIT):
+        return
+    mark = books.savepoint()
+    try:
+        for index, (leg, covered) in enumerate(zip(legs, paid_from_proceeds(legs), strict=True)):
+            if not leg.is_charge:
+                continue
+            position, part = Position(leg.giver, leg.asset, row.by), 0
+            if (commitment := position.read(books)) and place.time_ms < commitment.ends_ms and covered < leg.amount:
+                commitment, part = position.draw(books, commitment, leg.amount - covered, index)
+                position.write(books, _used(commitment, part))
+            for key in limits_over(books, leg.giver, leg.taker, leg.asset, row.by, by_firm=True):
+                _use_limit(books, identifier, row, leg, key, covered + part)
+    finally:
+        books.roll_back_to(mark)
+
+
 def use_allocated(books: Books, piece: bytes, row: InstructionRow, block_legs: Sequence[LegRow]) -> None:
     """Count an allocation against the limits that did not cover its block, or refuse with ``over_limit``.
 

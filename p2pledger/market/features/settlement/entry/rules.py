@@ -492,7 +492,9 @@ class CancelRule:
                 raise Refused(Reason.INSTRUCTION_CLOSED, SUPERSEDED)
             side = require_instruction(books, operation.instruction)
             if side.origin is Origin.VENUE and operation.instruction in split_identifiers(row.links):
-                return  # The report is linked to the firms' trade. This repeats a firm's answer that it is that trade.
+                if side.cancels:
+                    return  # This repeats a firm's answer that the report is the trade to which it is linked.
+                raise Refused(Reason.INSTRUCTION_CLOSED, f"the report is linked to trade {identifier.hex()[:16]}")
             if side.by == operation.by:
                 if side.rule != IN_DOUBT:  # Nothing ties that one to the trade, so its firm can withdraw it.
                     require_no_conflict(books, operation.instruction, side)

@@ -162,6 +162,8 @@ def decide_report(
     waiting_firms, conflict = 0, TradeId(b"")
     for side in sides:
         trade = load_trade(books, side)
+        if trade is None and report.row.conflict:
+            continue  # The trade has retired while the report was in doubt, and the firms still have to answer.
         if trade is None:
             return Decision(Answer.REPEAT, TradeId(side))
         if trade.row.origin is Origin.PARTY and is_live(books, trade.id, trade.row):

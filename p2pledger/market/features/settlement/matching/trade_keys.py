@@ -56,6 +56,8 @@ AWAITING_REPORT: Final = 4
 """By terms, plus its firm's bit: a side without a reference that waits for its venue, or a side in doubt."""
 UNREPORTED: Final = 7
 """By terms: the firms' own trade, which a venue may yet report."""
+HELD_BACK: Final = 8
+"""By the terms of a report in doubt: the firms' trade that has its reference and other terms."""
 MAX_CANDIDATES: Final = 64
 """The limit on the instructions with one trade key that an operation reads."""
 
@@ -72,6 +74,8 @@ class KeyedInstruction(PartRow):
     """The last report that the firms' trade has held back."""
     charges: Annotated[tuple[LegRow, ...], since(9)] = ()
     """The trade's charges at that time. It may retire before the firms answer."""
+    replaces_allocation: Annotated[bool, since(9)] = False
+    """Whether the side's trade has taken an allocation's place. It takes no second one."""
 
 
 @dataclass(frozen=True, slots=True)

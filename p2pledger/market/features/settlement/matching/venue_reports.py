@@ -22,9 +22,15 @@ from p2pledger.market.features.settlement.added_charges import (
     require_permitted_charges,
 )
 from p2pledger.market.features.settlement.agreement import has_authorised, is_live, match_instruction, terminate
-from p2pledger.market.features.settlement.credit.usage import free_credit, use_commitments
-from p2pledger.market.features.settlement.fails.parts import Pieces, allocations_of
-from p2pledger.market.features.settlement.matching.comparing import charges_of_trade, lacking_charges
+from p2pledger.market.features.settlement.charges import label_charges, principal_legs
+from p2pledger.market.features.settlement.credit.usage import free_credit, require_room_for_charges, use_commitments
+from p2pledger.market.features.settlement.fails.parts import Pieces, allocations_of, pass_consent
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.matching.comparing import (
+    charges_of_trade,
+    lacking_charges,
+    states_all_deliveries,
+)
 from p2pledger.market.features.settlement.matching.decision import (
     Answer,
     decide_report,
@@ -33,9 +39,10 @@ from p2pledger.market.features.settlement.matching.decision import (
     sides_awaiting,
 )
 from p2pledger.market.features.settlement.matching.late_sides import with_missed_transformations
-from p2pledger.market.features.settlement.matching.linking import link_side, sides_with
+from p2pledger.market.features.settlement.matching.linking import link_side, sides_with, with_affirmation
 from p2pledger.market.features.settlement.matching.placing import offer_trade, retry_later, waits_for_registration
 from p2pledger.market.features.settlement.matching.trade_keys import (
+    HELD_BACK,
     MAX_CANDIDATES,
     SIDE,
     UNREPORTED,
@@ -47,9 +54,10 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     subject_of,
     terms_key,
     unlist,
+    unlist_by_terms,
 )
 from p2pledger.market.features.settlement.queue.rows import queued_trade
-from p2pledger.market.features.settlement.record import TradeRecord, load_trade, record_of
+from p2pledger.market.features.settlement.record import TradeId, TradeRecord, load_trade, record_of
 from p2pledger.market.features.settlement.rows import (
     BOOKED_BY_FIRMS,
     MAX_UNMATCHED_DAYS,
@@ -62,6 +70,7 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     Processing,
     affirmation_key,
+    leg_key,
     legs_of,
     participants_of,
     put_instruction,
@@ -109,37 +118,63 @@ def _make_trade(books: Books, place: BlockContext, report: TradeRecord) -> None:
 
 
 def _takes_over(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> bool:
-    """Make a report the trade, and link the sides of the firms' pair to it. Return False, with nothing changed, if the
-    pair has a history, or if the report would not bind both firms.
+    """Make a report the trade, and link the sides of the firms' pair to it.
+
+    Return False, with nothing changed, if the pair has a history, if neither firm has authorised the venue, or if the
+    report would not bind both firms.
     """
-    row, mark = trade.row, books.savepoint()
-    is_untouched = row.is_open and row.due_kind == DueKind.SETTLE and not (row.is_locked or row.transformed_ms)
-    is_untouched &= not (row.holds or row.cancels or books.row(Pieces, Pieces.key(trade.id)))
-    if not (is_untouched and row.pair and len(trade.sides) == 2 and not row.links) or queued_trade(books, trade.id):
+    if _has_history(books, key, trade):
         return False
+    row, mark = trade.row, books.savepoint()
     with suppress(Refused):
         unlist(books, trade.id, row)
         free_credit(books, trade.id, row)
         halves = [_detach(books, half) for half in (trade.id, row.pair)]
         _make_trade(books, place, report)
-        for half in halves:
-            if link := decide_side(books, place, half, key, report.id).link:
-                link_side(books, place, key, half, report.id, link)
+        if any(said.affirmed and key.bit_of(books, each) for each, said in participants_of(books, report.id)):
+            # A half that states the other firm's charge links only after the other half has added it.
+            for half in [each for each in halves if not _links_half(books, place, key, each, report.id)]:
+                _links_half(books, place, key, half, report.id)
         made = require_instruction(books, report.id)
         if made.is_agreed and len(made.followers) == len(halves):
+            for account in sorted({end for leg in trade.legs for end in (leg.giver, leg.taker)}):
+                pass_consent(books, trade.id, row, account, report.id, account)
             return True
     books.roll_back_to(mark)
     return False
+
+
+def _has_history(books: Books, key: TradeKey, trade: TradeRecord) -> bool:
+    """Return whether anything has happened to the firms' trade since its two sides matched."""
+    row = trade.row
+    is_waiting = row.is_open and row.due_kind == DueKind.SETTLE and not (row.is_locked or row.transformed_ms)
+    if not (is_waiting and row.pair and len(trade.sides) == 2) or row.links or row.holds or row.cancels:
+        return True
+    has_rows = books.row(Pieces, Pieces.key(trade.id)) or any(books.rows(Penalty, Penalty.prefix(trade.id)))
+    return bool(has_rows or queued_trade(books, trade.id)) or _replaces_allocation(books, key, trade.id)
 
 
 def _detach(books: Books, half: bytes) -> TradeRecord:
     """Make one half of a pair without holds an unmatched side again. The second half may still have former holds."""
     for account, said in list(participants_of(books, half)):
         books.put(AffirmationRow, affirmation_key(half, account), replace(said, held=False))
+    for index, leg in enumerate(legs_of(books, half)):  # Retention deletes the second half's copy.
+        books.put(LegRow, leg_key(half, index), leg)
     row = replace(require_instruction(books, half), pair=b"", is_principal=True, holds=0, added_charges=())
     row = replace(row, matched=Matched.UNMATCHED)
     books.put(InstructionRow, half, row)
     return record_of(books, half, row)
+
+
+def _links_half(books: Books, place: BlockContext, key: TradeKey, half: TradeRecord, report: TradeId) -> bool:
+    """Link a detached half to a report if it states that, and keep the digest of what its firm first sent."""
+    if (link := decide_side(books, place, half, key, report).link) is None:
+        return False
+    link_side(books, place, key, half, report, link)
+    if first := half.row.stated_digest:
+        row = require_instruction(books, half.id)
+        books.put(InstructionRow, half.id, replace(row, stated_digest=b"" if first == row.legs_digest else first))
+    return True
 
 
 def accept_report(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
@@ -177,8 +212,9 @@ def _reject(books: Books, place: BlockContext, report: TradeRecord, rule: str) -
 def _hold_back(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, identifier: bytes) -> None:
     """Let a report wait in doubt. The listing of the firms' trade names it, so that this holds back no second one."""
     place.effort.is_unusual = True
-    trade, found = load_trade(books, identifier), _listing_of(books, key, report, identifier)
-    if trade and found:
+    if trade := load_trade(books, identifier):
+        other_terms = terms_key(books, key, report.row, report.legs).row_key(HELD_BACK, identifier), KeyedInstruction()
+        found = _listing_of(books, key, report, identifier) or other_terms
         charges = charges_of_trade(books, trade, first_legs(books, trade, found[1]), report.sender)
         books.put(KeyedInstruction, found[0], replace(found[1], report=report.id, charges=tuple(charges)))
     put_instruction(books, report.id, replace(report.row, conflict=identifier, reason=IsoReason.NMAT, rule=IN_DOUBT))
@@ -189,7 +225,7 @@ def _listing_of(
     books: Books, key: TradeKey, report: TradeRecord, trade: bytes
 ) -> tuple[bytes, KeyedInstruction] | None:
     """Return the row that lists the firms' trade under a report's terms."""
-    return find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
+    return find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED, HELD_BACK))
 
 
 def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
@@ -210,15 +246,29 @@ def _link_report(books: Books, place: BlockContext, key: TradeKey, report: Trade
         return
     if found:
         books.put(KeyedInstruction, found[0], None)
-    row = with_due(books, report.id, _without_doubt(books, report), None, 0)
+    unlist_by_terms(books, terms_key(books, key, trade.row, agreed), trade.id, UNREPORTED)
+    affirmed = _with_affirmations(books, place, report, trade, label_charges(books, agreed, report.sender))
+    row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
     books.put(InstructionRow, report.id, replace(row, pair=trade.id, is_principal=False))
-    put_instruction(books, trade.id, replace(trade.row, venue=report.sender, links=trade.row.links + report.id))
+    put_instruction(books, trade.id, replace(affirmed, venue=report.sender, links=trade.row.links + report.id))
     add_charges(books, place, trade.id, charges)
     for identifier in allocations_of(books, trade.id):
         put_instruction(books, identifier, replace(require_instruction(books, identifier), venue=report.sender))
         piece = record_of(books, identifier, require_instruction(books, identifier))
         for side in sides_awaiting(books, place, piece, key):
             offer_trade(books, place, side, identifier)
+
+
+def _with_affirmations(
+    books: Books, place: BlockContext, report: TradeRecord, trade: TradeRecord, agreed: Sequence[LegRow]
+) -> InstructionRow:
+    """Affirm the firms' open trade for each account that has agreed to the same deliveries in the report."""
+    row = trade.row
+    for account, said in list(participants_of(books, report.id)) if row.is_open else ():
+        if said.affirmed and states_all_deliveries(agreed, account, report.legs):
+            if books.row(AffirmationRow, affirmation_key(trade.id, account)):
+                row = with_affirmation(books, place, trade.id, row, account)
+    return row
 
 
 def _bar_to_charges(books: Books, place: BlockContext, report: TradeRecord, charges: Sequence[LegRow]) -> str:
@@ -228,6 +278,7 @@ def _bar_to_charges(books: Books, place: BlockContext, report: TradeRecord, char
         return "its trade has matched, and a payer has not authorised the venue"
     try:
         require_permitted_charges(books, place, report.sender, report.legs, charges)
+        require_room_for_charges(books, place, report.id, report.row, [*principal_legs(report.legs), *charges])
     except Refused as refusal:
         return refusal.rule
     return ""
@@ -266,13 +317,15 @@ def place_allocations(books: Books, place: BlockContext, block: bytes, allocatio
         piece = record_of(books, identifier, require_instruction(books, identifier))
         if (key := subject_of(books, identifier, piece.row)) is None:
             continue
-        named = sides_with(books, place, key, SIDE)
+        named = [each for each in sides_with(books, place, key, SIDE) if not _replaces_allocation(books, key, each)]
         decision = decide_report(books, place, piece, key, named)
         trade = load_trade(books, decision.trade) if decision.answer is Answer.COUNTERPART else None
         if trade:
             present = charges_of_trade(books, trade, first_legs(books, trade), piece.row.place_of_trade)
             add_charges(books, place, trade.id, lacking_charges(books, piece, present))
-            unlist(books, trade.id, trade.row)  # It replaces no second allocation, and holds back no report.
+            unlist(books, trade.id, trade.row)
+            for side in (trade.id, *trade.row.followers):  # Only a report with its reference still finds it.
+                books.put(KeyedInstruction, key.row_key(SIDE, side), KeyedInstruction(replaces_allocation=True))
             terminate(books, place, identifier, piece.row, Processing.CANCELLED, IsoReason.CANI, BOOKED_BY_FIRMS)
             replacements[identifier] = trade.id
             continue
@@ -288,3 +341,8 @@ def place_allocations(books: Books, place: BlockContext, block: bytes, allocatio
 def _has_matched(books: Books, side: bytes) -> bool:
     row = books.row(InstructionRow, side)
     return row is None or row.matched is Matched.MATCHED
+
+
+def _replaces_allocation(books: Books, key: TradeKey, side: bytes) -> bool:
+    listing = books.row(KeyedInstruction, key.row_key(SIDE, side))
+    return listing is not None and listing.replaces_allocation
