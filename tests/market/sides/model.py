@@ -635,6 +635,8 @@ def _replace_pair(state, number, pair):
     trade, report, halves = state.trades[pair], state.trades[number], state.sides_of(pair)
     if trade.status is not Status.MATCHED or trade.holds or trade.cancellation_requests:
         return set()
+    if report.unaffirmed == set(report.terms.accounts):  # Neither firm has authorised the venue.
+        return set()
     # The pair's trade key stands for both halves, so one reference suffices (docs/reference/matching-rules.md).
     if not all(_has_terms(half, report.terms) for half in halves):
         return set()
@@ -642,7 +644,9 @@ def _replace_pair(state, number, pair):
     state = state.with_trade(number, status=Status.MATCHED, pair=None, cancellation_requests=frozenset())
     for half in halves:
         state = _book(state, half._replace(is_held=False, was_paired=False), number, Status.LINKED)
-    return set() if state.trades[number].unaffirmed else {state}
+    delivering_the_same = {trade.terms.seller, *[trade.terms.buyer] * (trade.terms.cash == report.terms.cash)}
+    unaffirmed = state.trades[number].unaffirmed - (delivering_the_same - trade.unaffirmed)
+    return set() if unaffirmed else {state.with_trade(number, unaffirmed=unaffirmed)}
 
 
 def _link_report(state, number, pair):

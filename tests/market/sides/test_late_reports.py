@@ -36,6 +36,9 @@ def entries(bookings):
 PAIR = book(FILL, UNPLACED, UNPLACED)
 _, OTC_PURCHASE = book(FILL._replace(place=OTC), (), ("common_reference",))
 OWN_KEYS = FILL._replace(seller="a:1")
+STRANGERS = FILL._replace(seller="b/2", buyer="a:1")
+AFFIRMED = FILL._replace(seller="a:1", buyer="b/1")
+AFFIRMED_PAIR, AFFIRMATION = book(AFFIRMED, UNPLACED, UNPLACED), step("affirm_delivery", "a", "A-1+B-1")
 LATE_REPORTS = {
     "untouched": (FILL, entries(PAIR), True),
     "held and released": (FILL, [*entries(PAIR), *(step("hold", PAIR[0], on) for on in (True, False))], True),
@@ -45,6 +48,9 @@ LATE_REPORTS = {
     "a half without the reference": (FILL, entries(book(FILL, UNPLACED, BARE)), True),
     "a half that is OTC": (FILL, entries((PAIR[0], OTC_PURCHASE)), True),
     "a deliverer that has not agreed": (OWN_KEYS, entries(book(OWN_KEYS, UNPLACED, UNPLACED)), False),
+    "no authority for the venue": (STRANGERS, entries(book(STRANGERS, UNPLACED, UNPLACED)), False),
+    "a deliverer that has affirmed it": (AFFIRMED, [*entries(AFFIRMED_PAIR), AFFIRMATION], True),
+    "the same, with the buyer first": (AFFIRMED, [*entries(AFFIRMED_PAIR[::-1]), AFFIRMATION], True),
 }
 
 

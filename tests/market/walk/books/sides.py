@@ -17,6 +17,7 @@ from dataclasses import replace
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Reorganised
+from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.entry.rejections import Rejection
 from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.former_legs import FormerLeg
@@ -151,6 +152,7 @@ class Sides:
         accounts = {report.legs[0].giver, report.legs[0].taker}
         return (
             {half.by for half in halves} == accounts
+            and any(all(has_authorised(x, report.by, each) for x in (block.before, block.after)) for each in accounts)
             and any(_names(block.after, half, report) for half in halves)
             and all(_has_terms(block.after, half, report, half.tolerance) for half in halves)
             and all(_is_untouched(books, pair) for books in (block.before, block.after))

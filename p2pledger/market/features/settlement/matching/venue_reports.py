@@ -135,8 +135,9 @@ def _takes_over(books: Books, place: BlockContext, key: TradeKey, report: TradeR
             # A half that states the other firm's charge links only after the other half has added it.
             for half in [each for each in halves if not _links_half(books, place, key, each, report.id)]:
                 _links_half(books, place, key, half, report.id)
-        made = require_instruction(books, report.id)
+        made = _with_affirmations(books, place, trade, report.id, legs_of(books, report.id))
         if made.is_agreed and len(made.followers) == len(halves):
+            put_instruction(books, report.id, made)
             for account in sorted({end for leg in trade.legs for end in (leg.giver, leg.taker)}):
                 pass_consent(books, trade.id, row, account, report.id, account)
             return True
@@ -247,7 +248,7 @@ def _link_report(books: Books, place: BlockContext, key: TradeKey, report: Trade
     if found:
         books.put(KeyedInstruction, found[0], None)
     unlist_by_terms(books, terms_key(books, key, trade.row, agreed), trade.id, UNREPORTED)
-    affirmed = _with_affirmations(books, place, report, trade, label_charges(books, agreed, report.sender))
+    affirmed = _with_affirmations(books, place, report, trade.id, agreed)
     row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
     books.put(InstructionRow, report.id, replace(row, pair=trade.id, is_principal=False))
     put_instruction(books, trade.id, replace(affirmed, venue=report.sender, links=trade.row.links + report.id))
@@ -260,14 +261,15 @@ def _link_report(books: Books, place: BlockContext, key: TradeKey, report: Trade
 
 
 def _with_affirmations(
-    books: Books, place: BlockContext, report: TradeRecord, trade: TradeRecord, agreed: Sequence[LegRow]
+    books: Books, place: BlockContext, source: TradeRecord, trade: bytes, agreed: Sequence[LegRow]
 ) -> InstructionRow:
-    """Affirm the firms' open trade for each account that has agreed to the same deliveries in the report."""
-    row = trade.row
-    for account, said in list(participants_of(books, report.id)) if row.is_open else ():
-        if said.affirmed and states_all_deliveries(agreed, account, report.legs):
-            if books.row(AffirmationRow, affirmation_key(trade.id, account)):
-                row = with_affirmation(books, place, trade.id, row, account)
+    """Affirm an open trade for each account that has agreed to the same deliveries in ``source``. Return its row."""
+    row, venue = require_instruction(books, trade), source.row.place_of_trade
+    wanted, stated = (label_charges(books, legs, venue or row.place_of_trade) for legs in (agreed, source.legs))
+    for account, said in list(participants_of(books, source.id)) if row.is_open else ():
+        if said.affirmed and states_all_deliveries(wanted, account, stated):
+            if books.row(AffirmationRow, affirmation_key(trade, account)):
+                row = with_affirmation(books, place, trade, row, account)
     return row
 
 
