@@ -323,3 +323,59 @@ def test_a_trade_whose_added_charges_outgrow_its_record_settles_and_retires(has_
     world.pass_days(12)
     assert (stored_counts(world), check_invariants(world.version)) == ([0, 0, 2], [])
     assert list(world.books.rows(KeyedInstruction)) == []
+
+
+# Recheck
+
+
+@pytest.mark.parametrize("way", ["no report", "answered doubt", "wide tolerance"])
+def test_a_linked_report_affirms_no_sale_at_another_price(way):
+    """The desk has its own key, and has authorised only the venue. The venue reported 700, and the firms agreed 1."""
+    world = with_venue()
+    desk = further_account(world)
+    world.do([Issue(BOND, desk, 7), AuthoriseVenue(desk, SSE, True)], "issuer", "desk")
+    terms = {"seller": desk, "price": 1, "tolerance": 700 * (way == "wide tolerance")}
+    sold, paid = pair(**terms)
+    report = replace(venue_trade(), legs=sale(seller=desk).legs)
+    send(world, sold, paid)
+    if way == "answered doubt":
+        world.do([report, Cancel(report.id, desk), Cancel(report.id, BOB)], "sse", "desk", "bob")
+    elif way == "wide tolerance":
+        world.do([SetHold(paid.id, BOB, True), report, SetHold(paid.id, BOB, False)], "bob", "sse")
+    assert (bought(world), world.books.holding(CASH, desk).free) in [(0, 0), (7, 700)]
+
+
+@pytest.mark.parametrize("days", [0, 6])
+def test_a_fee_is_not_covered_by_proceeds_that_only_the_report_states(days):
+    """The firms' price is 700, and the venue may take 100 more. Its report says 40,000, all of it for its fee."""
+    world = with_venue(retention_days=1)
+    world.do(Issue(CASH, ALICE, 50_000), "icbc")
+    grant(world, LimitKind.CREDIT, "broker", "alice", CASH, 100)
+    report = with_legs(replace(venue_trade(), legs=sale(price=40_000).legs), leg("alice", "sse", CASH, 40_000))
+    send(world, *pair(), report)
+    world.pass_days(days)
+    send(world, Cancel(report.id, ALICE), Cancel(report.id, BOB))
+    assert outcome(world)[1] <= 800
+
+
+@pytest.mark.parametrize("days", [0, 6])
+def test_two_reports_of_one_trade_pay_its_charges_once(days):
+    world = with_venue(retention_days=1)
+    first = venue_trade(*FEES)
+    second = with_legs(replace(venue_trade(), legs=sale(price=702).legs), *FEES)
+    send(world, *pair(price=701), first, second)
+    world.pass_days(days)
+    for report in first, second:
+        for name in "alice", "bob":
+            world.judged(Cancel(report.id, account(name)), name)
+    assert outcome(world) == (7, 12, 5)
+
+
+def test_reports_by_reference_and_by_terms_pay_a_retired_trades_charges_once():
+    world = with_venue(retention_days=1)
+    reports = venue_trade(*FEES), replace(venue_trade(*FEES), reference="U", legs=(*sale(price=701).legs, *FEES))
+    send(world, *pair(price=701), *reports)
+    world.pass_days(6)
+    send(world, *(Cancel(report.id, firm) for report in reports for firm in (ALICE, BOB)))
+    assert outcome(world) == (7, 12, 5)
+    assert state(world, reports[1].id).rule == "its trade has retired, and may have paid its charges"

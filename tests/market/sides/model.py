@@ -644,8 +644,8 @@ def _replace_pair(state, number, pair):
     state = state.with_trade(number, status=Status.MATCHED, pair=None, cancellation_requests=frozenset())
     for half in halves:
         state = _book(state, half._replace(is_held=False, was_paired=False), number, Status.LINKED)
-    delivering_the_same = {trade.terms.seller, *[trade.terms.buyer] * (trade.terms.cash == report.terms.cash)}
-    unaffirmed = state.trades[number].unaffirmed - (delivering_the_same - trade.unaffirmed)
+    agreeing = set(trade.terms.accounts if trade.terms.cash == report.terms.cash else ())
+    unaffirmed = state.trades[number].unaffirmed - (agreeing - trade.unaffirmed)
     return set() if unaffirmed else {state.with_trade(number, unaffirmed=unaffirmed)}
 
 

@@ -57,7 +57,7 @@ AWAITING_REPORT: Final = 4
 UNREPORTED: Final = 7
 """By terms: the firms' own trade, which a venue may yet report."""
 HELD_BACK: Final = 8
-"""By the terms of a report in doubt: the firms' trade that has its reference and other terms."""
+"""Under the empty reference: the principal legs and the charges of a trade that has held back a report."""
 MAX_CANDIDATES: Final = 64
 """The limit on the instructions with one trade key that an operation reads."""
 
@@ -73,7 +73,7 @@ class KeyedInstruction(PartRow):
     report: Annotated[bytes, since(9)] = b""
     """The last report that the firms' trade has held back."""
     charges: Annotated[tuple[LegRow, ...], since(9)] = ()
-    """The trade's charges at that time. It may retire before the firms answer."""
+    """In the class ``HELD_BACK``, the trade's charges."""
     replaces_allocation: Annotated[bool, since(9)] = False
     """Whether the side's trade has taken an allocation's place. It takes no second one."""
 

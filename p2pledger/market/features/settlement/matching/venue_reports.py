@@ -10,6 +10,7 @@ The core enters the reports that nothing concerns (``native/market/instruction_e
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -211,13 +212,18 @@ def _reject(books: Books, place: BlockContext, report: TradeRecord, rule: str) -
 
 
 def _hold_back(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord, identifier: bytes) -> None:
-    """Let a report wait in doubt. The listing of the firms' trade names it, so that this holds back no second one."""
+    """Let a report wait in doubt. The listing of the firms' trade names it, so that this holds back no second one.
+
+    The trade may retire before the firms answer, so its principal legs and its charges are kept.
+    """
     place.effort.is_unusual = True
     if trade := load_trade(books, identifier):
-        other_terms = terms_key(books, key, report.row, report.legs).row_key(HELD_BACK, identifier), KeyedInstruction()
-        found = _listing_of(books, key, report, identifier) or other_terms
-        charges = charges_of_trade(books, trade, first_legs(books, trade, found[1]), report.sender)
-        books.put(KeyedInstruction, found[0], replace(found[1], report=report.id, charges=tuple(charges)))
+        if found := _listing_of(books, key, report, identifier):
+            books.put(KeyedInstruction, found[0], replace(found[1], report=report.id))
+        agreed = first_legs(books, trade, found[1] if found else None)
+        principal = tuple(principal_legs(label_charges(books, agreed, report.sender)))
+        kept = KeyedInstruction(principal, charges=tuple(charges_of_trade(books, trade, agreed, report.sender)))
+        books.put(KeyedInstruction, _kept_key(key, identifier), kept)
     put_instruction(books, report.id, replace(report.row, conflict=identifier, reason=IsoReason.NMAT, rule=IN_DOUBT))
     retry_later(books, place, report)
 
@@ -226,7 +232,18 @@ def _listing_of(
     books: Books, key: TradeKey, report: TradeRecord, trade: bytes
 ) -> tuple[bytes, KeyedInstruction] | None:
     """Return the row that lists the firms' trade under a report's terms."""
-    return find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED, HELD_BACK))
+    return find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
+
+
+def _kept_key(key: TradeKey, trade: bytes) -> bytes:
+    """Return the key of a trade's kept legs. All reports share it, so that only one of them adds its charges."""
+    return key._replace(reference="").row_key(HELD_BACK, trade)
+
+
+def _unlist_reported(books: Books, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
+    if found := _listing_of(books, key, report, trade):
+        books.put(KeyedInstruction, found[0], None)
+    books.put(KeyedInstruction, _kept_key(key, trade), None)
 
 
 def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
@@ -242,11 +259,11 @@ def _link_report(books: Books, place: BlockContext, key: TradeKey, report: Trade
     found = _listing_of(books, key, report, trade.id)
     agreed = first_legs(books, trade, found[1] if found else None)
     charges = lacking_charges(books, report, charges_of_trade(books, trade, agreed, report.sender))
-    if rule := _bar_to_charges(books, place, report, charges):
+    principal = principal_legs(label_charges(books, agreed, report.sender))
+    if rule := _bar_to_charges(books, place, report, principal, charges):
         _reject(books, place, report, rule)
         return
-    if found:
-        books.put(KeyedInstruction, found[0], None)
+    _unlist_reported(books, key, report, trade.id)
     unlist_by_terms(books, terms_key(books, key, trade.row, agreed), trade.id, UNREPORTED)
     affirmed = _with_affirmations(books, place, report, trade.id, agreed)
     row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
@@ -263,24 +280,30 @@ def _link_report(books: Books, place: BlockContext, key: TradeKey, report: Trade
 def _with_affirmations(
     books: Books, place: BlockContext, source: TradeRecord, trade: bytes, agreed: Sequence[LegRow]
 ) -> InstructionRow:
-    """Affirm an open trade for each account that has agreed to the same deliveries in ``source``. Return its row."""
+    """Affirm an open trade for each account that has agreed in ``source`` to deliver and receive the same.
+
+    Return the trade's row, unwritten.
+    """
     row, venue = require_instruction(books, trade), source.row.place_of_trade
     wanted, stated = (label_charges(books, legs, venue or row.place_of_trade) for legs in (agreed, source.legs))
     for account, said in list(participants_of(books, source.id)) if row.is_open else ():
-        if said.affirmed and states_all_deliveries(wanted, account, stated):
+        receipts = Counter(leg for leg in principal_legs(stated) if leg.taker == account)
+        if said.affirmed and states_all_deliveries(wanted, account, stated) and receipts <= Counter(wanted):
             if books.row(AffirmationRow, affirmation_key(trade, account)):
                 row = with_affirmation(books, place, trade, row, account)
     return row
 
 
-def _bar_to_charges(books: Books, place: BlockContext, report: TradeRecord, charges: Sequence[LegRow]) -> str:
+def _bar_to_charges(
+    books: Books, place: BlockContext, report: TradeRecord, principal: Sequence[LegRow], charges: Sequence[LegRow]
+) -> str:
     """Return why a venue may not add these charges to the firms' trade; empty if it may."""
     agreeing = {account for account, said in participants_of(books, report.id) if said.affirmed}
     if any(each.giver not in agreeing for each in charges):
         return "its trade has matched, and a payer has not authorised the venue"
     try:
         require_permitted_charges(books, place, report.sender, report.legs, charges)
-        require_room_for_charges(books, place, report.id, report.row, [*principal_legs(report.legs), *charges])
+        require_room_for_charges(books, place, report.id, report.row, [*principal, *charges])
     except Refused as refusal:
         return refusal.rule
     return ""
@@ -300,13 +323,23 @@ def cancel_in_doubt(books: Books, place: BlockContext, identifier: bytes, row: I
         put_instruction(books, identifier, row)
     elif trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade:
         _link_report(books, place, key, report, trade)
+    elif trade is None and (rule := _pay_for_retired_trade(books, place, key, report)):
+        _reject(books, place, report, rule)
     else:
-        found = _listing_of(books, key, report, row.conflict) if trade is None else None  # It has settled and retired.
-        charges = lacking_charges(books, report, found[1].charges) if found else []
-        if found and not _bar_to_charges(books, place, report, charges):
-            books.put(KeyedInstruction, found[0], None)
-            pay_or_owe_charges(books, place, identifier, charges)
         terminate(books, place, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
+
+
+def _pay_for_retired_trade(books: Books, place: BlockContext, key: TradeKey, report: TradeRecord) -> str:
+    """Pay the charges of a report in doubt that its retired trade lacked. Return why they cannot be paid, or ""."""
+    kept = books.row(KeyedInstruction, _kept_key(key, report.row.conflict))
+    charges = lacking_charges(books, report, kept.charges if kept else ())
+    if kept is None and charges:
+        return "its trade has retired, and may have paid its charges"
+    if rule := _bar_to_charges(books, place, report, kept.legs if kept else (), charges):
+        return rule
+    _unlist_reported(books, key, report, report.row.conflict)
+    pay_or_owe_charges(books, place, report.id, charges)
+    return ""
 
 
 def place_allocations(books: Books, place: BlockContext, block: bytes, allocations: Sequence[bytes]) -> None:
