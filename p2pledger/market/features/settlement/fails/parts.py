@@ -254,16 +254,14 @@ def add_piece(
 ) -> bytes:
     """Create a part or an allocation as a copy of an instruction with other legs, and return its identifier.
 
-    The copy is not scheduled. Both instructions of a matched pair are copied. ``reference`` is the pair's common one.
+    The copy is not scheduled. Both instructions of a matched pair are copied. ``reference`` is the pair's common one,
+    which names the principal's copy, and so the trade.
     """
     suffix = f"/{number}"
     for source in filter(None, (identifier, row.pair)):
         whole, piece = require_instruction(books, source), part_id(source, number)
-        name = (
-            (reference or whole.name or source.hex()[:8])
-            .encode()[: _REFERENCE_BYTES - len(suffix)]
-            .decode(errors="ignore")
-        )
+        name = (reference if source == identifier else "") or whole.name or source.hex()[:8]
+        name = name.encode()[: _REFERENCE_BYTES - len(suffix)].decode(errors="ignore")
         pair = whole.pair and part_id(whole.pair, number)
         whole = replace(whole, links=b"", stated_digest=b"", added_charges=())
         write_legs(
