@@ -36,6 +36,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import AssetFlag, Table
+from p2pledger.engine.ledger.trade_records import stored_table
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.money import Money as MoneyRow
@@ -306,11 +307,14 @@ class Stage:
         """Execute the next block in the reference core, after copying the rows that changed since its last one."""
         if self.mirrored is not self.version:
             with self.reference.branch() as branch:
-                for row in changed_rows(self.mirrored, self.version):
-                    if row.after is None:
-                        branch.delete(row.table, row.key)
-                    else:
-                        branch.put(row.table, row.key, row.after)
+                for table in map(stored_table, self.version.changed_tables(self.mirrored)):
+                    last = None
+                    while page := self.version.changes(self.mirrored, table, last, 1_000):
+                        for last, _, row in page:
+                            if row is None:
+                                branch.delete(table, last)
+                            else:
+                                branch.put(table, last, row)
                 self.reference = branch.commit()
         plain = [_reference.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
         repeated = execute_block(self.reference, plain, header=at, spec=self.spec)

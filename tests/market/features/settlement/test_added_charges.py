@@ -8,12 +8,14 @@ from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement.views.reports import cash_flows, exposure
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instructions import Cancel, Leg
-from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
+from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.views import InstructionStatement
 from tests.market.closing import close
+from tests.market.features.governance.council import enact
 from tests.market.features.netting import house
 from tests.market.features.netting.house import cleared
 from tests.market.features.settlement.charging import add_duty
@@ -21,7 +23,7 @@ from tests.market.features.settlement.fails import ALICE, BOB, CSDC, DAVE, allow
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.reading.queries import asked
 from tests.market.small_market import key
-from tests.market.trading import TODAY, at, instruct
+from tests.market.trading import TODAY, at, instruct, salt
 
 COURT = account("court")
 
@@ -69,16 +71,36 @@ def test_a_cancelled_trade_is_charged_only_after_a_part(has_part):
     assert (world.free("court", CASH) - before, owed(world)) == (320 * has_part, [])
 
 
+def customers_of_bob(world, count, cash):
+    """Return funded sub-accounts, for which Bob's keys sign."""
+    enact(world, to.SetRoles(BOB, (RoleNumber.BROKER,)))
+    world.do(RegisterAccount(BOB, BOB, CSDC, Tier.BROKER, AccountKind.OMNIBUS), "bob", "csdc")
+    openings = [OpenSubAccount(BOB, salt(), account(name)) for name in ("carol", "dave", "broker")[:count]]
+    world.do(openings, "bob")
+    world.do([Issue(CASH, each.id, cash) for each in openings], "icbc")
+    return [each.id for each in openings]
+
+
+def test_an_account_with_its_own_keys_leaves_its_share_of_an_added_charge_to_the_block():
+    world = market()
+    world.do(Issue(CASH, fund := world.open("bob", "first"), 60_500), "icbc")
+    trade, before = sold(world, 12, 60_000), world.free("bob", CASH)
+    add_duty(world, trade, 301)
+    world.do(AllocateBlock(trade, BOB, SHARE, (Allocation(fund, 12),), (ALICE,)), "bob", "alice", "first")
+    run(world, at(TODAY, 15))
+    assert world.books.holding(CASH, fund).free == 500
+    assert (before - world.free("bob", CASH), world.free("court", CASH), owed(world)) == (301, 301, [])
+
+
 @pytest.mark.parametrize("is_late", [False, True], ids=["before the allocation", "afterwards"])
 def test_the_accounts_of_a_block_share_its_added_charges(is_late):
     world = market()
-    funds = [world.open("bob", name) for name in ("first", "second", "third")]
-    world.do([Issue(CASH, each, 20_500) for each in funds], "icbc")
+    funds = customers_of_bob(world, 3, 20_500)
     trade, before = sold(world, 12, 60_000), world.free("bob", CASH)
     if not is_late:
         add_duty(world, trade, 301)
     shares = tuple(Allocation(each, 4) for each in funds)
-    world.do(AllocateBlock(trade, BOB, SHARE, shares, (ALICE,)), "bob", "alice", "first", "second", "third")
+    world.do(AllocateBlock(trade, BOB, SHARE, shares, (ALICE,)), "bob", "alice")
     if is_late:
         add_duty(world, trade, 301)
     run(world, at(TODAY, 15))
@@ -110,9 +132,7 @@ def test_exposure_and_the_cash_ladder_have_it_for_its_two_ends_only():
 def block_with_funds():
     """Return a market, a block of 12 shares whose buyer has stated a duty of 30, and its allocation to two funds."""
     world = market()
-    funds = [world.open("bob", name) for name in ("first", "second")]
-    entries = [RegisterAccount(each, BOB, CSDC, Tier.INVESTOR, AccountKind.OWN) for each in funds]
-    world.do([*entries, *(Issue(CASH, each, 700) for each in funds)], "bob", "first", "second", "csdc", "icbc")
+    funds = customers_of_bob(world, 2, 700)
     world.do(sale := booking(ALICE, BOB, "B", 12), "alice")
     world.do(booking(BOB, BOB, "B", 12, duty=30), "bob")
     return (
@@ -134,9 +154,9 @@ def booking(by, buyer, reference, quantity, duty=0):
 def test_an_allocation_pays_its_share_once(is_early, duty):
     world, funds, allocation = block_with_funds()
     steps = [
-        (allocation, "bob", "alice", "first", "second"),
+        (allocation, "bob", "alice"),
         (booking(ALICE, BOB, "B/1", 4), "alice"),
-        (replace(booking(BOB, funds[0], "B/1", 4, duty), by=funds[0]), "bob", "first"),
+        (replace(booking(BOB, funds[0], "B/1", 4, duty), by=funds[0]), "bob"),
     ]
     for step in steps[::-1] if is_early else steps:
         world.do(*step)

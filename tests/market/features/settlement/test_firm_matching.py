@@ -139,8 +139,8 @@ def test_blotters_and_a_venue_settle_a_trade_once_in_any_order(position, rules_v
     entries = [(sale(reference="T"), "alice"), (purchase(reference="T"), "bob")]
     for made, signer in (*entries[:position], (trade, "sse"), *entries[position:]):
         world.do(made, signer)
-    assert {state_of(world, made) for made, _ in entries} == {"matched" if position == 2 else "linked"}
     assert (state(world, trade.id).rule == REPEATS_TRADE) == (is_dropped := (position, rules_version) == (2, 8))
+    assert {state_of(world, made) for made, _ in entries} == {"matched" if is_dropped else "linked"}
     assert (bought(world), world.free("sse", CASH)) == (7, 0 if is_dropped else 3)
     assert all(state(world, made.id).final.height for made, _ in entries)
 
