@@ -72,13 +72,13 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
     return drawn
 
 
-def late_match(room: Room) -> list[Operation]:
+def late_match(room: Room, *, may_charge: bool = True) -> list[Operation]:
     """A trade that is matched two days late, and its price or a correction of it."""
     day, (asset, seller, free) = room.today - 2, room.holding((BOND, SHARE))
     buyer, series = room.other(seller), (account("sse"), asset_text(asset), day)
     legs = Leg(seller, buyer, asset, free + room.pick((0, 1_000))), Leg(buyer, seller, CASH, 1_001)
     made = Instruct(buyer, room.salt(), Origin.PARTY, seller, "", day, day, MARKET, 0, 2, legs)
-    made = with_charges(room, made)
+    made = with_charges(room, made) if may_charge else made
     value, is_known = room.pick(("5", "50", "70")), room.books.row(PublishedValue, published_key(*series))
     price = CorrectValue(*series, value, "typing error") if is_known else PublishValue(*series, value)
     return [*_market(room, asset)[:2], price, made, Affirm(made.id, seller, made.digest)]

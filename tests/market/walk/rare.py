@@ -219,7 +219,7 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task requeue_all": _kinds(fails.SetPriority),
     "scheduled task serve_queue": _kinds(fails.SetPriority),
     "scheduled task retry_queued": _kinds(fails.SetPriority),
-    "scheduled task restate_penalties": late_match,
+    "scheduled task restate_penalties": lambda room: late_match(room, may_charge=False),
     "scheduled task watch_cut_off": _kinds(fails.AuthorisePenalties),
     "scheduled task default": _kinds(netting.DeclareDefault),
     "scheduled task guardians": _kinds(recovery.SetRecovery),

@@ -23,7 +23,7 @@ from p2pledger.primitives.text.rates import read_rate
 from tests.market.features.corporate_actions.servicing import told
 from tests.market.market_world import BOND, CASH, SHARE, START_MS
 from tests.market.sides.market import CALENDAR, Market, cash_text
-from tests.market.sides.model import VENUE, Terms, firm_of
+from tests.market.sides.model import OTC, VENUE, Terms, firm_of
 from tests.market.sides.queue.penalties import PenaltyId
 from tests.market.sides.queue.rules import MAX_PRICE_AGE_DAYS
 from tests.market.sides.world_market import WorldMarket
@@ -87,7 +87,8 @@ class Product:
         firm = firm_of(sender)
         other = terms.counterparty_of(firm)
         self.traders |= {*terms.accounts, *terms.firms}
-        side = self.instructions[firm, terms.common_reference] = self._side(sender, other, terms.with_account(other))
+        side = replace(self._side(sender, other, terms.with_account(other)), otc=terms.place == OTC)
+        self.instructions[firm, terms.common_reference] = side
         return side, firm
 
     def correct(self, sender, terms):

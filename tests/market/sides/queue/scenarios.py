@@ -6,7 +6,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from tests.market.sides.books import step
-from tests.market.sides.model import VENUE, Terms, firm_of
+from tests.market.sides.model import OTC, VENUE, Terms, firm_of
 from tests.market.sides.queue.rules import DAY, HOUR, MINUTE, Rules, is_business_day, time_text
 
 MARKETS = {Rules(True, True): 5, Rules(False, True): 4, Rules(True, False): 1, Rules(False, False): 1}
@@ -129,7 +129,7 @@ class _Draw:
         return max(self.add(self.booking_time(terms), "affirm", name, account) for account in terms.accounts)
 
     def draw_sides(self, terms, senders):
-        times = []
+        times, terms = [], terms._replace(place=OTC)  # Otherwise a venue's equal trade would put a side in doubt.
         for error, sender in enumerate(senders, 1):
             time = self.booking_time(terms)
             if self.chance(0.08):
