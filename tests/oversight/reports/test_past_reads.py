@@ -74,5 +74,5 @@ def test_a_past_height_is_read_in_part(tmp_path, monkeypatch) -> None:
             if not read.has_indexes:
                 ways.add((Table.INSTRUCTIONS in scanned, any(row.due_kind == DueKind.CYCLE for _, row in rows)))
         assert ways >= {(False, False), (True, True)}
-        assert set(prefixes) == {trades[0].id[:1], trades[1].id[:1]}
+        assert set(prefixes) == {trades[0].id[:1], core.trade_records.generation_of(1)}  # A record holds the legs.
         assert len(prefixes) == 6, "one subtree of the rows, pointers and stored rows, for each table"
