@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import pytest
@@ -53,7 +54,7 @@ def test_a_client_of_0_5_0_is_refused_only_the_transactions_of_version_8(p2pledg
 
 
 @pytest.mark.slow
-def test_a_client_of_0_6_0_reads_and_sends_transactions_of_version_8_under_later_rules(p2pledger, tmp_path):
+def test_a_client_of_0_6_0_is_refused_only_the_transactions_of_version_9(p2pledger, tmp_path):
     """It offers wire version 4. A node that chose an earlier one would refuse it these blocks."""
     program = program_of("451179b2")
     with sync.Cluster(1, processes=False, index=False, rules=8, overrides={"epoch_blocks": 16}) as cluster:
@@ -65,3 +66,11 @@ def test_a_client_of_0_6_0_reads_and_sends_transactions_of_version_8_under_later
         assert "a repeat" in run_old("tx", "transfer", *PAYMENT, "--once", "dated").stdout
         assert run_old("tx", "transfer", *PAYMENT, "--once", "new", "--reference", "INV-2").returncode == 0
         assert ledger.transfer(*PAYMENT, once="new", reference="INV-2").check().is_repeat
+        legs = "broker-1,broker-2,CND100000017@CSDC,7; broker-2,broker-1,CNY@ICBC,700"
+        today = datetime.now(UTC).date()
+        day = str(today + timedelta(days=9 - today.weekday()))  # Next week's Wednesday.
+        terms = {"counterparty": "broker-2", "own_reference": "S-1", "trade_day": day, "settle_day": day, "legs": legs}
+        placed = ledger.market.instruct(by="broker-1", otc=True, **terms).check()
+        shown = run_old("block", "show", placed.height)
+        assert (shown.stdout, "rules version 9: upgrade p2pledger" in shown.stderr) == ("", True)
+        assert "internal error" not in shown.stderr

@@ -47,8 +47,8 @@ if not TYPE_CHECKING:
 
 _MAX_LOOKUPS: Final = 4_096
 _MAX_PROOFS: Final = 64
-_RULES_8_WIRE_VERSION: Final = 4
-_LAST_RULES_OF_OLDER_CLIENTS: Final = 7
+_LAST_READABLE_RULES: Final = {1: 7, 2: 7, 3: 7, 4: 8}
+"""By earlier wire version, the last rules version whose transactions its clients may be sent."""
 _HEAVY_KINDS: Final = ("transactions", "snapshot", LOG_QUERY)
 """Queries whose answers read a whole block, or from the disk."""
 PIPELINED_KINDS: Final = ("snapshot", LOG_QUERY)
@@ -183,11 +183,12 @@ def answer_block_ages(query: Query, node: Node, now_ms: int) -> Answer:
 
 def refuse_undecodable_batch(node: Node, wire_version: int, reply: Answer) -> Answer:
     """Replace the answer to ``batch`` if the client's release cannot decode it, and would report an internal error."""
-    if reply.code or wire_version >= _RULES_8_WIRE_VERSION or node.next_rules_version <= _LAST_RULES_OF_OLDER_CLIENTS:
+    readable = _LAST_READABLE_RULES.get(wire_version)
+    if reply.code or readable is None or node.next_rules_version <= readable:
         return reply
     genesis, (data,) = node.genesis, reply.result
     rules_version = core.scan_batch(data, genesis.network_id, limits_of(genesis.parameters)).rules_version
-    if rules_version <= _LAST_RULES_OF_OLDER_CLIENTS:
+    if rules_version <= readable:
         return reply
     sentence = f"a block has transactions of rules version {rules_version}: upgrade p2pledger here to read them"
     return Answer(reply.request, "client_too_old", (sentence,))
