@@ -612,7 +612,10 @@ ABOUT_TASKS: Final = {
     "retry_task": (
         "'p2pledger party parked WHO' lists the parked tasks, and 'p2pledger party retry-task' runs one again"
     ),
-    "correct_instruction": "'p2pledger instruction breaks WHO' shows both sides; 'instruction correct' changes yours",
+    "correct_instruction": (
+        "'p2pledger instruction show ID' says why it waits, and 'instruction breaks WHO' shows both sides of a break; "
+        "'instruction correct' changes yours"
+    ),
     "compare": (
         "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects. "
         "For a venue's report, give its identifier to 'instruction cancel' or 'instruction affirm --separate on'"

@@ -149,6 +149,22 @@ async def test_a_reference_shared_with_a_report_in_doubt_cancels_neither(cluster
         assert await place_of(seller, own) == (VENUE, "matched")
 
 
+async def test_a_side_states_only_one_place(cluster, tmp_path, p2pledger):
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, _):
+        done = await enter(seller, "S-1", 7, "--venue", VENUE, "--otc", "on")
+        assert (done.code, "venue and otc exclude each other" in done.talk) == (2, True)
+
+
+async def test_a_side_that_a_limit_stops_is_not_told_to_wait_for_an_affirmation(cluster, tmp_path, p2pledger):
+    async with connect(cluster.directory) as ledger:
+        (await ledger.market.set_limit(grantor=SELLER, account=BUYER, kind="counterparty", asset=CASH, limit=1)).check()
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer):
+        await enter(seller, "S-1", 7)
+        assert "waits for the removal of an obstacle" in (await enter(buyer, "B-1", 7)).data
+        shown = await buyer.run("instruction", "show", "B-1")
+        assert f"counterparty limit in {CASH}; the ledger tries again" in " ".join(shown.data.split())
+
+
 async def test_a_repeated_own_reference_is_advised_to_correct_the_side(cluster, tmp_path, p2pledger):
     async with open_firms(cluster, tmp_path, p2pledger) as (seller, _):
         await enter(seller, "S-1", 7)

@@ -95,7 +95,10 @@ async def _instruction(client: Client, operation: Any) -> str:
             return f"the place of trade of {about}, which equals a trade that you have not booked: {step}"
     if line.matching == "unmatched" and line.code != "CMIS":
         from p2pledger.client.api.own_sides import fetch_side_status
+        from p2pledger.market.features.settlement.rows import LINK_REFUSED, MATCH_REFUSED
 
+        if line.rule.startswith(MATCH_REFUSED) or line.rule == LINK_REFUSED:
+            return f"the removal of an obstacle, such as a limit, that stops {about}: 'instruction show' says more"
         if (side := await fetch_side_status(client, line.id)) and side.state == "conflicting":
             return f"a correction of {about}: it differs from the trade with its common reference"
     if others := " and ".join(name for each, name in named.items() if not each.affirmed):

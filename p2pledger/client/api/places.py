@@ -69,7 +69,10 @@ async def fetch_venues(client: Queries, security: bytes) -> tuple[VenueName, ...
 
 
 async def require_places_in_force(client: Queries, operation: Operation) -> None:
-    """Raise InvalidInput ``not_in_force``, naming the field, for a side whose place the rules do not know yet."""
+    """Raise InvalidInput for a side with two places, or with one that the rules do not know yet (``not_in_force``)."""
+    if getattr(operation, "venue", b"") and getattr(operation, "otc", False):
+        why = "a trade is made at a venue or over the counter"
+        raise InvalidInput("the fields venue and otc exclude each other", why=why, hint="Give one", code="usage")
     field = "venue" if getattr(operation, "venue", b"") else "otc" if getattr(operation, "otc", False) else ""
     if not field or Gate.PLACE_OF_TRADE.applies(client.genesis.rules):
         return

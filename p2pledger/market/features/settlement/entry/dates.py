@@ -19,10 +19,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.market.calendars import Lateness
-from p2pledger.primitives.market.instructions import (
-    Instruct,
-    Origin,
-)
+from p2pledger.primitives.market.instructions import Instruct, Origin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 

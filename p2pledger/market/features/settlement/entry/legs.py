@@ -28,9 +28,7 @@ from p2pledger.market.features.settlement.legacy.account_matching import match_b
 from p2pledger.market.features.settlement.matching.firms import write_labels
 from p2pledger.market.features.settlement.matching.late_sides import may_match_late, require_present_units
 from p2pledger.market.features.settlement.matching.placing import place_instruction
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    subject_of,
-)
+from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.matching.venue_reports import place_report, without_authority
 from p2pledger.market.features.settlement.rows import (
     NEVER,
@@ -46,11 +44,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import (
-    Leg,
-    Origin,
-    legs_digest,
-)
+from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason

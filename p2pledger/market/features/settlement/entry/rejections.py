@@ -12,17 +12,11 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import list_cancellation
-from p2pledger.market.features.settlement.agreement import (
-    terminate,
-)
+from p2pledger.market.features.settlement.agreement import terminate
 from p2pledger.market.features.settlement.entry.holds import holders_of_firm
 from p2pledger.market.features.settlement.entry.unmatched import with_expiry
 from p2pledger.market.features.settlement.fails.outages import extended
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    key_of,
-    list_side,
-    unlist,
-)
+from p2pledger.market.features.settlement.matching.trade_keys import key_of, list_side, unlist
 from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
     MAX_UNMATCHED_DAYS,

@@ -19,20 +19,11 @@ from p2pledger.market.features.settlement.indexes import (
     side_subjects,
 )
 from p2pledger.market.features.settlement.matching.match_index import MAX_SIMILAR
-from p2pledger.market.features.settlement.rows import (
-    InstructionRow,
-    LegRow,
-    legs_of,
-)
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
-from p2pledger.primitives.market.instructions import (
-    Instruct,
-    Leg,
-    message_salt,
-    own_reference_salt,
-)
+from p2pledger.primitives.market.instructions import Instruct, Leg, message_salt, own_reference_salt
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 

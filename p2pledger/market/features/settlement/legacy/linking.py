@@ -7,9 +7,7 @@ from contextlib import suppress
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.market.features.settlement.agreement import (
-    is_live,
-)
+from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.entry.holds import pass_holds
 from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
 from p2pledger.market.features.settlement.matching.comparing import is_between_firms, states_all_deliveries
@@ -39,9 +37,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import (
-    Origin,
-)
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 

@@ -44,9 +44,7 @@ from p2pledger.market.features.settlement.rows import (
     require_participant,
 )
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.market.instructions import (
-    Origin,
-)
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 
 

@@ -184,7 +184,7 @@ def _match_or_wait(books: Books, place: BlockContext, side: TradeRecord, last: b
             books.roll_back_to(mark)
             place.effort.is_unusual = True
             match_index.add(books, other.id, statement_of(books, other.id, other.row, with_accounts=True))
-            row = replace(row, rule=truncate_rule_name(f"{MATCH_REFUSED}: {refusal.rule}"))
+            row = replace(row, rule=truncate_rule_name(MATCH_REFUSED + refusal.rule))
             put_instruction(books, other.id, replace(other.row, rule=row.rule))
             retry_later(books, place, side)
         else:

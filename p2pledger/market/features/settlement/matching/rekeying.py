@@ -17,12 +17,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, WorkMeter
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import Rekeying, rekeying_key
 from p2pledger.market.conditions.retired import horizon_day
-from p2pledger.market.features.settlement.agreement import (
-    is_live,
-    require_able_to_trade,
-    stop_waiting,
-    terminate,
-)
+from p2pledger.market.features.settlement.agreement import is_live, require_able_to_trade, stop_waiting, terminate
 from p2pledger.market.features.settlement.fails.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
 from p2pledger.market.features.settlement.legacy import placing as legacy_placing
@@ -42,12 +37,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 )
 from p2pledger.market.features.settlement.matching.venue_reports import place_report
 from p2pledger.market.features.settlement.record import record_of
-from p2pledger.market.features.settlement.rows import (
-    InstructionRow,
-    IsoReason,
-    Processing,
-    require_instruction,
-)
+from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Processing, require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.primitives.chain.versions import Gate

@@ -28,20 +28,13 @@ from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.charges import label_charges, principal_legs
 from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.record import record_of
-from p2pledger.market.features.settlement.rows import (
-    InstructionRow,
-    LegRow,
-    legs_of,
-    require_instruction,
-)
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
-from p2pledger.primitives.market.instructions import (
-    Origin,
-)
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since

@@ -24,11 +24,7 @@ from p2pledger.market.features.settlement.matching.near_matches import (
     rival_group,
 )
 from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.rows import (
-    InstructionRow,
-    legs_of,
-    require_instruction,
-)
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.memo import Memo
 from p2pledger.primitives.chain.versions import Gate

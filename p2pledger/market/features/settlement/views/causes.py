@@ -14,14 +14,7 @@ from p2pledger.market.features.settlement.market_claims import MarketClaim
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, reference_of_side
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause, Movement
-from p2pledger.market.reading.causes import (
-    Delivery,
-    ExecutedBlock,
-    Explanation,
-    LegCauses,
-    action_text,
-    delivery_of,
-)
+from p2pledger.market.reading.causes import Delivery, ExecutedBlock, Explanation, LegCauses, action_text, delivery_of
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import asset_text

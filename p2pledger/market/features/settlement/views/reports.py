@@ -10,11 +10,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionStatus
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.feature import (
-    CashFlow,
-    Receivable,
-    direction,
-)
+from p2pledger.market.feature import CashFlow, Receivable, direction
 from p2pledger.market.features.settlement.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from p2pledger.engine.ledger.rule import MAX_RULE_BYTES
 from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.matching.match_index import find_counterpart
 from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.record import record_of
-from p2pledger.market.features.settlement.rows import (
-    BEING_REGISTERED,
-    MATCH_REFUSED,
-    InstructionRow,
-)
+from p2pledger.market.features.settlement.rows import BEING_REGISTERED, MATCH_REFUSED, InstructionRow
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -62,12 +59,19 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
         return None
     if find_counterpart(books, statement_of(books, identifier, row, with_accounts=True)) is None:
         return None
-    return Wait("OTHR", f"its counterpart waits too, but {row.rule}; the ledger tries again", "wait")
+    obstacle = row.rule.removeprefix(MATCH_REFUSED)
+    if len(row.rule.encode()) == MAX_RULE_BYTES:  # The last word may be cut off.
+        obstacle = obstacle.rpartition(" ")[0]
+    sentence = f"its counterpart waits too, but its match is refused: {obstacle}; the ledger tries again"
+    return Wait("OTHR", sentence, "wait")
 
 
 def _doubt(read: Reading, trade: bytes) -> Wait:
     if (row := read.books.row(InstructionRow, trade)) and not row.place_of_trade:
         choice = "if it is, give that reference; if not, give another, and declare it over the counter"
         return Wait("OTHR", f"it may be the allocation {row.reference}: {choice}", "correct_instruction")
+    if row is None:
+        choice = "if it is, cancel your side; if not, give its place of trade and its own common reference"
+        return Wait("OTHR", f"it may be the retired trade {trade.hex()[:16]}: {choice}", "correct_instruction")
     choice = "correct it with that trade's venue or reference, or as over the counter"
     return Wait("OTHR", f"it may be the reported trade {trade.hex()[:16]}: {choice}", "correct_instruction")
