@@ -22,6 +22,8 @@ from p2pledger._reference.values import (
 
 TRANSACTION_TAG = b"p2pl.tx1"
 TRANSACTION_SIGNATURE_TAG = b"p2pl.ts1"
+BUNDLE_NODE_TAG = b"p2pl.bn1"
+BUNDLE_SIGNATURE_TAG = b"p2pl.bu1"
 BATCH_TAG = b"p2pl.ba1"
 OBJECT_TAG = b"p2pl.ob1"
 
@@ -52,6 +54,8 @@ ONCE_RULES = 7
 ONCE_DATED = 2
 ONCE_TIMES_BYTES = 16
 DATED_ONCE_RULES = 8
+BUNDLE_RULES = 9
+MAX_PATH_HASHES = 8
 BULK = PLAIN | ALONE | {34, 50, 52, PLACE_OFFER, CROSS}
 
 
@@ -75,6 +79,17 @@ class Row:
     public_keys: bytes
     signatures: bytes
     once: bytes = b""
+    path: bytes = b""
+
+    @property
+    def message(self) -> bytes:
+        """The bytes that the signers have signed: the identifier or, in a bundle, the root that the path leads to."""
+        if not self.path:
+            return TRANSACTION_SIGNATURE_TAG + self.id
+        node = sha256(BUNDLE_NODE_TAG + self.id)
+        for at in range(0, len(self.path), 32):
+            node = sha256(BUNDLE_NODE_TAG + b"".join(sorted((node, self.path[at : at + 32]))))
+        return BUNDLE_SIGNATURE_TAG + node
 
     @property
     def is_simple(self) -> bool:
@@ -187,7 +202,7 @@ class Columns:
         self.public_keys = b"".join([row.public_keys for row in rows])
         self.signatures = b"".join([row.signatures for row in rows])
         self.signature_count = len(self.public_keys) // 32
-        self.messages = [TRANSACTION_SIGNATURE_TAG + row.id for row in rows for _ in range(len(row.public_keys) // 32)]
+        self.messages = [row.message for row in rows for _ in range(len(row.public_keys) // 32)]
         self.maker = maker
         self.epoch = epoch
         self.sequence = sequence
@@ -334,10 +349,19 @@ def _read_once(reader: Reader, operation_count: int) -> bytes:
     return once
 
 
+def _read_path(reader: Reader) -> bytes:
+    start = reader.position
+    path = reader.binary(32, 32 * MAX_PATH_HASHES)
+    if len(path) % 32:
+        raise MalformedBytes("bad_form", start)
+    return path
+
+
 def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signature_room: int) -> Row:
     """Reads one signed transaction; `signature_room` is how many signatures the batch may still have."""
     start = reader.position
-    reader.fields(2)
+    is_bundled = reader.data[start : start + 1] == b"\x93"
+    reader.fields(2 + is_bundled)
     body_at = reader.position
     has_once = reader.data[body_at : body_at + 1] == b"\x98"
     reader.versioned(7 + has_once)
@@ -373,6 +397,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
             raise MalformedBytes("signatures_unsorted", at)
         public_keys.append(public_key)
         signatures.append(reader.binary(64))
+    path = _read_path(reader) if is_bundled else b""
     if reader.position - start > limits.max_transaction_bytes:
         raise MalformedBytes("too_large", start)
     # The bulk path reads an operation's first schema only, but both of transfer, instruct, affirm and take_offer.
@@ -399,8 +424,9 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         or is_approved_step
         or all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
         or all(number in TOGETHER for number in codes),
-        rules_version=max(once_rules, *(rules_version for _, rules_version, _ in found)),
+        rules_version=max(once_rules, BUNDLE_RULES * is_bundled, *(rules_version for _, rules_version, _ in found)),
         once=once,
+        path=path,
         public_keys=b"".join(public_keys),
         signatures=b"".join(signatures),
     )

@@ -97,6 +97,7 @@ struct p2l_row {
     uint32_t fee_payer_at, operations_at, operation_count;
     uint32_t once_at; /* of the idempotency key, which ends the body; 0 without one */
     uint32_t first_signature, signature_count;
+    uint32_t path_hashes; /* of the path to its bundle's root, which ends the signed transaction; 0 if it is signed alone */
     uint32_t plain; /* transfers, locks and releases alone */
     uint32_t bulk;  /* these, allocations, crossings, standing offers, instructions, trading orders and entries */
     uint32_t groups; /* the P2L_SIMPLE_ groups that have all of its operations */
@@ -146,6 +147,9 @@ void p2l_columns_root(const struct p2l_columns *columns, uint8_t root[32]);
  * of its bytes; code 0 stands for the signed transaction itself. */
 enum { P2L_COSTS = 256 * 8 };
 uint64_t p2l_columns_work(const struct p2l_columns *columns, size_t index, const uint8_t costs[P2L_COSTS]);
+/* What the signers of each transaction have signed: a tag and a hash (verify.c). */
+enum { P2L_SIGNED_MESSAGE = 8 + 32, P2L_MAX_PATH_HASHES = 8 };
+void p2l_columns_messages(const struct p2l_columns *columns, uint8_t *messages);
 /* Verifies all signatures of scanned columns together (verify.c). flags, for one columns after the other: one for the
  * maker's signature, if there is one, then one for each signature, then one for each transaction, which is 1 if those of
  * all its signatures are. */

@@ -260,6 +260,21 @@ static int read_once(struct p2l_reader *reader, struct p2l_row *row)
     return 1;
 }
 
+static int read_path(struct p2l_reader *reader, struct p2l_row *row)
+{
+    const size_t start = reader->position;
+    const uint8_t *bytes;
+    if (!p2l_read_binary(reader, 32, 32 * P2L_MAX_PATH_HASHES, &bytes))
+        return 0;
+    const size_t size = (size_t)(reader->data + reader->position - bytes);
+    if (size % 32 != 0)
+        return p2l_refuse(reader, P2L_BAD_FORM, start);
+    row->path_hashes = (uint32_t)(size / 32);
+    if (row->rules_version < GATE_BUNDLES)
+        row->rules_version = GATE_BUNDLES;
+    return 1;
+}
+
 /* Room for one more item of `size` bytes, doubling; never more than the scanned bytes justify. */
 static int grow(void *array, size_t wanted, size_t size)
 {
@@ -310,7 +325,8 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
 
     if (!row_add(columns, &row))
         return P2L_NO_MEMORY;
-    if (!p2l_read_fields(reader, 2))
+    const int is_bundled = start < reader->end && reader->data[start] == 0x93;
+    if (!p2l_read_fields(reader, is_bundled ? 3 : 2))
         return P2L_MALFORMED;
     body_at = reader->position;
     const int has_once = body_at < reader->end && reader->data[body_at] == 0x98;
@@ -376,6 +392,9 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
         if (!signature_add(columns, public_key, signature))
             return P2L_NO_MEMORY;
     }
+    row->path_hashes = 0;
+    if (is_bundled && !read_path(reader, row))
+        return P2L_MALFORMED;
     if (reader->position - start > limits->transaction_bytes) {
         p2l_refuse(reader, P2L_TOO_LARGE, start);
         return P2L_MALFORMED;

@@ -13,6 +13,8 @@ __all__ = [
     "BATCH_SIGN_TAG",
     "BATCH_TAG",
     "BLOCK_TAG",
+    "BUNDLE_NODE_TAG",
+    "BUNDLE_SIGN_TAG",
     "COMMITMENT_TAG",
     "CONSENT_TAG",
     "CONTACT_TAG",
@@ -64,6 +66,8 @@ __all__ = [
 
 TRANSACTION_TAG: Final = b"p2pl.tx1"
 TRANSACTION_SIGN_TAG: Final = b"p2pl.ts1"
+BUNDLE_NODE_TAG: Final = b"p2pl.bn1"
+BUNDLE_SIGN_TAG: Final = b"p2pl.bu1"
 BATCH_TAG: Final = b"p2pl.ba1"
 BATCH_SIGN_TAG: Final = b"p2pl.bs1"
 BLOCK_TAG: Final = b"p2pl.bl1"

@@ -130,7 +130,8 @@ def scan_operations(core: ModuleType, rng: random.Random) -> Any:
         if rng.random() < 0.8:
             operations[0] = twisted(operations[0], rng)
         content = [*content[:6], operations]
-        transaction = [content, signatures] if rng.random() < 0.9 else twisted([content, signatures], rng)
+        transaction = [content, signatures, *[rng.randbytes(16 * rng.randrange(20))] * (rng.random() < 0.3)]
+        transaction = transaction if rng.random() < 0.9 else twisted(transaction, rng)
         items.append(b.pack(transaction))
     columns, refused = core.scan_transactions(items, b.NETWORK, b.LIMITS)
     whole = b"\x92" + core.encode_batch(b.NETWORK, b.MAKER, 1, 2, items) + b"\xc4\x40" + bytes(64)

@@ -184,7 +184,7 @@ REFUSED_FORMS: dict[str, tuple[Any, str]] = {
     "signatures unsorted": ([b.body([TRANSFER], A), SIGNED_BACKWARDS], "signatures_unsorted"),
     "signed twice": ([b.body([TRANSFER], A), [[b"\1" * 32, bytes(64)]] * 2], "signatures_unsorted"),
     "signature of 63 bytes": ([b.body([TRANSFER], A), [[b"\1" * 32, bytes(63)]]], "bad_form"),
-    "a field too many": ([*one(TRANSFER), 1], "bad_form"),
+    "a field too many": ([*one(TRANSFER), bytes(32), 1], "bad_form"),
     "no array": (b"bytes", "wrong_type"),
 }  # fmt: skip
 

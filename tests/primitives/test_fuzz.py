@@ -25,7 +25,8 @@ from tests.primitives import samples
 def through_transaction(data: bytes) -> bytes:
     decoded = SignedTransaction.decode(data)
     assert decoded.id == decoded.transaction.id
-    return b"\x92" + decoded.transaction.encode() + encode(decoded.signatures)
+    signed = decoded.transaction.encode() + encode(decoded.signatures)
+    return b"\x93" + signed + encode(decoded.path) if decoded.path else b"\x92" + signed
 
 
 def through_policy(data: bytes) -> bytes:

@@ -385,6 +385,8 @@ def _execute_one(
         return refused(Reason.NOT_IN_FORCE)
     if (once := transaction.once) and not place.has(Gate.KEYS_EXPIRE if once.latest_ms else Gate.IDEMPOTENCY_KEYS):
         return refused(Reason.NOT_IN_FORCE)
+    if signed.path and not place.has(Gate.BUNDLES):
+        return refused(Reason.NOT_IN_FORCE)
 
     # Rule 1: validity.
     if transaction.valid_until < place.height:

@@ -391,7 +391,7 @@ def _is_signed(data: bytes, final: FinalState) -> bool:
     signed = SignedTransaction.decode(data, limit_bytes=parameters.max_transaction_bytes)
     if len(signed.signatures) > parameters.max_signatures:
         raise PeerFault(f"a transaction may have at most {parameters.max_signatures} signatures", code="malformed")
-    message = signed.transaction.message
+    message = signed.message
     return all(verify(key, signature, message) for key, signature in signed.signatures)
 
 

@@ -124,6 +124,8 @@ cdef extern from "p2l.h" nogil:
     int p2l_is_simple(const p2l_row *row, int with_groups, int with_entries)
     uint64_t p2l_columns_work(const p2l_columns *columns, size_t index, const uint8_t *costs)
     void p2l_columns_root(const p2l_columns *columns, uint8_t *root)
+    enum: P2L_SIGNED_MESSAGE
+    void p2l_columns_messages(const p2l_columns *columns, uint8_t *messages)
     int p2l_columns_verify(const p2l_columns **all, size_t number, uint8_t *flags)
     int p2l_transactions_scan(p2l_columns *columns, const size_t *sizes, size_t count, const uint8_t *network,
                               const p2l_limits *limits, int *refusals)

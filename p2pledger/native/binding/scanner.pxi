@@ -77,10 +77,13 @@ cdef class Columns:
     def messages(self):
         cdef size_t i
         cdef list messages
+        cdef bytes joined
         if self._messages is None:
             messages = []
+            joined = PyBytes_FromStringAndSize(NULL, <Py_ssize_t> (P2L_SIGNED_MESSAGE * self.native.count))
+            p2l_columns_messages(&self.native, <uint8_t *> PyBytes_AS_STRING(joined))
             for i in range(self.native.count):
-                message = b"p2pl.ts1" + copied(self.native.ids + 32 * i, 32)
+                message = copied(pointer(joined) + P2L_SIGNED_MESSAGE * i, P2L_SIGNED_MESSAGE)
                 messages.extend([message] * self.native.rows[i].signature_count)
             self._messages = messages
         return self._messages

@@ -128,6 +128,7 @@ enum {
     GATE_LABELLED_CHARGES = 9,
     GATE_PLACE_OF_TRADE = 9,
     GATE_TRADE_RECORDS = 9,
+    GATE_BUNDLES = 9,
 };
 
 /* Operations. */

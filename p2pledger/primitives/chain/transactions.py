@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.bundles import MAX_PATH_HASHES, build_bundle, bundle_message
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.key_names import KeyName
@@ -525,6 +526,22 @@ def _with_signatures(body: bytes, signatures: Mapping[bytes, bytes]) -> bytes:
     return b"\x92" + body + encode(sorted(signatures.items()))
 
 
+def sign_bundle(bodies: Sequence[Transaction], keypairs: Iterable[Keypair]) -> list[tuple[bytes, bytes]]:
+    """Sign 1 to 256 independent transactions with one signature of each key. Return their identifiers and bytes.
+
+    More than one needs rules version 9. Each key authorises all of them, since anybody can copy its signature from one
+    to another.
+    """
+    if len(bodies) == 1:
+        return [bodies[0].sign_with_id(keypairs)]
+    encoded = [body.encode() for body in bodies]
+    identifiers = [tagged_hash(TRANSACTION_TAG, each) for each in encoded]
+    message, paths = build_bundle(identifiers)
+    signatures = encode(sorted({one.public_key: one.sign(message) for one in keypairs}.items()))
+    signed = [b"".join((b"\x93", body, signatures, encode(path))) for body, path in zip(encoded, paths, strict=True)]
+    return list(zip(identifiers, signed, strict=True))
+
+
 @dataclass(frozen=True, slots=True)
 class SignedTransaction:
     """A decoded transaction: body, identifier and (public key, signature) pairs. The signatures are not verified."""
@@ -532,6 +549,13 @@ class SignedTransaction:
     transaction: Transaction
     id: bytes
     signatures: tuple[tuple[bytes, bytes], ...]
+    path: bytes = b""
+    """The hashes that lead from the identifier to the root of its bundle. It is empty if it was signed alone."""
+
+    @property
+    def message(self) -> bytes:
+        """The bytes that the signatures are over. In a bundle they differ from ``Transaction.message``."""
+        return bundle_message(self.id, self.path) if self.path else TRANSACTION_SIGN_TAG + self.id
 
     @property
     def signers(self) -> tuple[bytes, ...]:
@@ -544,7 +568,9 @@ class SignedTransaction:
 
         ``known_id`` is the identifier, if a scan of the same bytes has already computed it.
         """
-        fields = Fields(decode(data, limit_bytes=limit_bytes, what="transaction"), what="transaction", count=2)
+        items = decode(data, limit_bytes=limit_bytes, what="transaction")
+        is_bundled = type(items) is tuple and len(items) == 3
+        fields = Fields(items, what="transaction", count=2 + is_bundled)
         values, pairs = fields.array("body", most=8), fields.array("signatures", most=2**16)
         transaction = Transaction.read(values)
         signatures = []
@@ -558,17 +584,20 @@ class SignedTransaction:
                 "duplicates",
                 code="malformed",
             )
-        return cls(transaction, known_id or transaction.id, tuple(signatures))
+        path = fields.binary("path") if is_bundled else b""
+        if is_bundled and len(path) not in range(32, 32 * MAX_PATH_HASHES + 1, 32):
+            raise PeerFault(f"a transaction's path must have 1 to {MAX_PATH_HASHES} hashes", code="malformed")
+        return cls(transaction, known_id or transaction.id, tuple(signatures), path)
 
 
 def decode_scanned(data: bytes, identifier: bytes) -> SignedTransaction:
     """Like ``SignedTransaction.decode``, for a transaction that the core's scan has validated and hashed."""
-    body, signatures = decode(data, limit_bytes=len(data), what="transaction")
+    body, signatures, *path = decode(data, limit_bytes=len(data), what="transaction")
     _, network_id, valid_until, salt, fee_payer, max_fee, encoded, *key = body
     operations = tuple(map(_restore_operation, encoded))
     once = Once.decode(key[0], len(operations)) if key else None
     transaction = Transaction(network_id, valid_until, salt, fee_payer, operations, max_fee, once)
-    return SignedTransaction(transaction, identifier, signatures)
+    return SignedTransaction(transaction, identifier, signatures, *path)
 
 
 def delivery_versus_payment(

@@ -194,6 +194,8 @@ class Gate(Enum):
 
     TRADE_RECORDS = 9, "A trade's instructions, legs and affirmations are stored in one record, in order of entry."
 
+    BUNDLES = 9, "Up to 256 independent transactions can share one signature."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

@@ -87,7 +87,7 @@ async def submit_many(errand: Errand, seconds: Seconds = 30) -> OutcomeList:
 async def simulate(errand: Errand) -> OutcomeAnswer:
     """The outcome of a signed transaction if it were executed next. Nothing is stored."""
     signed, begun_s = _signed(errand.body), time.monotonic()
-    message = signed.transaction.message
+    message = signed.message
     if not all(verify(key, signature, message) for key, signature in signed.signatures):
         # An unsigned simulation would reveal the holdings of others.
         raise InvalidInput("a signature of the transaction is wrong", code="bad_signature")

@@ -64,8 +64,9 @@ from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer, sign_bundle
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import Lateness
@@ -240,7 +241,10 @@ class Stage:
             tuple(operations),
             max_fee,
         )
-        return body.sign([self._key(name) for name in signers])
+        keys = [self._key(name) for name in signers]
+        if self.salt % 3 == 0 and Gate.BUNDLES.applies(self.rules_version):  # Its neighbour is never sent.
+            return sign_bundle([body, replace(body, salt=bytes(16))], keys)[0][1]
+        return body.sign(keys)
 
     # Blocks
 

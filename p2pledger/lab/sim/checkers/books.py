@@ -651,6 +651,15 @@ class History:
     """The operations of market business that succeeded, by height."""
 
 
+def _signed_message(name: bytes, path: bytes = b"") -> bytes:
+    if not path:
+        return b"p2pl.ts1" + name
+    node = digest(b"p2pl.bn1", name)
+    for at in range(0, len(path), 32):
+        node = digest(b"p2pl.bn1", b"".join(sorted((node, path[at : at + 32]))))
+    return b"p2pl.bu1" + node
+
+
 def _signature_is_valid(key: bytes, signature: bytes, message: bytes) -> bool:
     """Verify with libsodium, which accepts all honest signatures. The simulated adversaries forge none."""
     try:
@@ -732,9 +741,9 @@ def replay(evidence: Evidence) -> History:
                 faults.append(f"batch {name.hex()[:16]} of final height {height} does not match its digest")
             if not _signature_is_valid(batch[2], signature, b"p2pl.bs1" + own):
                 faults.append(f"batch {name.hex()[:16]} of final height {height} has a forged signature")
-            for body, signatures in batch[5]:
+            for body, signatures, *path in batch[5]:
                 names.append(identifier_of(body))
-                message = b"p2pl.ts1" + names[-1]
+                message = _signed_message(names[-1], *path)
                 if not all(_signature_is_valid(key, mark, message) for key, mark in signatures):
                     faults.append(f"a transaction of final height {height} has a forged signature")
                 transactions.append((body, signatures))

@@ -476,7 +476,7 @@ def _executed(item: Value, count: int, child: Header) -> Executed:
             f"transaction {signed.id.hex()[:16]} does not match the contents of block {child.height - 1}",
             code="bad_proof",
         )
-    signatures, messages = b"".join(each for _, each in signed.signatures), [signed.transaction.message]
+    signatures, messages = b"".join(each for _, each in signed.signatures), [signed.message]
     if set(core.verify_batch(b"".join(signed.signers), signatures, messages * len(signed.signers))) != {1}:
         raise PeerFault(f"a signature of transaction {signed.id.hex()[:16]} is not valid", code="bad_signature")
     return Executed(index, data, receipt)
