@@ -97,7 +97,11 @@ class FinalState(Protocol):
 
 
 class BlockSignal(Protocol):
-    """Connects an index to the node's block log. A server's signal also has ``node_port``, its bound port."""
+    """Connects an index to the node's block log.
+
+    A server's signal also has ``node_port``, its bound port, and ``fed_height``, the newest block that it has written
+    to the index's feed or skipped (``server/index_feed.py``).
+    """
 
     async def wait(self) -> None:
         """Wait until new final blocks have been stored in ``chain.db`` since the last call."""
@@ -244,6 +248,11 @@ class Application(Protocol[AccessT]):
 
         ``listens`` is called with the index's port, or 0 while it starts.
         """
+
+    def index_record(
+        self, block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]
+    ) -> bytes:
+        """Return the data that the index needs of a final block. Only a node with an index calls it."""
 
     def indexed_height(self, directory: Path, network_id: bytes) -> int:
         """Return the height that a node's index has reached. Pruning keeps the blocks above it."""

@@ -31,7 +31,7 @@ from p2pledger.market.serving import queries, streams
 from p2pledger.market.serving.contents import concerns
 from p2pledger.market.serving.members import Members
 from p2pledger.market.sweep import next_work_ms
-from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, WakeProgram
@@ -118,6 +118,13 @@ class _Market:
 
     def has_parked_tasks(self, state: Readable) -> bool:
         return bool(state.scan(Parked.table, Parked.prefix(), limit=1))
+
+    def index_record(
+        self, block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]
+    ) -> bytes:
+        from p2pledger.market.history.feed_record import encode_record  # A node without an index never loads it.
+
+        return encode_record(block, before, outcome, batches)
 
     def indexed_height(self, directory: Path, network_id: bytes) -> int:
         with closing(IndexReader(directory / INDEX_FOLDER, network_id)) as index:

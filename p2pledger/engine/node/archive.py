@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol, TypeAlias, TypeVar
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.primitives.chain.blocks import Header
+from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import NodeStopped
 
 __all__ = ["Archive", "Damaged", "EmptyArchive", "Recovery", "has_batch"]
 
 _K = TypeVar("_K")
+OnFinal: TypeAlias = Callable[[Block, "core.Version", Outcome, Sequence["core.Columns"]], None]
+"""Gets a final block that was executed, the state before it, its outcome and its batches."""
 
 
 class Damaged(NodeStopped):
@@ -105,6 +108,8 @@ class Recovery:
     state_height: int = 0
     trusted_header: Header | None = None
     """The pinned block, which the chain must contain."""
+    on_final: OnFinal | None = None
+    """Gets each block that is executed again, and then each new final one."""
 
 
 add_released_names(__name__)

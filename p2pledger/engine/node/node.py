@@ -111,7 +111,7 @@ class Node:
         self.archive = archive
         self.retention = retention_of(archive)
         recovery = recovery or Recovery()
-        self._trusted_header = recovery.trusted_header
+        self._trusted_header, self._on_final = recovery.trusted_header, recovery.on_final
         self._synced_epoch = 0
         """The epoch of the highest final block after the last chain segment. The engine follows as blocks execute."""
         self.chain, self.certified = replay(genesis, archive, recovery, self.application)
@@ -809,6 +809,8 @@ class Node:
         self.final_arrivals.append((block.height, self.out.now_ms))
         batches = [self.pool.open[digest].columns for digest in block.digests]
         self.recent_streams.on_finalised(block, self.certified[0].version, outcome, batches)
+        if self._on_final is not None:
+            self._on_final(block, self.certified[0].version, outcome, batches)
         if held_since_ms := min((self.pool.open[digest].received_ms for digest in block.digests), default=0):
             self.observe_finality((self.out.now_ms - held_since_ms) / 1_000)
         self._intake.on_finalised(entry)

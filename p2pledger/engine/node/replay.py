@@ -14,7 +14,7 @@ from p2pledger import core
 from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import NO_TASKS_RUN, TASKS_POSSIBLY_RUN, Outcome
-from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.archive import Archive, OnFinal, Recovery
 from p2pledger.engine.node.batches import limits_of
 from p2pledger.engine.node.chain import Chain
 from p2pledger.primitives.chain.blocks import Block
@@ -60,13 +60,18 @@ def replay(
         following = _read_final_block(archive, next_height)
         _check_against_next_header(block_id, outcome, following)
         certified = (outcome, next_height - 1)
-        outcome = _execute_block(genesis, spec, archive, application, outcome.version, following)
+        outcome = _execute_block(genesis, spec, archive, application, outcome.version, following, recovery.on_final)
         block, block_id = following, following.id
     return Chain(block, outcome), certified
 
 
 def verified_states(
-    genesis: Genesis, archive: Archive, application: Application[Any], version: core.Version, heights: range
+    genesis: Genesis,
+    archive: Archive,
+    application: Application[Any],
+    version: core.Version,
+    heights: range,
+    on_final: OnFinal | None = None,
 ) -> Iterator[tuple[Block, core.Version]]:
     """Execute the blocks at these heights, and yield each with its state once the next header has confirmed it.
 
@@ -74,7 +79,7 @@ def verified_states(
     """
     spec = Chainspec.of(genesis)
     for block, following in pairwise(_read_final_block(archive, at) for at in range(heights.start, heights.stop + 1)):
-        outcome = _execute_block(genesis, spec, archive, application, version, block)
+        outcome = _execute_block(genesis, spec, archive, application, version, block, on_final)
         _check_against_next_header(block.id, outcome, following)
         yield block, (version := outcome.version)
 
@@ -86,10 +91,14 @@ def _execute_block(
     application: Application[Any],
     version: core.Version,
     block: Block,
+    on_final: OnFinal | None,
 ) -> Outcome:
     limits = limits_of(genesis.parameters)
     columns = [core.scan_batch(_read_final_batch(archive, one), genesis.network_id, limits) for one in block.digests]
-    return application.execute(version, columns, block.header, spec)
+    outcome = application.execute(version, columns, block.header, spec)
+    if on_final is not None:
+        on_final(block, version, outcome, columns)
+    return outcome
 
 
 def _check_against_next_header(block_id: bytes, outcome: Outcome, following: Block) -> None:

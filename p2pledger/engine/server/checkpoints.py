@@ -12,7 +12,7 @@ import trio
 from p2pledger import core
 from p2pledger.engine.application import Application
 from p2pledger.engine.directory.config import ServerConfig
-from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.archive import Archive, OnFinal, Recovery
 from p2pledger.engine.node.replay import verified_states
 from p2pledger.engine.server.anchor import max_start_height
 from p2pledger.engine.server.archive import load_recovery
@@ -110,11 +110,12 @@ class CheckpointWriter:
         archive: Archive,
         snapshots: Snapshots,
         restore_peer: Callable[[Recovery], PeerInterface],
+        on_final: OnFinal | None = None,
     ) -> PeerInterface:
         """Restore the peer from the checkpoint. Without a usable one, begin at the newest snapshot or the genesis."""
         store, states = self._store, self.states
         store.update_may_vote()
-        records = load_recovery(store)
+        records = replace(load_recovery(store), on_final=on_final)
         recovery: Recovery | None = None
 
         def replay_from(source: str) -> PeerInterface:
@@ -125,7 +126,7 @@ class CheckpointWriter:
             fields = ("source", source), ("height", recovery.state_height), ("blocks_to_replay", len(heights))
             self._journal.write("info", "state_loaded", fields)
             if early := heights[:-_PEER_REPLAY_BLOCKS]:
-                for block, state in verified_states(genesis, archive, application, recovery.state, early):
+                for block, state in verified_states(genesis, archive, application, recovery.state, early, on_final):
                     recovery = replace(records, state=state, state_height=block.height)
                     if states.is_due(block.height, state, self._every):
                         self._save(block.height, block.id, state)

@@ -154,8 +154,8 @@ class NodeServer:
             nursery.start_soon(node.signer.watch, self._on_signer_available)
         self._sessions.set_peers(node.config.peer_addresses)
         nursery.start_soon(watch_rules_file, directory, node.genesis.network_id, self._on_rules_file, log)
-        if node.config.index:
-            blocks = StoredBlockSignal(node.store, self._driver, port)
+        if node.feed is not None:
+            blocks = StoredBlockSignal(node.store, self._driver, node.feed, port)
             nursery.start_soon(node.application.keep_index, directory, self._on_index_port, log, blocks)
 
     def _create_handle(self, port: int) -> RunningServer:

@@ -35,6 +35,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 if TYPE_CHECKING:
+    from p2pledger.engine.server.index_feed import IndexFeed
     from p2pledger.engine.server.signer_watch import WatchedSigner
 
 _POLL_S: Final = 0.01
@@ -64,6 +65,7 @@ class OpenNode:
     tracer: Tracer | None
     signer: WatchedSigner | None
     latencies: Latencies
+    feed: IndexFeed | None = None
 
     def start_storage_tasks(self, nursery: trio.Nursery) -> None:
         """Start the tasks that need no sockets."""

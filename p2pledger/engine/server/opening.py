@@ -169,7 +169,17 @@ async def _open_once(
 
         states = opened.enter_context(open_state_store(config, genesis.network_id))
         checkpoints = CheckpointWriter(states, store, config.snapshot_every, journal)
-        restore = partial(checkpoints.restore, genesis, application, archive, snapshots, restore_peer)
+        feed = None
+        if config.index:
+            from p2pledger.engine.server.index_feed import IndexFeed  # Other starts do not need it.
+
+            feed = IndexFeed(config.directory, application, lambda: store.final_height, journal.write)
+            opened.callback(feed.close)
+            states.before_checkpoint = partial(feed.flush, is_durable=True)
+            snapshots.reader_height = partial(pruner.indexed_height, 0)
+        restore = partial(
+            checkpoints.restore, genesis, application, archive, snapshots, restore_peer, feed and feed.add
+        )
         while True:
             try:
                 with undoing_failed_rebuild(states):
@@ -183,6 +193,8 @@ async def _open_once(
                 config, genesis, unwatched, store, journal, cause, has_peers=has_peers, on_port=on_repair_port
             )
             config = replace(config, listen_port=port)
+        if feed is not None:
+            feed.end_replay()
         if store.is_below_pruned_votes():
             sentence = (
                 "chain.db is older than the pruned vote log: this node observes. Restart it once it has caught up"
@@ -232,6 +244,7 @@ async def _open_once(
             tracer=tracer,
             signer=signer,
             latencies=latencies,
+            feed=feed,
         )
         with trio.CancelScope(shield=True), suppress(P2PLedgerError):  # ``stop_log`` reports a failed store.
             await trio.to_thread.run_sync(checkpoints.write_now, peer)

@@ -88,7 +88,7 @@ class Pruner:
         store.transfer_log()
         first, final = store.first_height, store.final_height
         wanted = final + 1 - (keep if self._validators is not None else max(keep, PAST_BLOCKS + 1))
-        anchor = self._next_anchor(final, self._indexed_height(final))
+        anchor = self._next_anchor(final, self.indexed_height(final))
         below = min(wanted, anchor)
         if below <= first:
             return 0
@@ -118,7 +118,7 @@ class Pruner:
         store, final = self._store, self._store.final_height
         if not 0 < self.damaged_anchor == store.anchor_height:
             return
-        indexed = self._indexed_height(final)
+        indexed = self.indexed_height(final)
         self._index_waits = (indexed, self._index_waits[1] + 1 if self._index_waits[0] == indexed else 0)
         if self._index_waits[1] >= _MAX_INDEX_WAITS:  # It needs the damaged snapshot, and begins anew at the next one.
             indexed = final
@@ -171,7 +171,7 @@ class Pruner:
         hold = lowest_hold(self._config.directory)
         return below if hold is None else min(below, hold.height)
 
-    def _indexed_height(self, final: int) -> int:
+    def indexed_height(self, final: int) -> int:
         """Return the index's height, which the anchor must not pass: an index replays from a snapshot at or below
         it.
         """

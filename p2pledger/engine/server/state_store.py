@@ -88,6 +88,8 @@ class StateStore:
         self._expected_bytes = 0
         """The size of a snapshot of the state that a replay will reach."""
         self.is_rebuilt = False
+        self.before_checkpoint: Callable[[], object] = lambda: None
+        """Called before the checkpoint is replaced. No start executes the blocks up to the new one again."""
 
     @classmethod
     def temporary(cls, node_directory: Path) -> StateStore:
@@ -259,6 +261,7 @@ class StateStore:
                 self._sync_segments(segments.stop)
             self._require_files(segments)
             if height > self.height:
+                self.before_checkpoint()
                 checkpoint = Checkpoint(height, block_id, version.root(), segments, last_bytes, roots)
                 numbers = segments.start, segments.stop, last_bytes
                 data = _HEADER.pack(_MAGIC, self._network_id, *checkpoint[:3], *numbers) + roots

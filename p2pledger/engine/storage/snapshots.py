@@ -153,14 +153,19 @@ class Snapshots:
         self._keep_count = keep
         self.anchor_height = 0
         """The height of a snapshot that is never deleted, because the blocks below it are pruned."""
+        self.reader_height: Callable[[], int] = lambda: 0
+        """Returns the height of the node's index, which may have to replay from the newest snapshot up to it."""
 
     def path_of(self, height: int) -> Path:
         return self.directory / (_file_stem(height) + _SUFFIX)
 
     def remove_old(self) -> None:
-        """Delete all snapshots except the newest ``keep`` and the anchor."""
+        """Delete all snapshots except the newest ``keep``, the anchor, and the one that a lagging index needs."""
+        reached = self.reader_height()
+        needed = self.anchor_height, max((height for height in self.heights() if height <= reached), default=0)
+        kept = {self.path_of(height) for height in needed if height}
         for old in self.paths()[self._keep_count :]:
-            if not self.anchor_height or old != self.path_of(self.anchor_height):
+            if old not in kept:
                 old.unlink()
 
     def set_aside(self, height: int) -> None:

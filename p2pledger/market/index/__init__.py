@@ -1,16 +1,16 @@
 """The index of a node: a separate process next to the node.
 
-The node writes final blocks, as always, and does nothing for the index. This process reads them from the block log,
-executes them again with the same core, and stores their effects by account, by row and by transaction
-(``market/index/store.py``). Where processors are scarce it gives way to the node, falls behind, and catches up later.
+The node hands over the history of each final block (``engine/server/index_feed.py``). This process stores it by
+account, by row and by transaction (``market/index/store.py``). Where processors are scarce it gives way to the node,
+falls behind, and catches up later.
 
-    follower.py    from the block log into the index
+    follower.py    from the node's feed into the index; execution.py executes the blocks that the feed lacks
     store.py       writes the file, with run_writer.py; upgrade.py and migration.py bring an older one up to date
     reader.py      reads it, through packed_layer.py and runs.py, or legacy_layer.py
     past.py        the views of the market at any height
     retired.py     finds retired records; record_proofs.py proves them
     pruning.py     forgets old history
-    service.py     answers clients, on a port of its own
+    service.py     answers clients, on a port of its own, with the rights of newest_state.py
     __main__.py    the process
     launcher.py    starts and restarts the process for a node
 """

@@ -1,10 +1,11 @@
-"""Runs the index of a running node: ``python -m p2pledger.market.index DIRECTORY [NODE_PORT]``.
+"""Runs the index of a running node: ``python -m p2pledger.market.index DIRECTORY [NODE_PORT [FED_HEIGHT]]``.
 
 The node starts it (``launcher.py``). It prints one JSON object: {"port": 40123}, or {"error": "...", "code": "..."} if
 it cannot start or continue. It exits when its input closes, which means that the node is gone.
 
-The node writes a byte to that input whenever it has stored final blocks. While a reader waits, the index prints
-{"hurry": true} before each wait, and the node then stores the next final block at once.
+Whenever the node has stored final blocks, it writes a line with the height of its feed to that input. Without
+FED_HEIGHT there is no feed, and the index executes every block. While a reader waits, the index prints {"hurry": true}
+before each wait, and the node then stores the next final block at once.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.failover import Failover
+from p2pledger.engine.server.feed_files import FeedReader
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
@@ -81,13 +83,17 @@ class _Pace:
     def wake(self) -> None:
         self._woken.set()
 
-    async def follow_node(self) -> None:
+    async def follow_node(self, feed: FeedReader | None) -> None:
         """Wake the indexer whenever the node signals new blocks, and exit the process as soon as the node ends.
 
         Nothing is flushed: unwritten data can be rebuilt, and the next node may already be starting.
         """
         async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as node:
-            while await node.receive_some():
+            unread = b""
+            while data := await node.receive_some():
+                *lines, unread = (unread + data).split(b"\n")
+                if feed is not None and lines and lines[-1].isdigit():
+                    feed.height = int(lines[-1])
                 self._has_asked = False
                 self.wake()
         os._exit(0)
@@ -137,15 +143,15 @@ def _drop_replaced(folders: list[Path], follower: Follower) -> None:
                 shutil.rmtree(folder)
 
 
-async def _run(directory: Path, node_port: int, priority: Priority) -> None:
+async def _run(directory: Path, node_port: int, feed: FeedReader | None, priority: Priority) -> None:
     async with trio.open_nursery() as nursery:
         pace = _Pace()
-        nursery.start_soon(pace.follow_node)
+        nursery.start_soon(pace.follow_node, feed)
         config, genesis, keypair = load_config(directory), load_genesis(directory), load_keypair(directory)
         keypair.unlock()
         finals = FinalBlockReader(directory, genesis.network_id, keypair.public_key)
         index = Index(directory / INDEX_FOLDER, genesis.network_id)
-        follower = await trio.to_thread.run_sync(Follower, config, genesis, finals, index)
+        follower = await trio.to_thread.run_sync(Follower, config, genesis, finals, index, feed)
         node: Failover | None = None
         connecting = trio.Lock()
 
@@ -175,7 +181,6 @@ async def _run(directory: Path, node_port: int, priority: Priority) -> None:
             keypair.public_key,
             finals,
             index,
-            follower,
             nursery,
             sessions.send,
             sessions.end,
@@ -202,10 +207,11 @@ async def _run(directory: Path, node_port: int, priority: Priority) -> None:
             for note in index.notes:
                 _tell(note=note)
             index.notes.clear()
-            follower.version.root()  # It raises if a query has met a damaged page.
             begun_s = trio.current_time()
             if follower.behind:
                 service.tell(await trio.to_thread.run_sync(priority.run, follower.advance))
+            if follower.has_unused_state:
+                await trio.to_thread.run_sync(follower.drop_state)
             while config.index_keep_days and await trio.to_thread.run_sync(
                 prune_step, index, directory, config.index_keep_days
             ):
@@ -221,8 +227,9 @@ def main() -> int:
     """Run the index until the node ends, and return the exit code."""
     priority = Priority()
     directory = Path(sys.argv[1])
+    feed = FeedReader(directory, int(sys.argv[3])) if sys.argv[3:] else None
     try:
-        trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0, priority)
+        trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0, feed, priority)
     except* core.StateUnreadable:
         StateStore(directory / INDEX_FOLDER / STATE_FOLDER).discard_checkpoint()
         _tell(error="its copy of the state cannot be read, and is rebuilt", code="state_damaged")

@@ -32,7 +32,7 @@ async def keep_index(
 ) -> None:
     """Run the index process until cancelled. ``listens`` gets the index's port, and 0 when the process has ended.
 
-    A failure of the index never stops the node. Without ``blocks``, the index polls for new ones.
+    A failure of the index never stops the node. Without ``blocks``, the index polls for new ones and executes them.
     """
     pause_s = _BACKOFF_S.first
     while True:
@@ -48,7 +48,8 @@ async def keep_index(
 
 async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal | None) -> str:
     """Run one index process until it ends, and return the reason."""
-    command = module_command("p2pledger.market.index", str(directory), str(getattr(blocks, "node_port", 0)))
+    arguments = str(directory), str(getattr(blocks, "node_port", 0)), *_fed_height(blocks).split()
+    command = module_command("p2pledger.market.index", *arguments)
     try:
         process = await open_child(command, env=environment_for(directory / KEY_FILE), start_new_session=False)
     except OSError as error:
@@ -83,7 +84,12 @@ async def _wake(process: trio.Process, blocks: BlockSignal) -> None:
     with suppress(trio.BrokenResourceError):
         while True:
             await blocks.wait()
-            await process.stdin.send_all(b"\n")
+            await process.stdin.send_all(f"{_fed_height(blocks)}\n".encode())
+
+
+def _fed_height(blocks: BlockSignal | None) -> str:
+    """Return the height of the node's feed; empty if it has none."""
+    return str(getattr(blocks, "fed_height", ""))
 
 
 def _object_in(line: bytes) -> dict[str, Any]:

@@ -29,7 +29,7 @@ from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history.execution_streams import account_stream
 from p2pledger.market.index.executions import stream_page
-from p2pledger.market.index.follower import Follower
+from p2pledger.market.index.newest_state import NewestState
 from p2pledger.market.index.node_access import NodeAccess
 from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.record_proofs import part_of
@@ -110,7 +110,6 @@ class Service:
         own_key: bytes,
         finals: FinalBlockReader,
         index: Index,
-        follower: Follower,
         nursery: trio.Nursery,
         send: Callable[[int, bytes], bool],
         hang_up: Callable[[int, str, str], None],
@@ -125,16 +124,14 @@ class Service:
         self._own_key = own_key
         self._finals = finals
         self._index = index
-        self._follower = follower
-        self._past = Past(genesis, own_key, finals, index, lambda: follower.version)
+        self._newest = NewestState(index)
+        self._past = Past(genesis, own_key, finals, index, self._newest)
         self._workers = trio.CapacityLimiter(_MOST_WORKERS)
         self._guest_workers = trio.CapacityLimiter(1)
         self._nursery = nursery
         self._send = send
         self._hang_up = hang_up
-        self._admission = Admission(
-            genesis, own_key, self._is_validator, lambda: follower.version, serves_parties=serves_parties
-        )
+        self._admission = Admission(genesis, own_key, self._is_validator, self._newest, serves_parties=serves_parties)
         self._clients: dict[int, Identity] = {}
         self._open: Counter[int] = Counter()
         self._running: dict[int, set[trio.CancelScope]] = {}
@@ -154,17 +151,30 @@ class Service:
         return min(recent) if recent else self._finals.newest_height()
 
     def _is_validator(self, key: bytes) -> bool:
-        return validators_in_force(self._follower.version, U64_MAX).signer_index(key) is not None
+        return validators_in_force(self._newest(), U64_MAX).signer_index(key) is not None
 
     def admit(self, identity: Identity) -> tuple[str, str] | None:
         """Return None if this identity is admitted, else the code and the message of the refusal."""
         if identity.role != CLIENT:
             return "no_node", "this is the index of a node, which talks to clients only"
-        return self._admission.check_identity(identity)
+        try:
+            return self._admission.check_identity(identity)
+        except (DamagedStore, StorageFailed) as error:
+            return self._explain_failure(error)
+
+    def _explain_failure(self, error: DamagedStore | StorageFailed) -> tuple[str, str]:
+        """Report a failed read, and return the code and the message for the client."""
+        if error.code == "index_starting":
+            return error.code, f"{error.what}: ask again"
+        self._on_failure(error)
+        return error.code, f"{error.what} on this node: ask another one"
 
     def guest_of(self, identity: Identity) -> bytes:
         """Return the party of an admitted guest; empty for other callers."""
-        return self._admission.guest_of(identity)
+        try:
+            return self._admission.guest_of(identity)
+        except (DamagedStore, StorageFailed):  # Its queries report the failure.
+            return identity.node_key
 
     def _workers_for(self, reader: Identity) -> trio.CapacityLimiter:
         return self._guest_workers if self.guest_of(reader) else self._workers
@@ -240,8 +250,8 @@ class Service:
         except PeerFault as fault:
             answer = Answer(query.request, "bad_arguments", (str(fault),))
         except (DamagedStore, StorageFailed) as error:
-            self._on_failure(error)
-            answer = Answer(query.request, error.code, (f"{error.what} on this node: ask another one",))
+            code, sentence = self._explain_failure(error)
+            answer = Answer(query.request, code, (sentence,))
         if session in self._clients:
             self._open[session] -= 1
             if answer.code == "index_behind" and query.kind in _STREAM_KINDS:
@@ -368,9 +378,8 @@ class Service:
 
     def _root_after(self, height: int) -> bytes:
         """Return the state root after the block at a height."""
-        newest, version = self._follower.newest
-        if newest == height:
-            return version.root()
+        if (newest := self._index.state_root) is not None and newest.height == height:
+            return newest.root
         return self._past.header(height + 1).parent_state_root
 
     async def _explained_events(self, reader: Identity, fields: Fields) -> EventsAnswer:

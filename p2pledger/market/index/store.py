@@ -28,13 +28,14 @@ import sys
 from array import array
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from itertools import pairwise
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, NamedTuple
 
 from p2pledger import core
+from p2pledger.engine import system
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import estimate_trade_rows, stored_table
 from p2pledger.engine.server.resources import cache_kib
@@ -57,7 +58,7 @@ from p2pledger.market.index.reader import (
     unfit,
 )
 from p2pledger.market.index.runs import merged
-from p2pledger.primitives.codec import Value, encode_trusted
+from p2pledger.primitives.codec import Value, decode_trusted, encode_trusted
 from p2pledger.primitives.responses.history import VIEW_INDEX_TABLE, History
 
 __all__ = ["INDEX_FILE", "INDEX_FORMAT", "Index", "PastState", "remove_index"]
@@ -104,6 +105,14 @@ CREATE TABLE places (
 """
 
 
+class StateRoot(NamedTuple):
+    """The state root after a block. ``is_fed`` means that the node has computed it, and not the index."""
+
+    height: int
+    root: bytes
+    is_fed: bool = False
+
+
 class Index(IndexReader):
     """A node's index file, open for writing. ``notes`` has messages for the log, such as why the index was rebuilt."""
 
@@ -114,6 +123,8 @@ class Index(IndexReader):
         """
         self.path = path = folder / INDEX_FILE
         self.notes: list[str] = []
+        self.rebuilds = 0
+        """How often ``clear`` has been called."""
         with told(path):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._lock = DirectoryLock(folder, "the index of a node")
@@ -134,6 +145,7 @@ class Index(IndexReader):
     def clear(self) -> None:
         """Set the index aside and start an empty one."""
         with self._reading:
+            self.rebuilds += 1
             self._reader.close()
             self._writer.close()
             self.notes.append(f"The old index is kept in {set_index_aside(self.path.parent).name}")
@@ -211,9 +223,32 @@ class Index(IndexReader):
         parts = (self.path, self.path.with_name(self.path.name + "-wal"))
         return sum(part.stat().st_size for part in parts if part.exists())
 
+    @property
+    def state_root(self) -> StateRoot | None:
+        """The last root that was written. Releases up to 0.6.0 write none, so it may be below the newest height."""
+        found: Any = self._rows("SELECT value FROM meta WHERE name = 'state_root'")
+        values: Any = decode_trusted(found[0][0], what="root of the index") if found else None
+        return None if values is None else StateRoot(values[0], values[1], bool(values[2]))
+
     # --- writing ------------------------------------------------------------------------------------------------------
 
-    def begin(self, history: History, spaces: Iterable[tuple[int, int, Iterable[bytes]]]) -> None:
+    def write_root(self, root: StateRoot) -> None:
+        with self._transaction():
+            self._write_root(root)
+
+    def _write_root(self, root: StateRoot | None) -> None:
+        if root is not None:
+            value = encode_trusted((root.height, root.root, int(root.is_fed)))
+            self._writer.execute("INSERT OR REPLACE INTO meta VALUES ('state_root', ?)", (value,))
+
+    def sync(self) -> None:
+        """Make all writes survive a power cut. Raises OSError."""
+        with suppress(FileNotFoundError), self.path.with_name(f"{self.path.name}-wal").open("rb") as log:
+            system.sync_data(log.fileno())
+
+    def begin(
+        self, history: History, spaces: Iterable[tuple[int, int, Iterable[bytes]]], root: StateRoot | None = None
+    ) -> None:
         """Write the first state of an empty index, as ``stream_first_history`` returns it.
 
         Each piece is committed, or the write-ahead log would hold a second copy of the state. The runs count as
@@ -238,14 +273,16 @@ class Index(IndexReader):
             self._writer.executemany("UPDATE sorted_runs SET space = ? WHERE run = ?", runs)
             self._write_blocks([history], [packed])
             self._write_records([history], [packed])
+            self._write_root(root)
             self._runs.flush()
 
-    def write(self, histories: Sequence[History]) -> None:
-        """Write the next blocks atomically. Raises StorageFailed if the disk refuses them."""
+    def write(self, histories: Sequence[History], root: StateRoot | None = None) -> None:
+        """Write the next blocks and the root after them atomically. Raises StorageFailed if the disk refuses them."""
         assert self.height in (-1, histories[0].height - 1), "a block is missing"
         packed = [packed_of(history) for history in histories]
         with self._transaction():
             self._write_blocks(histories, packed)
+            self._write_root(root)
             if self._write_records(histories, packed):
                 self._forget_recent(histories[-1].time_ms - _RECENT_MS)
 
