@@ -3,6 +3,7 @@
     python benchmarks/against_release.py --cometbft --out comparison
     python benchmarks/against_release.py --rows latency --rates 100 500 2000 --release ee852d0a ../other-checkout
     python benchmarks/against_release.py --rows hold --hold 7200 --rounds 1 --alone
+    python benchmarks/against_release.py --rows market --market 1000 1250 --release 451179b2
     python benchmarks/against_release.py --rows retries --release c7905d87 --rounds 1
     python benchmarks/against_release.py --rows broadcast --release 8f7fdf91 --own-generator
 
@@ -15,6 +16,7 @@ default:
     pretrade     20,000 pre-trade checks a second, beside 1,000 credit trades
     stages       where our side's time goes, from one traced run for each of --rates
     hold         whether each rate of --hold is sustained for --long-seconds; all trades are signed beforehand
+    market       whether each rate of --market is sustained with an index, and the CPU time of each process
     retries      the throughput of credit trades in an overload of --long-seconds, with clients that retry
     continents   validators in Frankfurt, Virginia and Singapore
     faulty       one validator is dead or has a slow line; measured at the others, after they had time to adapt
@@ -49,6 +51,7 @@ from p2pledger.cli.output import say, table
 from p2pledger.client.access.consortium import validator_names
 from p2pledger.client.access.development import development_parameters
 from p2pledger.lab.bench.finality import costs_of, why_not_sustained
+from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.plots import Line, plot
@@ -67,7 +70,7 @@ OURS: Final = "this checkout"
 PEER: Final = peer_cometbft.TUNED
 ROWS: Final = ("latency", "overload", "pretrade", "stages")
 BROADCAST: Final = "broadcast"
-NAMED_ROWS: Final = ("hold", "retries", "continents", "faulty", "many", BROADCAST)
+NAMED_ROWS: Final = ("hold", "market", "retries", "continents", "faulty", "many", BROADCAST)
 THROUGHPUT: Final = "most trades/s under overload"
 PRETRADE: Final = "p99 of pre-trade checks (ms)"
 FOUNDED: Final = {name: getattr(Parameters(), name) for name in ("block_interval_ms", "batch_delay_ms")}
@@ -221,12 +224,28 @@ def latency(runner: Runner, rate: int, plan: Mapping[str, Any], prefix: str = ""
 
 
 def hold(side: Side, rate: int, plan: Mapping[str, Any]) -> Figures:
-    run = side.run({**plan, "arrivals": f"fixed:{rate}"})
+    figures = sustained_figures(side.run({**plan, "arrivals": f"fixed:{rate}"}))
+    return {f"hold {rate}/s: {name}": value for name, value in figures.items()}
+
+
+def sustained_figures(run: Mapping[str, Any]) -> Figures:
     why = "; ".join(why_not_sustained(run))
     say(f"        NOT HELD: {why}" if why else "        held")
     figures = {"held (1) or not (0)": float(not why), "trades/s settled": run["committed_per_s"]}
-    figures |= {f"{name} (ms)": value_ms for name, value_ms in percentiles_ms(run).items()}
-    return {f"hold {rate}/s: {name}": value for name, value in figures.items()}
+    return figures | {f"{name} (ms)": value_ms for name, value_ms in percentiles_ms(run).items()}
+
+
+def market(side: Side, rate: int, investors: int, plan: Mapping[str, Any]) -> Figures:
+    """The first validator has the index. CPU times are for each transaction that settled."""
+    mix = {"workload": "market", "investors": investors, "arrivals": f"fixed:{rate}", "parameters": FOUNDED}
+    run = side.run({**plan, **mix})
+    if not (settled_per_s := run["committed_per_s"]):
+        raise P2PLedgerError("no transaction settled in time")
+    first, *others = [node["cpu_s"] / node["wall_s"] for node in run["nodes"]]
+    cores = {**run["cores"], "validator with the index": first, "other validators": median(others)}
+    figures = sustained_figures(run) | {"index lag (s)": final_lag_s(run["index_lags"], plan["seconds"])}
+    figures |= {f"CPU of {name} (us)": 1e6 * used / settled_per_s for name, used in cores.items()}
+    return {f"market {rate}/s: {name}": value for name, value in figures.items()}
 
 
 def retries(side: Side, rate: int, plan: Mapping[str, Any]) -> Figures:
@@ -301,6 +320,8 @@ def measurements_of(side: Side, plan: Mapping[str, Any], options: argparse.Names
     long = {**plan, "seconds": options.warmup + options.long_seconds}
     for rate in options.hold:
         yield "hold", f"hold {rate}/s", partial(hold, side, rate, long)
+    for rate in options.market:
+        yield "market", f"market {rate}/s", partial(market, side, rate, options.investors, long)
     yield "retries", "overload with retries", partial(retries, side, options.retries, long)
     distant = {**plan, "network": placed(in_regions(_CONTINENTS), validator_names(4)).to_manifest()}
     yield "continents", "three continents", partial(latency, side.run, options.light, distant, "continents: ")
@@ -455,8 +476,10 @@ def main() -> int:
     add("--warmup", type=float, default=_WARMUP_S, help="seconds")
     add("--founded", action="store_true", help="use a founded network's block interval and batch delay")
     add("--hold", nargs="+", type=int, default=[4_800], help="trades a second")
+    add("--market", nargs="+", type=int, default=[1_000], help="transactions a second")
+    add("--investors", type=int, default=10_000, help="in the row market")
     add("--retries", type=int, default=6_000, help="credit trades offered a second")
-    add("--long-seconds", type=float, default=300.0, help="of hold and retries, after the warm-up")
+    add("--long-seconds", type=float, default=300.0, help="of hold, market and retries, after the warm-up")
     add("--light", type=int, default=100, help="trades a second, for continents, faulty and many")
     add("--faults", nargs="+", default=["dead", "line:150"], help="dead, or line:MS in each direction")
     add("--adapt", type=float, default=10.0, help="seconds of warm-up in the row faulty")
@@ -478,7 +501,7 @@ def main() -> int:
         for rates, seconds in (
             ([*options.rates, *options.broadcast, options.light], options.seconds),
             (options.overload, options.warmup + options.overload_seconds - 1),
-            ([*options.hold, options.retries], options.warmup + options.long_seconds),
+            ([*options.hold, *options.market, options.retries], options.warmup + options.long_seconds),
         ):
             for rate in rates:
                 Plan(arrivals=f"fixed:{rate}", seconds=seconds, warmup_s=options.warmup).check()

@@ -51,12 +51,20 @@ class IndexFeed:
     """
 
     def __init__(
-        self, directory: Path, application: Application[Any], stored_height: Callable[[], int], log: Log
+        self,
+        directory: Path,
+        network_id: bytes,
+        application: Application[Any],
+        stored_height: Callable[[], int],
+        log: Log,
     ) -> None:
         self._application, self._stored_height, self._log = application, stored_height, log
         self._writer = FeedWriter(directory)
         self._missing_height = self._writer.find_next_height()
         """The one block that a starting node feeds if it executes it again: that which continues the files."""
+        if self._missing_height is None:
+            with suppress(P2PLedgerError):  # A new index is built from the blocks.
+                self._missing_height = application.indexed_height(directory, network_id) + 1
         self._changed = threading.Condition()
         self._queue: deque[_Executed] = deque()
         self._queued_work = 0

@@ -173,7 +173,9 @@ async def _open_once(
         if config.index:
             from p2pledger.engine.server.index_feed import IndexFeed  # Other starts do not need it.
 
-            feed = IndexFeed(config.directory, application, lambda: store.final_height, journal.write)
+            feed = IndexFeed(
+                config.directory, genesis.network_id, application, lambda: store.final_height, journal.write
+            )
             opened.callback(feed.close)
             states.before_checkpoint = partial(feed.flush, is_durable=True)
             snapshots.reader_height = partial(pruner.indexed_height, 0)
