@@ -167,15 +167,6 @@ void p2l_state_free(struct p2l_state *state);
 unsigned p2l_state_width(const struct p2l_state *state, unsigned table);
 uint64_t p2l_state_count(const struct p2l_state *state, unsigned table);
 int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span *value);
-/* The leaves that a writer has found in some tables, whose keys have at least 16 bytes. It spares p2l_state_get the path to a row
- * that was read or searched before. Only single puts and deletions may change these tables meanwhile. It must be taken back,
- * with NULL, before the call into the core ends: pages may be evicted then. */
-enum { P2L_MEMO_BITS = 11 };
-struct p2l_memo {
-    uint64_t tables; /* a bit for each */
-    const struct p2l_node *leaves[1 << P2L_MEMO_BITS];
-};
-void p2l_state_lend_memo(struct p2l_state *state, struct p2l_memo *memo, uint64_t tables);
 int p2l_state_put(struct p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size);
 /* To read a row and then write it with one search. A path serves one write, and the state must not change before that. */
 struct p2l_path {

@@ -8,6 +8,7 @@
 #include "market/instructions.h"
 
 #include "allocator.h"
+#include "state/differences.h"
 #include "state/trade_rows.h"
 
 #include <stdlib.h>
@@ -31,6 +32,7 @@ struct buffer {
 
 /* The changes of each index: an entry, followed by one byte that is 1 to add it and 0 to remove it. */
 struct update {
+    const struct p2l_state *states[2]; /* before and after the block */
     struct buffer changes[INDEXES], entries;
     struct buffer participations, references; /* the changes of the two indexes by generation */
     struct buffer member_counts;              /* the outcomes of members, of which those of sub-accounts are not counted */
@@ -387,8 +389,7 @@ static int has_participant(const struct p2l_member *member, const uint8_t *accou
 }
 
 /* Notes an instruction in a record before and after the block. Either member may be NULL. */
-static int note_member(struct update *update, const struct p2l_state *const states[2], uint8_t generation,
-                       const struct p2l_member *old, const struct p2l_member *new)
+static int note_member(struct update *update, uint8_t generation, const struct p2l_member *old, const struct p2l_member *new)
 {
     const struct p2l_member *const members[2] = {old, new};
     uint8_t buffers[2][P2L_MEMBER_ROW_MAX];
@@ -407,26 +408,35 @@ static int note_member(struct update *update, const struct p2l_state *const stat
             if (!has_participant(members[!adds], member->affirmations[i].account) &&
                 !note_in_generation(update, &update->participations, generation, member->affirmations[i].account, member->id, adds))
                 return 0;
-        if (!note_instruction(update, states[adds], member->id, &rows[adds], &rows[!adds], adds))
+        if (!note_instruction(update, update->states[adds], member->id, &rows[adds], &rows[!adds], adds))
             return 0;
     }
     return 1;
 }
 
-static int note_record(struct update *update, const struct p2l_state *const states[2], const uint8_t key[36],
-                       struct p2l_span was, struct p2l_span is)
+static int note_record(void *update, struct p2l_span key, struct p2l_span was, struct p2l_span is)
 {
-    const uint8_t generation = key[0];
+    const uint8_t generation = key.data[0];
     struct p2l_trade_record old, new;
+    if (p2l_reserved_prefix_size(LEGS, key.data) == 0)
+        return 1;
     p2l_trade_record_read(was, &old);
     p2l_trade_record_read(is, &new);
     for (size_t i = 0; i < old.count; i++)
-        if (!note_member(update, states, generation, &old.members[i], p2l_trade_record_member(&new, old.members[i].id)))
+        if (!note_member(update, generation, &old.members[i], p2l_trade_record_member(&new, old.members[i].id)))
             return 0;
     for (size_t i = 0; i < new.count; i++)
-        if (p2l_trade_record_member(&old, new.members[i].id) == NULL && !note_member(update, states, generation, NULL, &new.members[i]))
+        if (p2l_trade_record_member(&old, new.members[i].id) == NULL && !note_member(update, generation, NULL, &new.members[i]))
             return 0;
     return 1;
+}
+
+static int note_loose_instruction(void *context, struct p2l_span key, struct p2l_span was, struct p2l_span is)
+{
+    struct update *update = context;
+    struct fields old, new;
+    return read_fields(was, &old) && read_fields(is, &new) && note_instruction(update, update->states[0], key.data, &old, &new, 0) &&
+           note_instruction(update, update->states[1], key.data, &new, &old, 1);
 }
 
 /* A crossing is listed under its height. */
@@ -476,9 +486,9 @@ static int note_member_counts(struct update *update, const struct p2l_state *sta
     return 1;
 }
 
-static int note_changes(struct update *update, const struct p2l_state *before, const struct p2l_state *after)
+static int note_changes(struct update *update)
 {
-    const struct p2l_state *const states[] = {before, after};
+    const struct p2l_state *before = update->states[0], *after = update->states[1];
     struct p2l_cursor old_rows, new_rows;
     struct p2l_span key, was, is;
     p2l_cursor_open(&old_rows, before, AFFIRMATIONS, NULL, 0, NULL);
@@ -503,23 +513,10 @@ static int note_changes(struct update *update, const struct p2l_state *before, c
         if (is_listed_by_asset(update, OFFERS, key.data) &&
             !(note_offer(update, before, key.data, was, 0) && note_offer(update, after, key.data, is, 1)))
             return 0;
-    p2l_cursor_open(&old_rows, before, INSTRUCTIONS, NULL, 0, NULL);
-    p2l_cursor_open(&new_rows, after, INSTRUCTIONS, NULL, 0, NULL);
-    while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is)) {
-        struct fields old, new;
-        if (!read_fields(was, &old) || !read_fields(is, &new) ||
-            !note_instruction(update, before, key.data, &old, &new, 0) ||
-            !note_instruction(update, after, key.data, &new, &old, 1))
-            return 0;
-    }
-    if (!p2l_has_trade_records(after))
-        return 1;
-    p2l_cursor_open(&old_rows, before, LEGS, NULL, 0, NULL);
-    p2l_cursor_open(&new_rows, after, LEGS, NULL, 0, NULL);
-    while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
-        if (p2l_reserved_prefix_size(LEGS, key.data) > 0 && !note_record(update, states, key.data, was, is))
-            return 0;
-    return note_member_counts(update, after);
+    if (!p2l_differences_visit(before, after, INSTRUCTIONS, note_loose_instruction, update))
+        return 0;
+    return !p2l_has_trade_records(after) ||
+           (p2l_differences_visit(before, after, LEGS, note_record, update) && note_member_counts(update, after));
 }
 
 /* Pages and counts ---------------------------------------------------------------------------------------------- */
@@ -742,15 +739,15 @@ static int delete_new_sides(struct update *update, struct p2l_state *state, cons
 int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *before, const struct p2l_state *after,
                            const uint8_t *asset_cursor, size_t cursor_size, int *is_done)
 {
-    const struct p2l_state *const states[] = {before, after};
-    struct update update = {.asset_cursor = {asset_cursor, cursor_size}};
+    struct update update = {.states = {before, after}, .asset_cursor = {asset_cursor, cursor_size}};
+    const struct p2l_state *const *states = update.states;
     *is_done = p2l_state_width(state, SHARED) == KEY && p2l_state_width(after, SHARED) == KEY;
     for (int i = 0; i < 2; i++)
         *is_done = *is_done && p2l_state_width(states[i], INSTRUCTIONS) == 32 &&
                    p2l_state_width(states[i], LEGS) == 36 && p2l_state_width(states[i], AFFIRMATIONS) == 64 &&
                    p2l_state_width(states[i], CROSSINGS) == 32 && p2l_state_width(states[i], BENEFICIARIES) == 80 &&
                    p2l_state_width(states[i], OFFERS) == 32 && p2l_state_width(states[i], ASSETS) == 16;
-    *is_done = *is_done && note_changes(&update, before, after) && write_counts(&update, state);
+    *is_done = *is_done && note_changes(&update) && write_counts(&update, state);
     for (int index = 0; index < INDEXES; index++) {
         *is_done = *is_done && (index == INDEX_OUTCOME_COUNTS || write_index(&update, state, index));
         free(update.changes[index].bytes);

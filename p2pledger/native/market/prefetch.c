@@ -5,6 +5,7 @@
 
 #include "market/prefetch.h"
 
+#include "market/conditions.h"
 #include "state/trade_rows.h"
 
 enum { TRADES = 32, KEYS_MAX = 4 * TRADES, SHARED_KEY = 81, ID_IN_WINDOW = 16 };
@@ -38,11 +39,10 @@ static void add_name(struct keys *keys, const uint8_t name[32])
 
 void p2l_prefetch_begin(struct p2l_state *state, struct p2l_memo *memo)
 {
-    static const unsigned TABLES[] = {ACCOUNTS, OWNERS, PARTIES, INSTRUCTIONS, SHARED};
+    static const unsigned TABLES[] = {ACCOUNTS, OWNERS, PARTIES, ASSETS, INSTRUCTIONS, LEGS, AFFIRMATIONS, SHARED};
     uint64_t tables = 0;
     for (size_t i = 0; i < sizeof TABLES / sizeof *TABLES; i++)
-        if (p2l_state_width(state, TABLES[i]) >= 32)
-            tables |= UINT64_C(1) << TABLES[i];
+        tables |= UINT64_C(1) << TABLES[i];
     p2l_state_lend_memo(state, memo, tables);
 }
 
@@ -70,11 +70,22 @@ static void add_retired(struct keys *pages, const uint8_t *id)
     add_key(pages, KIND, 1, id, ID_IN_WINDOW);
 }
 
+/* The identifier that a side would have if its firm's main account had sent it. */
+static void add_firms_side(const struct p2l_state *state, struct keys *sides, const struct p2l_instruct *operation)
+{
+    const uint8_t *firm;
+    uint8_t id[32];
+    if (operation->own_reference.size == 0 || !p2l_holder_of(state, operation->by, &firm) || memcmp(firm, operation->by, 32) == 0)
+        return;
+    p2l_side_derive_id(firm, operation->own_reference, id);
+    add_name(sides, id);
+}
+
 void p2l_prefetch_entries(const struct p2l_state *state, const struct p2l_instruct *const *operations, size_t count)
 {
-    struct keys accounts, pages;
+    struct keys accounts, pages, sides;
     for (size_t first = 0; first < count; first += TRADES) {
-        accounts.count = pages.count = 0;
+        accounts.count = pages.count = sides.count = 0;
         for (size_t i = first; i < count && i < first + TRADES; i++) {
             struct p2l_reader reader = p2l_reader_over(operations[i]->legs);
             struct p2l_leg leg;
@@ -87,6 +98,9 @@ void p2l_prefetch_entries(const struct p2l_state *state, const struct p2l_instru
         }
         load_accounts(state, &accounts);
         p2l_state_search(state, SHARED, pages.searches, pages.count);
+        for (size_t i = first; i < count && i < first + TRADES; i++)
+            add_firms_side(state, &sides, operations[i]);
+        p2l_state_search(state, INSTRUCTIONS, sides.searches, sides.count);
     }
 }
 

@@ -186,13 +186,40 @@ static void retire_legs(struct p2l_state *state, struct p2l_sweep *sweep, const 
         sweep->status = p2l_state_delete_prefix(state, LEGS, id, 32, &count);
 }
 
+/* The same for all rows of a member, which reads its record once. */
+static void add_member_leaves(struct p2l_sweep *sweep, const struct p2l_member *member)
+{
+    uint8_t key[64], buffer[P2L_MEMBER_ROW_MAX];
+    int is_added = add_leaf(sweep, INSTRUCTIONS, (struct p2l_span){member->id, 32}, p2l_member_row(member, buffer));
+    memcpy(key, member->id, 32);
+    for (size_t i = 0; i < member->leg_count; i++) {
+        p2l_store32(key + 32, (uint32_t)i);
+        is_added = is_added && add_leaf(sweep, LEGS, (struct p2l_span){key, 36}, member->legs[i]);
+    }
+    for (size_t i = 0; i < member->affirmation_count; i++) {
+        memcpy(key + 32, member->affirmations[i].account, 32);
+        is_added = is_added && add_leaf(sweep, AFFIRMATIONS, (struct p2l_span){key, 64}, member->affirmations[i].row);
+    }
+    sweep->cost += RETIRED_ROW_COST * (1 + member->leg_count + member->affirmation_count);
+    if (!is_added)
+        sweep->status = P2L_NO_MEMORY;
+}
+
 static void retire_half(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32], uint64_t trade_day)
 {
-    add_leaves(state, sweep, INSTRUCTIONS, id);
-    add_leaves(state, sweep, LEGS, id);
-    add_leaves(state, sweep, AFFIRMATIONS, id);
-    if (sweep->status == P2L_OK)
-        sweep->status = p2l_trade_rows_delete(state, id);
+    struct p2l_member member;
+    int found;
+    if (p2l_member_find(state, id, &member)) {
+        add_member_leaves(sweep, &member);
+        if (sweep->status == P2L_OK)
+            sweep->status = p2l_state_delete(state, INSTRUCTIONS, id, &found);
+    } else {
+        add_leaves(state, sweep, INSTRUCTIONS, id);
+        add_leaves(state, sweep, LEGS, id);
+        add_leaves(state, sweep, AFFIRMATIONS, id);
+        if (sweep->status == P2L_OK)
+            sweep->status = p2l_trade_rows_delete(state, id);
+    }
     if (sweep->status == P2L_OK)
         sweep->status = p2l_identifier_remember(state, id, sweep->time_ms, trade_day);
     sweep->cost += RETIRED_ROW_COST;
@@ -330,9 +357,11 @@ int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sw
 int p2l_sweep_entries(struct p2l_state *state, const uint8_t *entries, size_t size, struct p2l_sweep *sweep)
 {
     enum { PART = 6, WIDTH = INDEX_SUBJECT_BYTES + PART };
+    struct p2l_memo memo;
     size_t prefetched = 0;
     if (!has_tables(state))
         return P2L_OK;
+    p2l_prefetch_begin(state, &memo);
     for (; size >= WIDTH && sweep->status == P2L_OK && sweep->cost < sweep->budget; entries += WIDTH, size -= WIDTH) {
         struct p2l_cursor cursor;
         struct p2l_span found, row;
@@ -350,5 +379,6 @@ int p2l_sweep_entries(struct p2l_state *state, const uint8_t *entries, size_t si
         sweep->cost++;
         memcpy(sweep->after, entries, sweep->after_size = WIDTH);
     }
+    p2l_prefetch_end(state);
     return sweep->status;
 }

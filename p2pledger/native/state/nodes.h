@@ -5,6 +5,7 @@
 
 #include "allocator.h"
 #include "internal.h"
+#include "state/memo.h"
 #include "state/pages.h"
 
 #include <stdatomic.h>

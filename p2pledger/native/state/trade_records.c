@@ -4,6 +4,8 @@
 
 #include "allocator.h"
 #include "messagepack.h"
+#include "state/differences.h"
+#include "state/memo.h"
 
 #include <stdlib.h>
 
@@ -271,6 +273,7 @@ struct packing {
     struct change *changes;
     size_t count, capacity;
     uint64_t last_number;
+    struct p2l_memo memo;
     struct p2l_trade_record own, other;
     uint8_t row[P2L_MEMBER_ROW_MAX], record[HEAD_MAX + BODY_MAX];
 };
@@ -310,22 +313,43 @@ static int add_change(struct packing *packing, const uint8_t *id, uint64_t numbe
     return 1;
 }
 
+/* Finds the records of the open members from `first` on, together. One without a pointer is dropped. */
+static void find_open_records(struct packing *packing, size_t first)
+{
+    struct p2l_search pointers[PACKED_AHEAD];
+    size_t kept = first;
+    for (; first < packing->count; first += PACKED_AHEAD) {
+        const size_t count = packing->count - first < PACKED_AHEAD ? packing->count - first : PACKED_AHEAD;
+        for (size_t i = 0; i < count; i++)
+            pointers[i].key = packing->changes[first + i].id;
+        p2l_state_search(packing->state, INSTRUCTIONS, pointers, count);
+        for (size_t i = 0; i < count; i++)
+            if ((packing->changes[first + i].number = p2l_pointer_number(pointers[i].value)) != 0)
+                packing->changes[kept++] = packing->changes[first + i];
+    }
+    packing->count = kept;
+}
+
+static int add_stored_change(void *packing, struct p2l_span key, struct p2l_span was, struct p2l_span is)
+{
+    const uint64_t number = p2l_pointer_number(was);
+    const int stays_loose = was.data != NULL && number == 0;
+    return stays_loose || p2l_pointer_number(is) != 0 || add_change(packing, key.data, number, is, 0);
+}
+
 static int list_changes(struct packing *packing, const struct p2l_state *parent)
 {
-    struct p2l_cursor before, after;
-    struct p2l_span key, was, is;
-    p2l_cursor_open(&before, parent, INSTRUCTIONS, NULL, 0, NULL);
-    p2l_cursor_open(&after, packing->state, INSTRUCTIONS, NULL, 0, NULL);
-    while (p2l_cursors_differ(&before, &after, &key, &was, &is)) {
-        const uint64_t number = p2l_pointer_number(was);
-        if ((was.data == NULL || number != 0) && p2l_pointer_number(is) == 0 && !add_change(packing, key.data, number, is, 0))
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    size_t first_open;
+    if (!p2l_differences_visit(parent, packing->state, INSTRUCTIONS, add_stored_change, packing))
+        return 0;
+    first_open = packing->count;
+    p2l_cursor_open(&cursor, packing->state, AFFIRMATIONS, OPEN_TAG, 32, NULL);
+    while (p2l_cursor_next(&cursor, &key, &row))
+        if (!add_change(packing, key.data + 32, 0, row, 1))
             return 0;
-    }
-    p2l_cursor_open(&after, packing->state, AFFIRMATIONS, OPEN_TAG, 32, NULL);
-    while (p2l_cursor_next(&after, &key, &is))
-        if (p2l_state_get(packing->state, INSTRUCTIONS, key.data + 32, &was) && p2l_pointer_number(was) != 0 &&
-            !add_change(packing, key.data + 32, p2l_pointer_number(was), is, 1))
-            return 0;
+    find_open_records(packing, first_open);
     return 1;
 }
 
@@ -410,19 +434,25 @@ static uint64_t choose_pairs_record(struct packing *packing, const struct change
     return packing->other.count > 0 && packing->other.count < P2L_MEMBERS_MAX ? number : 0;
 }
 
-/* Loads the paths to some changes' pointers and records together. */
+/* Loads the paths to the pointers and records that some changes will read or write, together. */
 static void prefetch_changes(const struct packing *packing, size_t first)
 {
     uint8_t keys[PACKED_AHEAD][36];
-    struct p2l_search pointers[PACKED_AHEAD], records[PACKED_AHEAD];
-    size_t count = 0;
-    for (; count < PACKED_AHEAD && first + count < packing->count; count++) {
-        const struct change *change = &packing->changes[first + count];
-        pointers[count].key = change->id;
-        records[count].key = p2l_trade_record_key(change->number, keys[count]);
+    struct p2l_search pointers[2 * PACKED_AHEAD], records[PACKED_AHEAD];
+    size_t pointer_count = 0, record_count = 0;
+    for (size_t i = first; i < packing->count && i < first + PACKED_AHEAD; i++) {
+        const struct change *change = &packing->changes[i];
+        if (change->row.data != NULL && !change->is_open)
+            pointers[pointer_count++].key = change->id;
+        if (change->pair != NULL && (change->number == 0 || change->is_follower))
+            pointers[pointer_count++].key = change->pair;
+        if (change->number != 0) {
+            records[record_count].key = p2l_trade_record_key(change->number, keys[record_count]);
+            record_count++;
+        }
     }
-    p2l_state_search(packing->state, INSTRUCTIONS, pointers, count);
-    p2l_state_prefetch(packing->state, LEGS, records, count);
+    p2l_state_search(packing->state, INSTRUCTIONS, pointers, pointer_count);
+    p2l_state_prefetch(packing->state, LEGS, records, record_count);
 }
 
 static int pack_instruction(struct packing *packing, const struct change *change)
@@ -475,11 +505,13 @@ int p2l_trades_pack(struct p2l_state *state, const struct p2l_state *parent)
     is_done = list_changes(packing, parent);
     if (is_done && packing->count > 1)
         qsort(packing->changes, packing->count, sizeof *packing->changes, compare_changes);
+    p2l_state_lend_memo(state, &packing->memo, UINT64_C(1) << INSTRUCTIONS);
     for (size_t i = 0; is_done && i < packing->count; i++) {
         if (i % PACKED_AHEAD == 0)
             prefetch_changes(packing, i);
         is_done = pack_instruction(packing, &packing->changes[i]);
     }
+    p2l_state_lend_memo(state, NULL, 0);
     if (is_done && packing->last_number != last_before)
         is_done = p2l_state_put(state, SHARED, LAST_NUMBER_KEY, row, 2 + p2l_write_uint(row + 2, packing->last_number)) == P2L_OK;
     free(packing->changes);

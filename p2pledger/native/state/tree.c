@@ -111,6 +111,17 @@ static inline int key_bit(const uint8_t *key, unsigned bit)
     return key[bit >> 3] >> (7 - (bit & 7)) & 1;
 }
 
+/* A call of memcmp would take as long as a lookup in the memo. */
+static inline int keys_equal(const uint8_t *one, const uint8_t *other, size_t width)
+{
+    if (width < 16)
+        return memcmp(one, other, width) == 0;
+    for (size_t at = 0; at + 16 < width; at += 16)
+        if (memcmp(one + at, other + at, 16) != 0)
+            return 0;
+    return memcmp(one + width - 16, other + width - 16, 16) == 0;
+}
+
 /* The number of the first bit in which two keys differ, or -1. */
 static int first_difference(const uint8_t *one, const uint8_t *other, size_t width)
 {
@@ -201,47 +212,88 @@ uint64_t p2l_state_count(const struct p2l_state *state, unsigned table)
     return state->counts[table];
 }
 
+/* The memo (memo.h) --------------------------------------------------------------------------------------------- */
+
 void p2l_state_lend_memo(struct p2l_state *state, struct p2l_memo *memo, uint64_t tables)
 {
     if (memo != NULL && state->memo != memo) {
         memset(memo->leaves, 0, sizeof memo->leaves);
+        memset(memo->absent_from, 0, sizeof memo->absent_from);
+        for (unsigned table = 0; table < P2L_TABLES; table++)
+            if (state->widths[table] < P2L_MEMO_KEY_MIN || state->widths[table] > P2L_MEMO_KEY_MAX)
+                tables &= ~(UINT64_C(1) << table);
         memo->tables = tables;
     }
     state->memo = memo;
 }
 
-/* A key's slot in the memo, or NULL. Equal keys of different tables have different slots. A collision only costs time. */
-static inline const struct p2l_node **memo_slot(const struct p2l_state *state, unsigned table, const uint8_t *key)
+static inline int has_memo(const struct p2l_state *state, unsigned table)
 {
-    uint64_t words[2], mixed;
-    if (state->memo == NULL || !(state->memo->tables >> table & 1))
-        return NULL;
-    P2L_ASSERT(state->widths[table] >= sizeof words);
-    memcpy(words, key, sizeof words);
-    mixed = (words[0] ^ words[1]) * UINT64_C(0x9e3779b97f4a7c15) >> (64 - P2L_MEMO_BITS);
-    return &state->memo->leaves[mixed ^ table];
+    return state->memo != NULL && (state->memo->tables >> table & 1);
 }
 
-static inline void memo_forget(struct p2l_state *state, const struct p2l_path *path)
+/* Equal keys of different tables have different slots, since a leaf does not know its table. */
+static inline size_t memo_slot(const struct p2l_state *state, unsigned table, const uint8_t *key)
 {
-    const struct p2l_node **slot = memo_slot(state, path->table, path->key);
-    if (slot != NULL)
-        *slot = NULL;
+    uint64_t first, second, last;
+    memcpy(&first, key, 8);
+    memcpy(&second, key + 8, 8);
+    memcpy(&last, key + state->widths[table] - 8, 8);
+    return (size_t)((first + 3 * second + 5 * (last ^ last >> 32)) * UINT64_C(0x9e3779b97f4a7c15) >> (64 - P2L_MEMO_BITS)) ^ table;
 }
+
+/* Notes the leaf that has this key now, or with NULL that there is none. */
+static inline void memo_note(const struct p2l_state *state, unsigned table, const uint8_t *key, const struct p2l_node *leaf)
+{
+    struct p2l_memo *memo = state->memo;
+    size_t slot;
+    if (!has_memo(state, table))
+        return;
+    slot = memo_slot(state, table, key);
+    memo->leaves[slot] = leaf;
+    slot %= P2L_MEMO_ABSENCES;
+    if (leaf == NULL) {
+        memo->absent_from[slot] = (uint8_t)(1 + table);
+        memcpy(memo->absent_keys[slot], key, state->widths[table]);
+    } else if (memo->absent_from[slot] == 1 + table) {
+        memo->absent_from[slot] = 0;
+    }
+}
+
+/* Whether the memo knows the key. `leaf` is NULL if it is absent. */
+static inline int memo_find(const struct p2l_state *state, unsigned table, const uint8_t *key, const struct p2l_node **leaf)
+{
+    const struct p2l_memo *memo = state->memo;
+    const size_t width = state->widths[table];
+    size_t slot;
+    if (!has_memo(state, table))
+        return 0;
+    slot = memo_slot(state, table, key);
+    *leaf = memo->leaves[slot];
+    if (*leaf != NULL && leaf_width(*leaf) == width && keys_equal(leaf_key(*leaf), key, width))
+        return 1;
+    *leaf = NULL;
+    slot %= P2L_MEMO_ABSENCES;
+    return memo->absent_from[slot] == 1 + table && keys_equal(memo->absent_keys[slot], key, width);
+}
+
+/* Single rows --------------------------------------------------------------------------------------------------- */
 
 int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span *value)
 {
-    const struct p2l_node **slot = memo_slot(state, table, key), *leaf = slot != NULL ? *slot : NULL;
-    size_t width = state->widths[table];
-    if (leaf == NULL || leaf_width(leaf) != width || memcmp(leaf_key(leaf), key, width) != 0) {
-        leaf = state->tops[table] != NULL ? nearest_leaf(state->tops[table], key) : NULL;
-        if (leaf == NULL || memcmp(leaf_key(leaf), key, width) != 0)
+    const struct p2l_node *leaf;
+    if (state->tops[table] == NULL)
+        return 0;
+    if (!memo_find(state, table, key, &leaf)) {
+        if ((leaf = nearest_leaf(state->tops[table], key)) == NULL)
             return 0;
-        if (slot != NULL)
-            *slot = leaf;
+        if (!keys_equal(leaf_key(leaf), key, state->widths[table]))
+            leaf = NULL;
+        memo_note(state, table, key, leaf);
     }
-    *value = leaf_value(leaf);
-    return 1;
+    if (leaf != NULL)
+        *value = leaf_value(leaf);
+    return leaf != NULL;
 }
 
 /* Each step of a search waits for a node, then for a byte of the key. A write that follows the noted sides waits less. */
@@ -258,7 +310,7 @@ int p2l_state_locate(const struct p2l_state *state, unsigned table, const uint8_
     path->table = table;
     path->key = key;
     path->leaf = node;
-    path->is_there = node != NULL && memcmp(leaf_key(node), key, state->widths[table]) == 0;
+    path->is_there = node != NULL && keys_equal(leaf_key(node), key, state->widths[table]);
     if (path->is_there)
         *value = leaf_value(node);
     return path->is_there;
@@ -296,6 +348,7 @@ static int insert(struct p2l_state *state, const struct p2l_path *path, const ui
     fork->child[!side] = *slot;
     *slot = &fork->node;
     state->counts[table]++;
+    memo_note(state, table, leaf_key(fresh), fresh);
     return P2L_OK;
 }
 
@@ -317,6 +370,7 @@ static int leaf_change(struct p2l_state *state, unsigned table, struct p2l_node 
     state->dirtied_bytes += (int64_t)size - (int64_t)leaf_value(leaf).size;
     p2l_node_release(&state->store, *slot);
     *slot = fresh;
+    memo_note(state, table, leaf_key(fresh), fresh);
     return P2L_OK;
 }
 
@@ -332,13 +386,13 @@ int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const
             return P2L_NO_MEMORY;
         state->dirtied_bytes += (int64_t)(sizeof(struct fork) + leaf_memory_size(*slot));
         state->counts[path->table] = 1;
+        memo_note(state, path->table, path->key, *slot);
         return P2L_OK;
     }
     if (!path->is_there)
         return insert(state, path, value, size);
     if (leaf_has_value(path->leaf, value, size))
         return P2L_OK;
-    memo_forget(state, path);
     for (const uint8_t *side = path->sides; !is_leaf(*slot); side++) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL)
@@ -417,12 +471,9 @@ static inline void search(const struct p2l_state *state, unsigned table, struct 
         const struct p2l_node *leaf = searches[i].node;
         if (i + 8 < count)
             __builtin_prefetch((const uint8_t *)searches[i + 8].node + 64);
-        if (memcmp(leaf_key(leaf), searches[i].key, width) == 0) {
-            const struct p2l_node **slot = memo_slot(state, table, searches[i].key);
+        if (keys_equal(leaf_key(leaf), searches[i].key, width))
             searches[i].value = leaf_value(leaf);
-            if (slot != NULL)
-                *slot = leaf;
-        }
+        memo_note(state, table, searches[i].key, searches[i].value.data != NULL ? leaf : NULL);
     }
 }
 
@@ -653,7 +704,7 @@ int p2l_state_change(struct p2l_state *state, unsigned table, const struct p2l_c
 
     if (count == 0)
         return P2L_OK;
-    P2L_ASSERT(memo_slot(state, table, changes[0].key) == NULL);
+    P2L_ASSERT(!has_memo(state, table));
     walk.items = p2l_allocate(count * sizeof *walk.items);
     walk.groups = memory[0] = p2l_allocate(count * sizeof *walk.groups);
     walk.following = memory[1] = p2l_allocate(count * sizeof *walk.following);
@@ -760,7 +811,8 @@ static int subtree_remove(struct p2l_state *state, unsigned table, const uint8_t
 {
     struct p2l_node **slot = &state->tops[table], **above = NULL;
     int side = 0;
-    P2L_ASSERT(state->memo == NULL || !(state->memo->tables >> table & 1));
+    if (has_memo(state, table))
+        memset(state->memo->leaves, 0, sizeof state->memo->leaves);
     while (!is_leaf(*slot) && (*slot)->mark < until) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL)
@@ -785,7 +837,6 @@ int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path)
     const uint8_t *side = path->sides;
     if (!path->is_there)
         return P2L_OK;
-    memo_forget(state, path);
     for (; !is_leaf(*slot); side++) {
         struct fork *own = fork_own(state, slot);
         if (own == NULL)
@@ -793,6 +844,7 @@ int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path)
         above = slot;
         slot = &own->child[*side];
     }
+    memo_note(state, path->table, path->key, NULL);
     if (above == NULL) {
         discount_deleted(state, *slot);
         p2l_node_release(&state->store, *slot);
@@ -1200,34 +1252,38 @@ const uint8_t *p2l_state_last_key(const struct p2l_state *state, unsigned table)
     return node == NULL ? NULL : leaf_key(node);
 }
 
+/* Opens a cursor over the keys of a subtree that are above `after`. */
+static void cursor_seek(struct p2l_cursor *cursor, const struct p2l_node *node, size_t width, const uint8_t *after)
+{
+    const struct p2l_node *path[P2L_DEPTH_MAX + 1];
+    size_t length = 0, at = 0;
+    int difference;
+    for (; !is_leaf(node); node = as_fork(node)->child[key_bit(after, node->mark)]) {
+        if (!fork_open(node))
+            return;
+        path[length++] = node;
+    }
+    path[length] = node;
+    difference = first_difference(leaf_key(node), after, width);
+    /* Keep of every fork on the path of `after` what lies right of it; then judge the subtree at which `after`
+     * leaves the tree: all its keys are above it or all below it. */
+    for (; at < length && (difference < 0 || path[at]->mark < difference); at++) {
+        cursor->waiting[cursor->depth] = as_fork(path[at])->child[1];
+        cursor->depth += !key_bit(after, path[at]->mark);
+    }
+    if (difference >= 0 && !key_bit(after, (unsigned)difference))
+        cursor->waiting[cursor->depth++] = path[at];
+}
+
 void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, unsigned table,
                      const uint8_t *prefix, size_t prefix_size, const uint8_t *after)
 {
-    const struct p2l_node *node = prefix_subtree(state, table, prefix, prefix_size), *nearest;
-    int side = 0, difference;
+    const int order = after == NULL ? -1 : prefix_size > 0 ? memcmp(after, prefix, prefix_size) : 0;
+    const struct p2l_node *node = order <= 0 ? prefix_subtree(state, table, prefix, prefix_size) : NULL;
     cursor->depth = cursor->misses = 0;
-    if (node == NULL)
-        return;
-    if (after != NULL && prefix_size > 0)
-        side = memcmp(after, prefix, prefix_size);
-    if (side > 0)
-        return;
-    if (after == NULL || side < 0) {
-        cursor->waiting[cursor->depth++] = node;
-        return;
-    }
-    /* Keep of every fork on the path of `after` what lies right of it; then judge the subtree at which `after`
-     * leaves the tree: all its keys are above it or all below it. */
-    if ((nearest = nearest_leaf(node, after)) == NULL)
-        return;
-    difference = first_difference(leaf_key(nearest), after, state->widths[table]);
-    while (!is_leaf(node) && (difference < 0 || node->mark < difference)) {
-        int right = key_bit(after, node->mark);
-        if (!right)
-            cursor->waiting[cursor->depth++] = as_fork(node)->child[1];
-        node = as_fork(node)->child[right];
-    }
-    if (difference >= 0 && !key_bit(after, (unsigned)difference))
+    if (node != NULL && order == 0)
+        cursor_seek(cursor, node, state->widths[table], after);
+    else if (node != NULL)
         cursor->waiting[cursor->depth++] = node;
 }
 
