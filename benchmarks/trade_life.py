@@ -98,7 +98,8 @@ def _broker_of(investor: int) -> bytes:
 
 class _Market:
     def __init__(self, progress: _Progress, states: StateStore, state: core.Version) -> None:
-        self.progress, self.states, self.state, self.cpu_s = progress, states, state, 0.0
+        self.progress, self.states, self.state = progress, states, state
+        self.cpu_s = self.longest_block_s = 0.0
 
     def next_salt(self) -> bytes:
         self.progress.serial += 1
@@ -123,7 +124,8 @@ class _Market:
         outcome = execute_block(self.state, batches, header=replace(header, protocol_version=NEWEST_RULES), spec=_SPEC)
         self.state.release()
         self.state = outcome.version
-        self.cpu_s += process_time() - began_s
+        block_s = process_time() - began_s
+        self.cpu_s, self.longest_block_s = self.cpu_s + block_s, max(self.longest_block_s, block_s)
         assert not any(outcome.codes), outcome.rules
         assert not outcome.faults, outcome.faults
         if self.states.is_due(height, self.state, _CHECKPOINT_BLOCKS):
@@ -231,7 +233,7 @@ class _Market:
     def measure(self, work: Callable[[int], None], count: int) -> tuple[float, float]:
         """Return the CPU microseconds and the bytes written for a trade, between two checkpoints."""
         self.checkpoint()
-        self.cpu_s, written = 0.0, self.states.statistics()[2]
+        self.cpu_s, self.longest_block_s, written = 0.0, 0.0, self.states.statistics()[2]
         kept = self.state.count(Table.INSTRUCTIONS)
         work(count)
         self.checkpoint()
@@ -299,3 +301,4 @@ def measure_life(folder: Path, cache_mib: int, trades: int, days_to_settle: int)
         costs["whole life"] = tuple(map(sum, zip(costs["entry and settlement"], costs["retirement"], strict=True)))
         market.states.close()
     yield from ((label, f"{cpu_us:,.0f} us, {written:,.0f} B a trade") for label, (cpu_us, written) in costs.items())
+    yield "a block that retires", f"at most {1e3 * market.longest_block_s:,.1f} ms"

@@ -11,6 +11,9 @@ From rules version 7 on, instructions have *ordered* passes, which read them in 
 at the first that is not due. The settled ones come from their index, and the others from ``Cancellation`` rows. The
 whole table is read once, for the cancellations that have no such row, and whenever the index is unusable.
 
+From rules version 9 on, a block's budget is small, so that live trades hardly wait for it. It grows with the age of the
+round and with the rows that arrive, so the sweep keeps up with any sustained load (``block_budget``).
+
 The sweep comes before the scheduled tasks, so a retired row is a row of the parent block's state: nothing can change
 and leave in the same block. It is no task, uses none of their budget, and is never a backlog.
 
@@ -21,7 +24,7 @@ The core makes the same visits at the same cost (``native/market/retirement.c``)
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import groupby, islice
 from typing import Final
@@ -55,10 +58,17 @@ from p2pledger.primitives.text.dates import DAY_MS
 BUDGET: Final = 8_192
 """The cost budget of one block's retention sweep, where a row that the compiled core reads costs 1.
 
-The last row may exceed it.
+The last row may exceed it. From rules version 9 on, this only caps the part that does not depend on new rows.
 """
+FIRST_BUDGET: Final = 1_024
+"""The budget at the start of a round, and its growth in each hour: about 40 settled trades."""
+_BUDGET_PER_NEW_ROW: Final = 16
+"""What each new row adds for each hour of a round's age. Retiring one side of a settled trade costs about 13."""
+_HOUR_MS: Final = 3_600_000
+_MAX_AGE_MS: Final = 16 * _HOUR_MS
+"""At this age a new row pays for a record that Python retires."""
 _FAULT_COST: Final = BUDGET // 16
-_MIN_INTERVAL_MS: Final = 3_600_000
+_MIN_INTERVAL_MS: Final = _HOUR_MS
 _MAX_CALENDARS: Final = 256
 _BATCH: Final = 64
 """The positions that an ordered pass takes at a time. Its bookmark moves by whole batches."""
@@ -99,6 +109,24 @@ def _plan(state: Readable, parameters: Parameters, place: BlockContext | None = 
     return row if is_current and (place is None or len(row.due_ms) == count) else fresh
 
 
+def block_budget(age_ms: int, new_rows: int) -> int:
+    """Return the sweep's budget under rules version 9, from the round's age and the rows added since its last block."""
+    age_ms = min(age_ms, _MAX_AGE_MS)
+    fixed = min(BUDGET, FIRST_BUDGET + FIRST_BUDGET * age_ms // _HOUR_MS)
+    return fixed + _BUDGET_PER_NEW_ROW * new_rows * age_ms // _HOUR_MS
+
+
+def _count_rows(branch: core.Branch, kinds: Sequence[Retention]) -> int:
+    return sum(map(branch.count, {kind.row.table for kind in kinds}))
+
+
+def _choose_budget(branch: core.Branch, place: BlockContext, plan: Sweep, kinds: Sequence[Retention]) -> int:
+    if not place.has(Gate.SPREAD_SWEEP):
+        return BUDGET
+    age_ms = max(0, place.time_ms - plan.started_ms) if plan.started_ms else 0
+    return block_budget(age_ms, max(0, _count_rows(branch, kinds) - plan.row_count) if plan.row_count else 0)
+
+
 def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> SweepResult:
     """Retire finished records of the kinds that are due at the block's time, until the block's budget is spent."""
     plan = _plan(branch, place.spec.parameters, place)
@@ -108,9 +136,13 @@ def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True)
     first_day = place.time_ms // DAY_MS - (plan.duplicate_window_days or DEFAULT_WINDOW_DAYS)
     books.put(Horizon, Horizon.key(), Horizon(max(horizon_day(books), first_day)))
     books.post(branch)
-    run = _Run(branch, place, in_bulk and is_compiled(branch))
-    while run.spent < BUDGET and min(plan.due_ms) <= place.time_ms:
+    kinds = _kinds(place)
+    budget = _choose_budget(branch, place, plan, kinds)
+    run = _Run(branch, place, kinds, budget, in_bulk and is_compiled(branch))
+    while run.spent < budget and min(plan.due_ms) <= place.time_ms:
         plan = run.advance(plan)
+    if plan.started_ms and place.has(Gate.SPREAD_SWEEP):
+        plan = replace(plan, row_count=_count_rows(branch, kinds))
     retired = sorted(run.retired)
     books.put(Sweep, _SWEEP, plan)
     if retired:
@@ -141,9 +173,11 @@ def shifted_ms(calendar: CalendarRow, time_ms: int, days: int) -> int:
 class _Run:
     """The sweep of one block."""
 
-    def __init__(self, branch: core.Branch, place: BlockContext, in_bulk: bool) -> None:
+    def __init__(
+        self, branch: core.Branch, place: BlockContext, kinds: Sequence[Retention], budget: int, in_bulk: bool
+    ) -> None:
         self._branch, self._place, self._in_bulk = branch, place, in_bulk
-        self._kinds = _kinds(place)
+        self._kinds, self._budget = kinds, budget
         self._earliest_ms = 0
         self._has_met_unexpired = False
         self._written: set[tuple[Table, bytes]] = set()
@@ -200,10 +234,10 @@ class _Run:
     def _walk(self, kind: Retention, after: bytes, before_ms: int) -> bytes | None:
         """Sweep all rows of a kind after a key."""
         table, prefix = kind.row.table, kind.row.prefix() if issubclass(kind.row, PartRow) else b""
-        while self.spent < BUDGET:
+        while self.spent < self._budget:
             if kind.is_in_core and self._in_bulk:
                 after = self._in_core(table, after, before_ms)
-                if self.spent >= BUDGET:
+                if self.spent >= self._budget:
                     break
             page = self._branch.scan(table, prefix, after or None, 1)
             if not page:
@@ -221,7 +255,7 @@ class _Run:
         self._has_met_unexpired = False
         while batch := self._next_positions(kind, after):
             while batch:
-                if self.spent >= BUDGET:
+                if self.spent >= self._budget:
                     return after
                 after = self._sweep_positions(kind, batch, plan.before_ms)
                 if self._has_met_unexpired:
@@ -268,7 +302,7 @@ class _Run:
 
     def _in_core(self, table: Table, after: bytes, before_ms: int, entries: bytes = b"") -> bytes:
         """Let the compiled core sweep rows until it reaches one that needs Python. Return the last position done."""
-        time_ms, budget = self._place.time_ms, BUDGET - self.spent
+        time_ms, budget = self._place.time_ms, self._budget - self.spent
         cost, after, earliest_ms, retired = self._branch.sweep(table, after, time_ms, before_ms, budget, entries)
         self.spent += cost
         self._earliest_ms = min(self._earliest_ms, earliest_ms)

@@ -193,6 +193,7 @@ class Gate(Enum):
     )
 
     TRADE_RECORDS = 9, "A trade's instructions, legs and affirmations are stored in one record, in order of entry."
+    SPREAD_SWEEP = 9, "A block retires few records, and more only when retirement falls behind."
 
     BUNDLES = 9, "Up to 256 independent transactions can share one signature."
 

@@ -7,10 +7,11 @@ retired.
 from __future__ import annotations
 
 from hashlib import sha256
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.schema.forms import since
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +22,7 @@ class Sweep(PartRow):
 
     While a round is in progress ``started_ms`` is not 0, and it retires rows that finished by ``before_ms``. Its
     current pass has reached the key ``after``, and has kept no row that finished before ``earliest_ms``.
+    ``row_count`` is the number of rows in the swept tables after the round's latest block.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -33,6 +35,7 @@ class Sweep(PartRow):
     before_ms: int = 0
     earliest_ms: int = 0
     after: bytes = b""
+    row_count: Annotated[int, since(9)] = 0
 
 
 @dataclass(frozen=True, slots=True)

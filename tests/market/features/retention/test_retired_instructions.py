@@ -157,14 +157,14 @@ def test_ordinary_trades_retire_in_the_core_over_several_blocks_without_delaying
     outcomes = [world.wait_until(at(TODAY + 2, 1)), *world.pass_days(0)]
     assert state(world, due).final.height == world.height - len(outcomes) + 1
     assert world.version.count(Table.INSTRUCTIONS) == 1
-    assert sum(bool(each.due.swept.retired) for each in outcomes) == 2
+    assert sum(bool(each.due.swept.retired) for each in outcomes) == 10
     assert len(list(world.books.rows(RetiredIds))) > 800 // 64
     assert all(is_retired(world.books, half.id) for each in trades for half in each)
     assert check_invariants(world.version) == []
     assert in_bulk(world, pair(**today(world)), "alice", "bob") is core.compiled
     outcomes += world.pass_days(3)
     assert not any(is_retired(world.books, half.id) for each in trades for half in each)
-    assert max(each.due.swept.cost for each in outcomes) < sweep.BUDGET + 64
+    assert max(each.due.swept.cost for each in outcomes) < sweep.FIRST_BUDGET + 64
     assert sum(each.due.swept.in_python for each in outcomes) < 20 or not core.compiled
 
 

@@ -1,0 +1,85 @@
+"""From rules version 9 on, a block retires little, and retirement still keeps up with a sustained load."""
+
+from hashlib import sha256
+
+import pytest
+
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market import sweep
+from p2pledger.market.features.links.rules import Crossing
+from p2pledger.market.features.retention.rows import Sweep
+from p2pledger.market.sweep import BUDGET, FIRST_BUDGET, block_budget
+from tests.market.features.retention.test_ordered_passes import enter, market, remaining, write
+from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, account
+
+TRADE_COST = 25
+
+
+@pytest.mark.parametrize(
+    ("hours", "new_rows", "budget"),
+    [(0, 0, 1_024), (0, 9_999, 1_024), (0.5, 100, 2_336), (7, 0, 8_192), (99, 0, 8_192), (99, 10, 10_752)],
+)
+def test_the_budget_grows_with_the_age_of_the_round(hours, new_rows, budget):
+    assert block_budget(int(hours * HOUR_MS), new_rows) == budget
+
+
+@pytest.mark.parametrize(("rules_version", "blocks", "budget"), [(8, 1, BUDGET), (9, 3, FIRST_BUDGET)])
+def test_an_idle_network_retires_in_blocks_of_its_budget(rules_version, blocks, budget):
+    world = market(rules_version, retention_days=1)
+    enter(world, "settled", 100)
+    sweeps = [each.due.swept for each in world.pass_days(1.1) if each.due.swept.retired]
+    assert (len(sweeps), remaining(world)) == (blocks, set())
+    assert max(each.cost for each in sweeps) < budget + TRADE_COST
+    assert world.row(Sweep, Sweep.key()).row_count == 0
+
+
+def test_a_burst_of_trades_does_not_pay_for_a_young_round():
+    world = market(9, retention_days=1)
+    old = set(enter(world, "settled", 100))
+    world.now_ms += DAY_MS
+    enter(world, "settled", 60)
+    assert world.outcome([]).due.swept.cost < FIRST_BUDGET + TRADE_COST
+    assert remaining(world) & old
+
+
+def test_a_round_continues_across_the_upgrade(monkeypatch):
+    monkeypatch.setattr(sweep, "BUDGET", 100)
+    world = market(8, retention_days=1)
+    enter(world, "settled", 20)
+    world.now_ms += DAY_MS
+    world.block()
+    assert 0 < len(remaining(world)) < 20
+    world.rules_version = 9
+    world.pass_days(0.1)
+    assert remaining(world) == set()
+
+
+@pytest.mark.parametrize(
+    ("kind", "rules_version", "keeps_up"),
+    [("settled", 9, True), ("cancelled", 9, True), ("settled", 8, False)],
+)
+def test_a_sustained_load_leaves_a_bounded_backlog(monkeypatch, kind, rules_version, keeps_up):
+    """Every block enters more than the fixed budget retires, and no empty block helps."""
+    monkeypatch.setattr(sweep, "BUDGET", 64)
+    world, counts = market(rules_version, retention_days=1), []
+    world.checked = False
+    for _ in range(8):
+        for _ in range(8):
+            world.now_ms += 3 * HOUR_MS
+            enter(world, kind, 6)
+        counts.append(world.version.count(Table.INSTRUCTIONS))
+    assert (max(counts) <= 3 * counts[0]) == keeps_up, counts
+
+
+def test_records_that_are_no_instructions_keep_up_too(monkeypatch):
+    """Python reads all crossings in each pass, and retires one at seven times the cost of a side."""
+    monkeypatch.setattr(sweep, "BUDGET", 64)
+    world, counts = market(9, retention_days=1), []
+    world.checked = False
+    for _ in range(12 * 8):
+        world.now_ms += 3 * HOUR_MS
+        crossing = Crossing(account("alice"), BOND, CASH, 1, world.height, world.now_ms)
+        write(world, Crossing, {sha256(b"%d %d" % (world.height, number)).digest(): crossing for number in range(6)})
+        world.block()
+        counts.append(world.version.count(Table.CROSSINGS))
+    assert max(counts) <= 4 * counts[7], counts
